@@ -1,6 +1,7 @@
 //! `CommitLog`, commitlog, fjall, redb and a plain buffered file, in turn, on the same disk.
 //!
-//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). The median of three rounds is shown.
+//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). The median of three rounds is shown. `-- NAME`
+//! leaves the others out.
 
 mod stores;
 
@@ -19,9 +20,12 @@ type Figures = [f64; SIZES.len() + 2];
 fn main() -> Done {
     let seconds = std::env::var("OTTLA_BENCH_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(0.5);
     let time = Duration::from_secs_f64(seconds);
-    let mut rounds = vec![Vec::new(); ALL.len()];
+    let names: Vec<String> = std::env::args().skip(1).filter(|name| !name.starts_with("--")).collect();
+    let mut kinds = ALL.to_vec();
+    kinds.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
+    let mut rounds = vec![Vec::new(); kinds.len()];
     for _ in 0..ROUNDS {
-        for (kind, rounds) in ALL.iter().zip(&mut rounds) {
+        for (kind, rounds) in kinds.iter().zip(&mut rounds) {
             rounds.push(measure(kind, time)?);
         }
     }
@@ -29,7 +33,7 @@ fn main() -> Done {
         "| | append 100 B (MB/s) | 1,000 B | 10,000 B | 100 records of 100 B and an fsync (a second) | read 100 B (MB/s) |"
     );
     println!("| --- | --- | --- | --- | --- | --- |");
-    for ((name, _), rounds) in ALL.iter().zip(&rounds) {
+    for ((name, _), rounds) in kinds.iter().zip(&rounds) {
         let median = |figure: usize| {
             let mut values: Vec<f64> = rounds.iter().map(|round: &Figures| round[figure]).collect();
             values.sort_by(f64::total_cmp);
@@ -37,7 +41,46 @@ fn main() -> Done {
         };
         println!("| {name} | {} |", (0..SIZES.len() + 2).map(median).collect::<Vec<_>>().join(" | "));
     }
+    let (alone, together) = (durable(1, time)?, durable(16, time)?);
+    println!(
+        "\nottla-log, records that are flushed one by one: {alone:.0} a second from 1 thread, {together:.0} from 16"
+    );
+    println!("ottla-log, records of 100 B that get the time of the clock: {:.0} MB/s", timed(time)?);
     Ok(())
+}
+
+/// Records a second of so many threads, each of which waits until its own is on the disk: they share their fsyncs.
+fn durable(threads: usize, time: Duration) -> Done<f64> {
+    let directory = tempfile::tempdir()?;
+    let log = ottla_log::CommitLog::open(directory.path())?;
+    let start = Instant::now();
+    let write = || {
+        let mut count = 0;
+        while start.elapsed() < time {
+            log.append([7; 100]).and_then(|_| log.flush()).expect("the disk");
+            count += 1;
+        }
+        count
+    };
+    let count: u32 = std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..threads).map(|_| scope.spawn(write)).collect();
+        writers.into_iter().map(|writer| writer.join().expect("a count")).sum()
+    });
+    Ok(f64::from(count) / start.elapsed().as_secs_f64())
+}
+
+/// MB/s of `CommitLog::append`, which asks the clock for each record.
+fn timed(time: Duration) -> Done<f64> {
+    let directory = tempfile::tempdir()?;
+    let log = ottla_log::CommitLog::open(directory.path())?;
+    let (start, mut bytes) = (Instant::now(), 0);
+    while start.elapsed() < time {
+        for _ in 0..1_000 {
+            log.append([7; 100])?;
+            bytes += 100;
+        }
+    }
+    Ok(rate(bytes, start))
 }
 
 fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {

@@ -5,9 +5,10 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use commitlog::message::MessageSet;
+use commitlog::message::{MessageBuf, MessageSet};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use redb::{Durability, ReadableDatabase, TableDefinition, WriteTransaction};
+use ottla_log::NewRecord;
+use redb::{Durability, ReadableDatabase, TableDefinition};
 
 pub type Done<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -28,12 +29,16 @@ pub type Kind = (&'static str, fn(&Path) -> Done<Box<dyn Store>>);
 pub const ALL: [Kind; 5] = [
     ("plain file", |path| Plain::open(path)),
     ("ottla-log", |path| Ok(Box::new(ottla_log::CommitLog::open(path)?))),
-    ("commitlog", |path| Ok(Box::new(commitlog::CommitLog::new(commitlog::LogOptions::new(path))?))),
+    ("commitlog", |path| Segments::open(path)),
     ("fjall", |path| Fjall::open(path)),
     ("redb", |path| Redb::open(path)),
 ];
 
+/// Bytes that are collected before they are written: what `ottla-log` does by itself.
 const BUFFER: usize = 64 << 10;
+/// Bytes that are read at once; also as there.
+const READ: usize = 256 << 10;
+const TIME_MS: i64 = 1_700_000_000_000;
 
 /// Records behind their lengths.
 struct Plain {
@@ -65,7 +70,7 @@ impl Store for Plain {
     }
 
     fn read(&mut self) -> Done<usize> {
-        let mut file = BufReader::with_capacity(1 << 20, File::open(&self.path)?);
+        let mut file = BufReader::with_capacity(READ, File::open(&self.path)?);
         let (mut length, mut record, mut bytes) = ([0; 4], Vec::new(), 0);
         while file.read_exact(&mut length).is_ok() {
             record.resize(u32::from_le_bytes(length) as usize, 0);
@@ -77,8 +82,9 @@ impl Store for Plain {
 }
 
 impl Store for ottla_log::CommitLog {
+    /// The others keep no time of a record: here it is given, and nobody is asked for it.
     fn append(&mut self, record: &[u8]) -> Done {
-        ottla_log::CommitLog::append(self, record)?;
+        self.append_record(&NewRecord::new(TIME_MS, None, Some(record)))?;
         Ok(())
     }
 
@@ -95,32 +101,56 @@ impl Store for ottla_log::CommitLog {
     }
 
     fn read(&mut self) -> Done<usize> {
-        let mut bytes = 0;
-        for record in ottla_log::CommitLog::read(self, 0) {
-            bytes += std::hint::black_box(record?.value().unwrap_or_default()).len();
+        let (mut records, mut bytes) = (ottla_log::CommitLog::read(self, 0), 0);
+        while let Some(record) = records.next_borrowed() {
+            bytes += std::hint::black_box(record?.value.unwrap_or_default()).len();
         }
         Ok(bytes)
     }
 }
 
-impl Store for commitlog::CommitLog {
+/// commitlog, which is given as many records at once as the plain file, and where its segments are.
+struct Segments {
+    path: PathBuf,
+    log: commitlog::CommitLog,
+    waiting: MessageBuf,
+}
+
+impl Segments {
+    fn open(path: &Path) -> Done<Box<dyn Store>> {
+        let log = commitlog::CommitLog::new(commitlog::LogOptions::new(path))?;
+        Ok(Box::new(Segments { path: path.to_owned(), log, waiting: MessageBuf::default() }))
+    }
+}
+
+impl Store for Segments {
     fn append(&mut self, record: &[u8]) -> Done {
-        self.append_msg(record)?;
-        Ok(())
+        self.waiting.push(record).map_err(|error| format!("{error:?}"))?;
+        if self.waiting.bytes().len() < BUFFER { Ok(()) } else { self.write() }
     }
 
     fn write(&mut self) -> Done {
+        if !self.waiting.is_empty() {
+            self.log.append(&mut self.waiting)?;
+            self.waiting.clear();
+        }
         Ok(())
     }
 
     fn sync(&mut self) -> Done {
-        Ok(self.flush()?)
+        self.write()?;
+        self.log.flush()?;
+        // Its flush leaves the records to the operating system.
+        let files =
+            std::fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<Done<Vec<_>>>()?;
+        let newest = files.iter().filter(|path| path.extension().is_some_and(|it| it == "log")).max();
+        Ok(File::open(newest.ok_or("a log has a segment")?)?.sync_data()?)
     }
 
     fn read(&mut self) -> Done<usize> {
         let (mut bytes, mut next) = (0, 0);
         loop {
-            let read = commitlog::CommitLog::read(self, next, commitlog::ReadLimit::max_bytes(1 << 20))?;
+            let read = self.log.read(next, commitlog::ReadLimit::max_bytes(READ))?;
             let before = next;
             for message in read.iter() {
                 bytes += std::hint::black_box(message.payload()).len();
@@ -143,7 +173,8 @@ struct Fjall {
 impl Fjall {
     fn open(path: &Path) -> Done<Box<dyn Store>> {
         let database = Database::builder(path).open()?;
-        let records = database.keyspace("records", KeyspaceCreateOptions::default)?;
+        let buffered = || KeyspaceCreateOptions::default().manual_journal_persist(true);
+        let records = database.keyspace("records", buffered)?;
         Ok(Box::new(Fjall { database, records, next: 0 }))
     }
 }
@@ -177,35 +208,33 @@ const RECORDS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("reco
 /// Records under growing numbers, a thousand in a transaction.
 struct Redb {
     database: redb::Database,
-    open: Option<WriteTransaction>,
+    waiting: Vec<Vec<u8>>,
     next: u64,
 }
 
 impl Redb {
     fn open(path: &Path) -> Done<Box<dyn Store>> {
         let database = redb::Database::create(path.join("redb"))?;
-        Ok(Box::new(Redb { database, open: None, next: 0 }))
+        Ok(Box::new(Redb { database, waiting: Vec::new(), next: 0 }))
     }
 
     fn commit(&mut self, durability: Durability) -> Done {
-        if let Some(mut transaction) = self.open.take() {
-            transaction.set_durability(durability)?;
-            transaction.commit()?;
+        let mut transaction = self.database.begin_write()?;
+        transaction.set_durability(durability)?;
+        let mut table = transaction.open_table(RECORDS)?;
+        for record in self.waiting.drain(..) {
+            table.insert(self.next, record.as_slice())?;
+            self.next += 1;
         }
-        Ok(())
+        drop(table);
+        Ok(transaction.commit()?)
     }
 }
 
 impl Store for Redb {
     fn append(&mut self, record: &[u8]) -> Done {
-        if self.open.is_none() {
-            self.open = Some(self.database.begin_write()?);
-        }
-        if let Some(transaction) = &self.open {
-            transaction.open_table(RECORDS)?.insert(self.next, record)?;
-        }
-        self.next += 1;
-        if self.next.is_multiple_of(1_000) { self.commit(Durability::None) } else { Ok(()) }
+        self.waiting.push(record.to_vec());
+        if self.waiting.len() < 1_000 { Ok(()) } else { self.commit(Durability::None) }
     }
 
     fn write(&mut self) -> Done {

@@ -48,6 +48,8 @@ pub use log::{
     Fetched, LeaderAppend, LoadReport, Log, OpenOptions, Pace, ReadUpTo, Repair, Replaced, Replicated,
     Rewritten, TimestampOffset,
 };
+/// What is appended, read and chosen by, so that nobody needs `ottla-records` beside this crate for it.
+pub use ottla_records::{Compression, Header, NewRecord, Record};
 pub use producers::{
     AppendedBatch, BATCHES_REMEMBERED, Origin, ProducerEntry, Transaction, VerificationGuard,
 };

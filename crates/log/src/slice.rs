@@ -60,6 +60,13 @@ impl Slice {
         Slice { len, ..self.clone() }
     }
 
+    /// Leaves out its first `bytes` bytes; all of them if it has no more.
+    pub fn advance(&mut self, bytes: usize) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.len);
+        self.position += bytes;
+        self.len -= bytes;
+    }
+
     /// Copies bytes into `buf`, beginning `skip` bytes into the slice. Fails with `UnexpectedEof` if the log has
     /// been truncated below the end of the slice, and with `InvalidInput` if the slice is too short.
     pub fn read_at(&self, skip: usize, buf: &mut [u8]) -> io::Result<()> {

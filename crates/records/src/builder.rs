@@ -1,5 +1,7 @@
 //! Building magic 2 batches: record by record, or by compressing the body of another one anew.
 
+mod write;
+
 use std::io::{self, Read};
 
 use crate::attributes::{Attributes, Compression, TimestampType};
@@ -11,6 +13,7 @@ use crate::ids::{
 };
 use crate::record::{Header, Record};
 use crate::{Batch, crc, varint};
+use write::{Front, Out};
 
 /// The content of a record that is to be written.
 #[derive(Debug, Clone, Copy, Default)]
@@ -37,6 +40,7 @@ impl<'a> NewRecord<'a> {
         varint::size_of_i32(body as i32) + body
     }
 
+    #[inline]
     fn body_size(&self, timestamp_delta: i64, offset_delta: i32) -> usize {
         let headers: usize = self
             .headers
@@ -52,55 +56,9 @@ impl<'a> NewRecord<'a> {
     }
 }
 
+#[inline]
 fn nullable_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint::size_of_i32(bytes.len() as i32) + bytes.len())
-}
-
-fn write_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        None => varint::write_i32(out, -1),
-        Some(bytes) => {
-            varint::write_i32(out, bytes.len() as i32);
-            out.extend_from_slice(bytes);
-        }
-    }
-}
-
-/// Variable-length numbers that follow on each other, before they are written at once.
-#[derive(Default)]
-struct Numbers {
-    /// A record's length, attributes, two deltas, and the lengths of a null key and of its value take at most 32.
-    bytes: [u8; 32],
-    len: usize,
-}
-
-fn zigzag(value: i64) -> u64 {
-    (value << 1) as u64 ^ (value >> 63) as u64
-}
-
-impl Numbers {
-    #[inline]
-    fn put(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.bytes[self.len] = value as u8 | 0x80;
-            self.len += 1;
-            value >>= 7;
-        }
-        self.bytes[self.len] = value as u8;
-        self.len += 1;
-    }
-
-    /// -1 for nothing.
-    #[inline]
-    fn put_length(&mut self, of: Option<&[u8]>) {
-        self.put(zigzag(of.map_or(-1, |bytes| bytes.len() as i64)));
-    }
-
-    #[inline]
-    fn write(&mut self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.bytes[..self.len]);
-        self.len = 0;
-    }
 }
 
 /// Collects records and makes one batch of them.
@@ -110,8 +68,10 @@ impl Numbers {
 pub struct BatchBuilder {
     header: BatchHeader,
     level: Option<i32>,
-    /// The records, behind room for the header; empty while there are none.
+    /// The records, behind room for the header, and what of the buffer is not used yet.
     batch: Vec<u8>,
+    /// Where the records end; 0 while there are none.
+    filled: usize,
     append_time: Option<TimestampMs>,
     last_offset: Option<Offset>,
 }
@@ -136,6 +96,7 @@ impl BatchBuilder {
             },
             level: None,
             batch: Vec::new(),
+            filled: 0,
             append_time: None,
             last_offset: None,
         }
@@ -149,9 +110,8 @@ impl BatchBuilder {
     /// Builds in this buffer, whose content goes: one that was built before is warm, and as large as it has to be. Before the
     /// first record.
     #[must_use]
-    pub fn buffer(mut self, mut buffer: Vec<u8>) -> Self {
+    pub fn buffer(mut self, buffer: Vec<u8>) -> Self {
         assert_eq!(self.header.count, 0, "RECORDS-10: the buffer is set before the first record");
-        buffer.clear();
         self.batch = buffer;
         self
     }
@@ -219,6 +179,7 @@ impl BatchBuilder {
     }
 
     /// Appends a record at the next offset and returns that offset.
+    #[inline]
     pub fn append(&mut self, record: &NewRecord<'_>) -> Offset {
         let offset = match self.header.count {
             0 => self.header.base_offset,
@@ -229,6 +190,7 @@ impl BatchBuilder {
     }
 
     /// Appends a record at `offset`, which must be larger than that of the record before.
+    #[inline]
     pub fn append_at(&mut self, offset: Offset, record: &NewRecord<'_>) {
         let header = &mut self.header;
         assert!(
@@ -245,32 +207,52 @@ impl BatchBuilder {
         header.max_timestamp = header.max_timestamp.max(record.timestamp);
 
         let timestamp_delta = record.timestamp.wrapping_sub(header.base_timestamp);
+        if let Some(front) = Front::of(record, timestamp_delta, offset_delta) {
+            return self.append_short(&front, record.value.unwrap_or_default());
+        }
         let size = record.body_size(timestamp_delta, offset_delta);
         assert!(size < i32::MAX as usize - self.size(), "RECORDS-13: a batch stays below 2 GiB");
-        let out = &mut self.batch;
-        if out.is_empty() {
-            out.resize(HEADER_SIZE, 0);
+        let mut out = self.room(varint::size_of_i32(size as i32) + size);
+        out.record(record, size, timestamp_delta, offset_delta);
+    }
+
+    /// Appends a record that is a front, its value, and no headers.
+    #[inline]
+    fn append_short(&mut self, front: &Front, value: &[u8]) {
+        let (start, at) = (self.size(), front.len as usize);
+        let size = at + value.len() + 1;
+        assert!(size < i32::MAX as usize - start, "RECORDS-13: a batch stays below 2 GiB");
+        // The whole front is written, whatever its length: what is too much of it goes with what comes behind.
+        let end = start + size.max(Front::MOST);
+        if end > self.batch.len() {
+            self.grow(end);
         }
-        out.reserve(size + 5);
-        // Most of a small record are its numbers: they are put together first.
-        let mut numbers = Numbers::default();
-        numbers.put(zigzag(size as i64));
-        numbers.put(0);
-        numbers.put(zigzag(timestamp_delta));
-        numbers.put(zigzag(offset_delta.into()));
-        numbers.put_length(record.key);
-        if let Some(key) = record.key {
-            numbers.write(out);
-            out.extend_from_slice(key);
+        let out = &mut self.batch[start..end];
+        out[..Front::MOST].copy_from_slice(&front.bytes.to_le_bytes());
+        out[at..size - 1].copy_from_slice(value);
+        out[size - 1] = 0;
+        self.filled = start + size;
+    }
+
+    /// The next `size` bytes of the batch.
+    #[inline]
+    fn room(&mut self, size: usize) -> Out<'_> {
+        let start = self.size();
+        let end = start + size;
+        if end > self.batch.len() {
+            self.grow(end);
         }
-        numbers.put_length(record.value);
-        numbers.write(out);
-        out.extend_from_slice(record.value.unwrap_or_default());
-        varint::write_i32(out, record.headers.len() as i32);
-        for header in record.headers {
-            write_nullable(out, Some(header.key));
-            write_nullable(out, header.value);
-        }
+        self.filled = end;
+        Out { bytes: &mut self.batch[start..end], at: 0 }
+    }
+
+    /// Has at least `end` bytes in the buffer, and some for what comes next.
+    #[cold]
+    fn grow(&mut self, end: usize) {
+        const AHEAD: usize = 4096;
+        self.batch.truncate(self.filled);
+        self.batch.reserve(end - self.filled);
+        self.batch.resize(self.batch.capacity().min(end + AHEAD), 0);
     }
 
     /// Appends a record that was read, at its own offset.
@@ -286,13 +268,15 @@ impl BatchBuilder {
     }
 
     /// Records appended so far.
+    #[inline]
     pub fn count(&self) -> i32 {
         self.header.count
     }
 
     /// Bytes of the batch so far, uncompressed, header included.
+    #[inline]
     pub fn size(&self) -> usize {
-        self.batch.len().max(HEADER_SIZE)
+        self.filled.max(HEADER_SIZE)
     }
 
     /// The batch, compressed with a compressor made for it. See [`BatchBuilder::build_with`].
@@ -315,9 +299,7 @@ impl BatchBuilder {
             self.header.last_offset_delta = delta;
         }
         let codec = self.header.compression().expect("RECORDS-15: builders set only codecs that exist");
-        if self.batch.is_empty() {
-            self.batch.resize(HEADER_SIZE, 0);
-        }
+        self.batch.resize(self.size(), 0);
         let mut batch = match codec {
             Compression::None => self.batch,
             _ => {

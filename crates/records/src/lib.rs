@@ -25,4 +25,4 @@ pub use compress::{Compressor, DecompressError, Decompressor};
 pub use control::ControlRecord;
 pub use coordinator::Moment;
 pub use entry::{Entry, EntryError};
-pub use record::{Header, Headers, Record, RecordError, RecordIter};
+pub use record::{Header, Headers, Record, RecordCursor, RecordError, RecordIter};

@@ -109,7 +109,10 @@ pub fn size_of_u32(value: u32) -> usize {
 /// Bytes [`write_u64`] takes for `value`.
 #[inline]
 pub fn size_of_u64(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
+    if value < 0x80 {
+        return 1;
+    }
+    (64 - value.leading_zeros() as usize).div_ceil(7)
 }
 
 /// Bytes [`write_i32`] takes for `value`.

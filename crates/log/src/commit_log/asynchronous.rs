@@ -75,10 +75,9 @@ impl AsyncCommitLog {
 
     /// Unless somebody else has the log just now, or a buffer has to be written first.
     fn append_in_memory(&self, record: &NewRecord<'_>) -> Option<Offset> {
-        let mut writer = self.log.shared.writer.try_lock()?;
-        let writer = writer.as_mut()?;
-        let offset = writer.append_in_memory(record)?;
-        writer.tell(&self.log.shared.grown);
+        let mut intake = self.log.shared.intake.try_lock()?;
+        let offset = intake.collect(record)?;
+        intake.tell(&self.log.shared.grown);
         Some(offset)
     }
 
@@ -129,7 +128,7 @@ impl AsyncRecords {
         loop {
             // It is held by the thread when a call before this one was given up.
             if let Some(record) = self.records.try_lock().and_then(|mut records| records.pop()) {
-                return Some(Ok(record));
+                return Some(record);
             }
             let records = self.records.clone();
             match self.threads.run(move || records.lock().read_on()).await {
@@ -152,26 +151,26 @@ impl AsyncRecords {
             (records.shared.clone(), records.next)
         };
         poll_fn(|context| {
-            let Some(mut writer) = shared.writer.try_lock() else {
+            let Some(mut intake) = shared.intake.try_lock() else {
                 // Somebody has it, and may be writing to the disk: the thread waits for that.
                 let (shared, waker) = (shared.clone(), context.waker().clone());
                 drop(self.threads.run(move || {
-                    drop(shared.writer.lock());
+                    drop(shared.intake.lock());
                     waker.wake();
                     Ok(())
                 }));
                 return Poll::Pending;
             };
-            match writer.as_mut() {
-                None => Poll::Ready(false),
-                Some(writer) if writer.end() > next => Poll::Ready(true),
-                Some(writer) => {
-                    if !writer.wakers.iter().any(|waker| waker.will_wake(context.waker())) {
-                        writer.wakers.push(context.waker().clone());
-                    }
-                    Poll::Pending
-                }
+            if intake.is_closed() {
+                return Poll::Ready(false);
             }
+            if intake.end() > next {
+                return Poll::Ready(true);
+            }
+            if !intake.wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+                intake.wakers.push(context.waker().clone());
+            }
+            Poll::Pending
         })
         .await
     }
@@ -262,7 +261,7 @@ mod tests {
             }
             assert!(records.next().await.is_none());
             // Whoever reads is through, or finds the log closed.
-            while log.blocking().shared.writer.lock().as_ref().unwrap().wakers.is_empty() {
+            while log.blocking().shared.intake.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }
             log.close().await.unwrap();

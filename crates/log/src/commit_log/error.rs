@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use ottla_records::Compression;
+
 use crate::dir::DirError;
 use crate::error::{AppendError, Error};
 
@@ -19,6 +21,12 @@ pub enum CommitLogError {
         path: PathBuf,
         /// What is there.
         what: String,
+    },
+    /// The log was to be compressed by a codec that this build leaves out.
+    #[error("this program was built without {codec}; turn on the feature of that name of ottla-log")]
+    CodecLeftOut {
+        /// The codec.
+        codec: Compression,
     },
     /// The record is larger than a segment may be.
     #[error("a record of {size} bytes is larger than a segment of {max} bytes; raise segment_bytes")]

@@ -3,10 +3,13 @@
 #[cfg(any(test, feature = "async"))]
 mod asynchronous;
 mod error;
+mod intake;
 #[cfg(any(test, feature = "async"))]
 mod jobs;
 mod options;
+mod queue;
 mod records;
+mod shared;
 mod tail;
 #[cfg(test)]
 mod tests;
@@ -15,15 +18,13 @@ mod writer;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ottla_records::Decompressor;
 use ottla_records::builder::NewRecord;
 use ottla_records::ids::{Offset, TimestampMs};
-use parking_lot::{Condvar, Mutex};
+use rustix::time::{ClockId, clock_gettime};
 
-use crate::dir::{CheckpointEntry, CheckpointKind, LogDir, PartitionDir};
-use crate::error::Error;
+use crate::dir::CheckpointKind;
 use crate::log::LoadReport;
 
 #[cfg(any(test, feature = "async"))]
@@ -31,8 +32,8 @@ pub use asynchronous::{AsyncCommitLog, AsyncRecords};
 pub use error::CommitLogError;
 pub use options::CommitLogOptions;
 pub use records::{CommitLogRecord, Records};
+use shared::Handle;
 pub use tail::Tail;
-use writer::Writer;
 
 /// An append-only log in a directory of its own. Clones are handles to the same log; the last one closes it.
 ///
@@ -53,22 +54,14 @@ use writer::Writer;
 /// ```
 #[derive(Debug, Clone)]
 pub struct CommitLog {
-    shared: Arc<Shared>,
+    shared: Arc<Handle>,
 }
 
-#[derive(Debug)]
-struct Shared {
-    dir: LogDir,
-    partition: PartitionDir,
-    report: LoadReport,
-    /// `None` once the log is closed.
-    writer: Mutex<Option<Writer>>,
-    /// There is something new for a [`Tail`].
-    grown: Condvar,
-}
-
+/// Each record asks for it: this is the quickest way to.
+#[inline]
 fn now_ms() -> TimestampMs {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+    let now = clock_gettime(ClockId::Realtime);
+    now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 
 impl CommitLog {
@@ -87,11 +80,10 @@ impl CommitLog {
 
     /// Appends a record with key, time and headers of its own.
     pub fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
-        self.with_writer(|writer| {
-            let offset = writer.append(record)?;
-            writer.tell(&self.shared.grown);
-            Ok(offset)
-        })
+        let mut intake = self.shared.intake.lock();
+        let offset = self.shared.append(&mut intake, record, false)?;
+        intake.tell(&self.shared.grown);
+        Ok(offset)
     }
 
     /// Appends many records, nothing of anybody else's between them. Returns their offsets; an error names the first
@@ -100,25 +92,26 @@ impl CommitLog {
         &self,
         records: impl IntoIterator<Item = NewRecord<'a>>,
     ) -> Result<Range<Offset>, CommitLogError> {
-        self.with_writer(|writer| {
-            let first = writer.end();
-            let appended = records.into_iter().try_for_each(|record| writer.append(&record).map(drop));
-            writer.tell(&self.shared.grown);
-            appended.map(|()| first..writer.end())
-        })
+        let (mut intake, mut first) = (self.shared.intake.lock(), None);
+        let appended = records.into_iter().try_for_each(|record| {
+            let offset = self.shared.append(&mut intake, &record, first.is_some())?;
+            first.get_or_insert(offset);
+            Ok(())
+        });
+        intake.tell(&self.shared.grown);
+        appended.map(|()| first.unwrap_or(intake.end())..intake.end())
     }
 
     /// Makes everything durable that was appended before. Returns the offset behind it. Whoever calls at the same time
     /// shares the disk's work.
     pub fn flush(&self) -> Result<Offset, CommitLogError> {
-        let (work, end) = self.with_writer(|writer| {
-            writer.write()?;
-            Ok((writer.log.flush_work()?, writer.end()))
+        let (work, end) = self.shared.with_writer(|writer| {
+            self.shared.write_all(writer)?;
+            Ok((writer.log.flush_work()?, writer.log.log_end()))
         })?;
         let Some(work) = work else { return Ok(end) };
         let flushed = self.shared.dir.flusher().flush(work)?;
-        // Otherwise it was closed meanwhile, which flushes too.
-        if let Some(writer) = self.shared.writer.lock().as_mut() {
+        let noted = self.shared.with_writer(|writer| {
             writer.log.flushed(&flushed, now_ms());
             let segment = writer.log.segments().last().map_or(0, |(base, _)| base);
             // After a crash all from here on is read again: once a segment is near enough.
@@ -126,8 +119,13 @@ impl CommitLog {
                 self.shared.checkpoint(CheckpointKind::RecoveryPoint, writer.log.recovery_point())?;
                 writer.checkpointed = segment;
             }
+            Ok(())
+        });
+        match noted {
+            // It was closed meanwhile, which flushes too.
+            Ok(()) | Err(CommitLogError::Closed) => Ok(end),
+            Err(error) => Err(error),
         }
-        Ok(end)
     }
 
     /// The records from this offset on, up to the end that the log has when it is reached. Below the
@@ -138,10 +136,10 @@ impl CommitLog {
 
     /// The records from the first one on that is of this time or later, in milliseconds since 1970.
     pub fn read_since(&self, timestamp_ms: TimestampMs) -> Result<Records, CommitLogError> {
-        let from = self.with_writer(|writer| {
-            writer.write()?;
+        let from = self.shared.with_writer(|writer| {
+            self.shared.write_all(writer)?;
             let found = writer.log.offset_for_timestamp(timestamp_ms, &mut Decompressor::new())?;
-            Ok(found.map_or(writer.end(), |found| found.offset))
+            Ok(found.map_or(writer.log.log_end(), |found| found.offset))
         })?;
         Ok(self.read(from))
     }
@@ -153,27 +151,28 @@ impl CommitLog {
 
     /// Offset of the first record.
     pub fn start(&self) -> Result<Offset, CommitLogError> {
-        self.with_writer(|writer| Ok(writer.log.log_start()))
+        self.shared.with_writer(|writer| Ok(writer.log.log_start()))
     }
 
     /// The offset that the next record gets.
     pub fn end(&self) -> Result<Offset, CommitLogError> {
-        self.with_writer(|writer| Ok(writer.end()))
+        let intake = self.shared.intake.lock();
+        if intake.is_closed() { Err(CommitLogError::Closed) } else { Ok(intake.end()) }
     }
 
     /// Deletes what the limits of [`CommitLogOptions`] do not keep, in whole segments. It happens by itself whenever a
     /// segment is complete; this is for a log that nobody writes to. Returns how many went.
     pub fn retain(&self) -> Result<usize, CommitLogError> {
-        self.with_writer(|writer| {
-            writer.write()?;
+        self.shared.with_writer(|writer| {
+            self.shared.write_all(writer)?;
             writer.retain()
         })
     }
 
     /// Takes the records before this offset out of the log, durably; their files go when whole segments are free.
     pub fn delete_before(&self, offset: Offset) -> Result<(), CommitLogError> {
-        self.with_writer(|writer| {
-            writer.write()?;
+        self.shared.with_writer(|writer| {
+            self.shared.write_all(writer)?;
             if writer.log.delete_records_before(offset)? {
                 self.shared.checkpoint(CheckpointKind::LogStart, offset)?;
                 writer.retain()?;
@@ -191,49 +190,5 @@ impl CommitLog {
     /// whether it has worked.
     pub fn close(self) -> Result<(), CommitLogError> {
         self.shared.close()
-    }
-
-    fn with_writer<T>(
-        &self,
-        act: impl FnOnce(&mut Writer) -> Result<T, CommitLogError>,
-    ) -> Result<T, CommitLogError> {
-        self.shared.with_writer(act)
-    }
-}
-
-impl Shared {
-    fn with_writer<T>(
-        &self,
-        act: impl FnOnce(&mut Writer) -> Result<T, CommitLogError>,
-    ) -> Result<T, CommitLogError> {
-        act(self.writer.lock().as_mut().ok_or(CommitLogError::Closed)?)
-    }
-
-    fn checkpoint(&self, kind: CheckpointKind, offset: Offset) -> Result<(), Error> {
-        let PartitionDir { topic, partition, .. } = &self.partition;
-        let entry = CheckpointEntry { topic: topic.as_str().into(), partition: *partition, offset };
-        self.dir.write_checkpoint(kind, [entry])
-    }
-
-    fn close(&self) -> Result<(), CommitLogError> {
-        let mut guard = self.writer.lock();
-        let Some(writer) = guard.as_mut() else { return Ok(()) };
-        // What cannot be written now stays, for another try.
-        writer.write()?;
-        let end = writer.end();
-        let mut writer = guard.take().expect("LOG-30: it was there a moment ago");
-        drop(guard);
-        self.grown.notify_all();
-        writer.wakers.drain(..).for_each(std::task::Waker::wake);
-        writer.log.close()?;
-        self.dir.mark_clean_shutdown(0)?;
-        Ok(self.checkpoint(CheckpointKind::RecoveryPoint, end)?)
-    }
-}
-
-impl Drop for Shared {
-    fn drop(&mut self) {
-        // The next start finds out what is there.
-        let _ = self.close();
     }
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_records::Compression;
-use parking_lot::{Condvar, Mutex};
 
+use super::shared::{Handle, Shared};
 use super::writer::Writer;
-use super::{CommitLog, CommitLogError, Shared, now_ms};
+use super::{CommitLog, CommitLogError, now_ms};
 use crate::config::LogConfig;
 use crate::dir::{CheckpointKind, DirError, DirKind, DirOptions, LogDir, PartitionDir};
 use crate::log::{LoadReport, Log, OpenOptions};
@@ -59,8 +59,9 @@ impl CommitLogOptions {
         self
     }
 
-    /// Records are collected up to so many bytes before they are written to the file: with 0, each append writes, and
-    /// what was appended outlives the process even if nobody has flushed it.
+    /// Records are collected up to so many bytes, and then written while the next ones come in: half a megabyte of them may
+    /// wait for a slow disk. With 0, each append writes, and what was appended outlives the process even if nobody has
+    /// flushed it.
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> CommitLogOptions {
         self.buffer_bytes = bytes.min(16 << 20);
@@ -77,10 +78,16 @@ impl CommitLogOptions {
     /// Opens the log in this directory, which is made if it is not there. After a crash its end is checked, and cut off
     /// at the first batch that is not whole.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
+        if !self.compression.is_built_in() {
+            return Err(CommitLogError::CodecLeftOut { codec: self.compression });
+        }
         let path = path.as_ref();
         let made = std::fs::create_dir_all(path);
         made.map_err(|source| DirError::Io { path: path.to_owned(), source })?;
-        let dir = LogDir::open(path, DirOptions::default())?;
+        self.open_in(LogDir::open(path, DirOptions::default())?)
+    }
+
+    pub(super) fn open_in(&self, dir: LogDir) -> Result<CommitLog, CommitLogError> {
         let partition = partition_in(&dir)?;
         let clean = dir.clean_shutdown()?.is_some();
         let checkpoint = |kind| {
@@ -102,10 +109,10 @@ impl CommitLogOptions {
         // From here on, until it is closed, a crash is a crash.
         dir.forget_clean_shutdown()?;
         let partition = partition.unwrap_or_else(|| PartitionDir::current(NAME, 0));
-        let writer = Writer::new(log, self.buffer_bytes, self.compression);
-        let shared =
-            Shared { dir, partition, report, writer: Mutex::new(Some(writer)), grown: Condvar::new() };
-        Ok(CommitLog { shared: Arc::new(shared) })
+        let buffer_bytes = self.buffer_bytes.min(self.config.segment_bytes as usize / 2);
+        let collect = (buffer_bytes, self.compression);
+        let shared = Shared::new(dir, partition, report, Writer::new(log), collect);
+        Ok(CommitLog { shared: Arc::new(Handle(Arc::new(shared))) })
     }
 }
 

@@ -1,16 +1,19 @@
 //! Reading record by record.
 
+use std::fmt::Display;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_records::ids::{Offset, TimestampMs};
-use ottla_records::{Batch, Compression, Decompressor, RecordIter};
+use ottla_records::{Batch, Compression, Decompressor, HEADER_SIZE, Record, RecordCursor};
 
-use super::{CommitLogError, Shared};
+use super::CommitLogError;
+use super::shared::{Handle, Shared};
 use crate::error::Error;
 use crate::log::ReadUpTo;
 
-/// Bytes that are read at once.
-const CHUNK_BYTES: usize = 1 << 20;
+/// Bytes that are read at once: a processor's cache has room for them while they are checked and handed out.
+const CHUNK_BYTES: usize = 256 << 10;
 /// The most that a batch may become when it is decompressed: more than a writer collects.
 const MOST_BYTES: usize = 1 << 30;
 
@@ -71,74 +74,143 @@ impl CommitLogRecord {
 }
 
 /// The records of a log from an offset on, up to its end. After an error it ends.
+///
+/// As an iterator it hands out records that may be kept. [`Records::next_borrowed`] is for who looks at one after the other.
 #[derive(Debug)]
 pub struct Records {
-    pub(super) shared: Arc<Shared>,
-    /// The next record to be handed out is at this offset or behind it.
+    pub(super) shared: Arc<Handle>,
+    /// Behind the last batch that was opened; the record that was asked for, before there was one.
     pub(super) next: Offset,
-    /// Batches that were read, and how far they were taken apart.
+    /// What was read last, in its first `filled` bytes. Nobody else has it once its records are dropped; then it is
+    /// read into again.
     chunk: Arc<Vec<u8>>,
+    filled: usize,
+    /// Where the next batch begins in it.
     position: usize,
-    /// The records of the last batch, the first one last.
-    batch: Vec<(Offset, TimestampMs, Parts)>,
-    /// Where the parts of these lie.
-    bytes: Arc<Vec<u8>>,
+    /// The records to come of the open batch, and where they lie: in the chunk, or `unpacked` if it is compressed.
+    cursor: RecordCursor,
+    body: Range<usize>,
+    is_unpacked: bool,
+    unpacked: Arc<Vec<u8>>,
     decompressor: Decompressor,
     has_failed: bool,
 }
 
 impl Records {
-    pub(super) fn new(shared: Arc<Shared>, from: Offset) -> Records {
+    pub(super) fn new(shared: Arc<Handle>, from: Offset) -> Records {
         Records {
             shared,
             next: from,
             chunk: Arc::default(),
+            filled: 0,
             position: 0,
-            batch: Vec::new(),
-            bytes: Arc::default(),
+            cursor: RecordCursor::default(),
+            body: 0..0,
+            is_unpacked: false,
+            unpacked: Arc::default(),
             decompressor: Decompressor::new(),
             has_failed: false,
         }
     }
 
-    /// Takes the next batch apart. Returns whether there was one.
+    /// The next record, as it lies in what was read: nothing is copied or counted for it.
+    ///
+    /// ```
+    /// # use ottla_log::{CommitLog, CommitLogError};
+    /// # fn count(log: &CommitLog) -> Result<usize, CommitLogError> {
+    /// let mut records = log.read(0);
+    /// let mut bytes = 0;
+    /// while let Some(record) = records.next_borrowed() {
+    ///     bytes += record?.value.unwrap_or_default().len();
+    /// }
+    /// # Ok(bytes)
+    /// # }
+    /// ```
+    #[inline]
+    pub fn next_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
+        match self.read_on() {
+            Ok(true) => self.pop_borrowed(),
+            Ok(false) => None,
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    /// The next record of the open batch.
+    #[inline]
+    fn pop_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
+        if self.cursor.left() == 0 {
+            return None;
+        }
+        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk };
+        match self.cursor.next(&bytes[self.body.clone()])? {
+            Ok(record) => Some(Ok(record)),
+            Err(error) => {
+                self.has_failed = true;
+                Some(Err(corrupt(&self.shared, self.next - 1, &error)))
+            }
+        }
+    }
+
+    /// The same to be kept.
+    #[inline]
+    pub(super) fn pop(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
+        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk }.clone();
+        let record = match self.pop_borrowed()? {
+            Ok(record) => record,
+            Err(error) => return Some(Err(error)),
+        };
+        let span = |part| Span::of(part, &bytes);
+        let headers = record.headers.iter().map(|header| (span(header.key), header.value.map(span)));
+        let parts =
+            Parts { key: record.key.map(span), value: record.value.map(span), headers: headers.collect() };
+        Some(Ok(CommitLogRecord { offset: record.offset, timestamp_ms: record.timestamp, bytes, parts }))
+    }
+
+    /// Reads on if everything that was read is handed out. Returns whether there is a next record.
+    #[inline]
+    pub(super) fn read_on(&mut self) -> Result<bool, CommitLogError> {
+        if self.cursor.left() > 0 {
+            return Ok(true);
+        }
+        if self.has_failed {
+            return Ok(false);
+        }
+        self.advance().inspect_err(|_| self.has_failed = true)
+    }
+
+    /// Opens the next batch that has something. Returns whether there was one.
     fn advance(&mut self) -> Result<bool, CommitLogError> {
         loop {
-            match Batch::parse(&self.chunk[self.position..]) {
+            match Batch::parse(&self.chunk[self.position..self.filled]) {
                 Ok(batch) => {
-                    let size = batch.size_in_bytes();
-                    let corrupt = |reason: String| {
-                        let path = self.shared.dir.partition_path(&self.shared.partition);
-                        Error::corrupt(&path, 0, format!("batch at offset {}: {reason}", batch.base_offset))
-                    };
-                    batch.verify().map_err(|error| corrupt(error.to_string()))?;
-                    self.bytes = match batch.compression() {
-                        Some(Compression::None) => self.chunk.clone(),
-                        _ => {
-                            let body = self.decompressor.body(&batch, MOST_BYTES);
-                            Arc::new(body.map_err(|error| corrupt(error.to_string()))?.to_vec())
+                    let corrupt = |error: &dyn Display| corrupt(&self.shared, batch.base_offset, error);
+                    batch.verify().map_err(|error| corrupt(&error))?;
+                    self.is_unpacked = batch.compression() != Some(Compression::None);
+                    let end = self.position + batch.size_in_bytes();
+                    self.body = self.position + HEADER_SIZE..end;
+                    if self.is_unpacked {
+                        let body = self.decompressor.body(&batch, MOST_BYTES);
+                        let body = body.map_err(|error| corrupt(&error))?;
+                        self.body = 0..body.len();
+                        match Arc::get_mut(&mut self.unpacked) {
+                            Some(unpacked) => body.clone_into(unpacked),
+                            None => self.unpacked = Arc::new(body.to_vec()),
                         }
-                    };
-                    let body = match batch.compression() {
-                        Some(Compression::None) => batch.body(),
-                        _ => &self.bytes,
-                    };
-                    for record in RecordIter::new(batch.header(), body) {
-                        let record = record.map_err(|error| corrupt(error.to_string()))?;
-                        if record.offset < self.next {
-                            continue;
-                        }
-                        let span = |part| Span::of(part, &self.bytes);
-                        let headers =
-                            record.headers.iter().map(|h| (span(h.key), h.value.map(span))).collect();
-                        let parts =
-                            Parts { key: record.key.map(span), value: record.value.map(span), headers };
-                        self.batch.push((record.offset, record.timestamp, parts));
                     }
-                    self.batch.reverse();
+                    let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk };
+                    let mut cursor = RecordCursor::new(batch.header());
+                    // The first batch may have records in front of the one that was asked for.
+                    let mut ahead = cursor.clone();
+                    while let Some(record) = ahead.next(&bytes[self.body.clone()]) {
+                        if record.map_err(|error| corrupt(&error))?.offset >= self.next {
+                            break;
+                        }
+                        cursor = ahead.clone();
+                    }
                     self.next = self.next.max(batch.next_offset());
-                    self.position += size;
-                    if !self.batch.is_empty() {
+                    self.position = end;
+                    self.cursor = cursor;
+                    if self.cursor.left() > 0 {
                         return Ok(true);
                     }
                 }
@@ -148,12 +220,7 @@ impl Records {
                         return Ok(false);
                     }
                 }
-                Err(error) => {
-                    let path = self.shared.dir.partition_path(&self.shared.partition);
-                    return Err(
-                        Error::corrupt(&path, 0, format!("near offset {}: {error}", self.next)).into()
-                    );
-                }
+                Err(error) => return Err(corrupt(&self.shared, self.next, &error)),
             }
         }
     }
@@ -163,43 +230,39 @@ impl Records {
         let next = self.next;
         let slice = self.shared.with_writer(|writer| {
             if writer.log.log_end() <= next {
-                writer.write()?;
+                self.shared.write_all(writer)?;
             }
             Ok(writer.log.read(next, CHUNK_BYTES, true, ReadUpTo::LogEnd)?.slice)
         })?;
-        let read = slice.to_vec();
+        (self.position, self.filled) = (0, slice.len());
+        if slice.is_empty() {
+            return Ok(false);
+        }
+        if Arc::get_mut(&mut self.chunk).is_none_or(|chunk| chunk.len() < slice.len()) {
+            self.chunk = Arc::new(vec![0; slice.len().next_power_of_two()]);
+        }
+        let chunk = Arc::get_mut(&mut self.chunk).expect("LOG-31: nobody else has it");
         let path = || self.shared.dir.partition_path(&self.shared.partition);
-        self.chunk = Arc::new(read.map_err(|source| Error::io("read", &path(), source))?);
-        self.position = 0;
-        Ok(!self.chunk.is_empty())
+        let read = slice.read_at(0, &mut chunk[..slice.len()]);
+        read.map_err(|source| Error::io("read", &path(), source))?;
+        Ok(true)
     }
 }
 
-impl Records {
-    /// The next record, if it was read already.
-    pub(super) fn pop(&mut self) -> Option<CommitLogRecord> {
-        let (offset, timestamp_ms, parts) = self.batch.pop()?;
-        Some(CommitLogRecord { offset, timestamp_ms, bytes: self.bytes.clone(), parts })
-    }
-
-    /// Reads on if everything that was read is handed out. Returns whether there is a next record.
-    pub(super) fn read_on(&mut self) -> Result<bool, CommitLogError> {
-        if !self.batch.is_empty() || self.has_failed {
-            return Ok(!self.has_failed);
-        }
-        self.advance().inspect_err(|_| {
-            self.has_failed = true;
-            self.batch.clear();
-        })
-    }
+/// That there is something wrong with the batch at this offset.
+#[cold]
+fn corrupt(shared: &Shared, offset: Offset, error: &dyn Display) -> CommitLogError {
+    let path = shared.dir.partition_path(&shared.partition);
+    Error::corrupt(&path, 0, format!("batch with offset {offset}: {error}")).into()
 }
 
 impl Iterator for Records {
     type Item = Result<CommitLogRecord, CommitLogError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match self.read_on() {
-            Ok(true) => self.pop().map(Ok),
+            Ok(true) => self.pop(),
             Ok(false) => None,
             Err(error) => Some(Err(error)),
         }

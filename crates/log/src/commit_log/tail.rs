@@ -28,27 +28,22 @@ impl Tail {
                 record => return record,
             }
             let shared = &self.records.shared;
-            let mut guard = shared.writer.lock();
-            while guard.as_ref().is_some_and(|writer| writer.end() <= self.records.next) {
-                let wait = |by: isize, guard: &mut Option<super::Writer>| {
-                    if let Some(writer) = guard {
-                        writer.waiting = writer.waiting.saturating_add_signed(by);
-                    }
-                };
-                wait(1, &mut guard);
+            let mut intake = shared.intake.lock();
+            while !intake.is_closed() && intake.end() <= self.records.next {
+                intake.waiting += 1;
                 let is_late = match deadline {
-                    Some(deadline) => shared.grown.wait_until(&mut guard, deadline).timed_out(),
+                    Some(deadline) => shared.grown.wait_until(&mut intake, deadline).timed_out(),
                     None => {
-                        shared.grown.wait(&mut guard);
+                        shared.grown.wait(&mut intake);
                         false
                     }
                 };
-                wait(-1, &mut guard);
+                intake.waiting -= 1;
                 if is_late {
                     return Ok(None);
                 }
             }
-            if guard.is_none() {
+            if intake.is_closed() {
                 return Ok(None);
             }
         }

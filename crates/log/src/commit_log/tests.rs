@@ -1,5 +1,7 @@
 //! What an owner sees: everything appended comes back, whoever reads, however it ended.
 
+mod trouble;
+
 use std::time::Duration;
 
 use ottla_records::random::Random;
@@ -7,6 +9,7 @@ use ottla_records::{Compression, Header, NewRecord};
 use tempfile::tempdir;
 
 use super::*;
+use crate::error::Error;
 
 fn values(log: &CommitLog, from: Offset) -> Vec<String> {
     let value = |record: Result<CommitLogRecord, _>| {
@@ -156,4 +159,15 @@ fn what_cannot_be_is_refused_with_its_reason() {
     std::fs::write(node.path().join("meta.properties"), "version=1\nnode.id=1\ncluster.id=x\n").unwrap();
     let error = CommitLog::open(node.path()).unwrap_err().to_string();
     assert!(error.contains("a Kafka node") && error.ends_with("a directory of its own"), "{error}");
+}
+
+#[cfg(not(feature = "zstd"))]
+#[test]
+fn a_codec_that_is_left_out_is_refused_before_anything_is_written() {
+    let place = tempdir().unwrap();
+    let path = place.path().join("log");
+    let error =
+        CommitLogOptions::default().compression(Compression::Zstd).open(&path).unwrap_err().to_string();
+    assert!(error.starts_with("this program was built without zstd"), "{error}");
+    assert!(!path.exists());
 }

@@ -202,6 +202,11 @@ impl LogDir {
         LogDir { is_patient: true, ..self.clone() }
     }
 
+    /// Whether what is written through this waits for room.
+    pub(crate) fn is_patient(&self) -> bool {
+        self.is_patient
+    }
+
     /// The same directory without that patience.
     #[must_use]
     pub fn impatient(&self) -> LogDir {

@@ -176,6 +176,26 @@ impl Log {
         partition: &PartitionDir,
         options: &OpenOptions,
     ) -> Result<(Log, LoadReport), Error> {
+        if !dir.is_patient() {
+            return Log::open_in(dir, partition, options);
+        }
+        // Nobody makes room on a disk whose node does not start: what can wait in memory does.
+        match Log::open_in(&dir.impatient(), partition, options) {
+            Err(Error::DiskFull { .. }) => Log::open_in(dir, partition, options),
+            opened => {
+                let (mut log, report) = opened?;
+                log.dir = dir.clone();
+                log.segments.iter().for_each(|segment| segment.close(segment.place(dir, &log.path)));
+                Ok((log, report))
+            }
+        }
+    }
+
+    fn open_in(
+        dir: &LogDir,
+        partition: &PartitionDir,
+        options: &OpenOptions,
+    ) -> Result<(Log, LoadReport), Error> {
         dir.check()?;
         let path = dir.partition_path(partition);
         let mut report = LoadReport::default();

@@ -225,7 +225,7 @@ fn a_slice_outlives_its_segment() {
     let bench = Bench::new(LogConfig { segment_bytes: 2000, ..LogConfig::default() });
     let mut log = bench.create();
     fill(&mut log, 20, 5);
-    let slice = log.read(0, usize::MAX, true, ReadUpTo::LogEnd).unwrap().slice;
+    let mut slice = log.read(0, usize::MAX, true, ReadUpTo::LogEnd).unwrap().slice;
     let before = slice.to_vec().unwrap();
     log.truncate_fully(500, NOW).unwrap();
     log.dir().remove_doomed(i64::MAX).unwrap();
@@ -233,6 +233,10 @@ fn a_slice_outlives_its_segment() {
     assert_eq!(slice.to_vec().unwrap(), before);
     assert!(slice.read_at(before.len(), &mut [0]).is_err());
     assert_eq!(slice.truncated(10).to_vec().unwrap(), before[..10]);
+    slice.advance(10);
+    assert_eq!(slice.to_vec().unwrap(), before[10..]);
+    slice.advance(usize::MAX);
+    assert!(slice.is_empty());
 }
 
 #[test]

@@ -13,14 +13,14 @@
 //! A record that is handed out is sound to its last byte, headers included. Headers keep their order, and
 //! headers with equal keys stay apart.
 
+mod iter;
 mod passing;
 mod skim;
 
-use crate::batch::BatchHeader;
-use crate::ids::{NO_SEQUENCE, Offset, Sequence, TimestampMs, add_sequence};
+use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::varint;
-use crate::{Batch, Compression, TimestampType};
 
+pub use iter::{RecordCursor, RecordIter};
 pub(crate) use passing::{Passing, Unread};
 pub(crate) use skim::{Skimmed, skim_record};
 
@@ -69,6 +69,14 @@ pub enum RecordFault {
     TrailingBytes {
         /// Bytes left.
         left: usize,
+    },
+    /// The record is longer than the topic allows.
+    #[error("invalid record size {size}: it exceeds the configured maximum record size of {max}")]
+    TooLarge {
+        /// The record's length field.
+        size: usize,
+        /// The limit.
+        max: usize,
     },
 }
 
@@ -173,7 +181,7 @@ impl<'a> Iterator for HeaderIter<'a> {
 impl ExactSizeIterator for HeaderIter<'_> {}
 
 /// A record as it lies in the batch: deltas instead of absolute numbers.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RawRecord<'a> {
     pub(crate) attributes: i8,
     pub(crate) timestamp_delta: i64,
@@ -186,6 +194,17 @@ pub(crate) struct RawRecord<'a> {
 /// Reads the record at `*at` and moves `*at` behind it; the whole record is checked.
 #[inline]
 pub(crate) fn read_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, RecordFault> {
+    match skim::Short::find(body, *at) {
+        Some(short) => {
+            *at = short.end;
+            Ok(short.read(body))
+        }
+        None => read_any_record(body, at),
+    }
+}
+
+/// As [`read_record`], without a short way for short records.
+fn read_any_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, RecordFault> {
     let size = varint::read_i32(body, at).map_err(|_| RecordFault::Overrun)?;
     let left = body.len() - *at;
     // A negative size becomes huge as an unsigned number, so one comparison is enough.
@@ -207,6 +226,13 @@ pub(crate) fn read_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecor
         return Err(RecordFault::Slack { size: record.len(), read: pos });
     }
     Ok(RawRecord { attributes, timestamp_delta, offset_delta, key, value, headers })
+}
+
+/// Reads the length field at `*at` and moves `*at` behind it; the record may have as many bytes as `max`.
+pub(crate) fn record_size(body: &[u8], at: &mut usize, max: usize) -> Result<usize, RecordFault> {
+    let size = varint::read_i32(body, at).map_err(|_| RecordFault::Overrun)?;
+    let size = usize::try_from(size).map_err(|_| RecordFault::BadSize { size, left: body.len() - *at })?;
+    if size > max { Err(RecordFault::TooLarge { size, max }) } else { Ok(size) }
 }
 
 #[inline]
@@ -241,90 +267,4 @@ fn read_header<'a>(record: &'a [u8], pos: &mut usize) -> Result<Header<'a>, Reco
     let key = record[*pos..].get(..size as usize).ok_or(RecordFault::Overrun)?;
     *pos += size as usize;
     Ok(Header { key, value: read_nullable(record, pos)? })
-}
-
-/// Iterates over the records of one batch; ends after the batch's count or the first unsound record.
-///
-/// As in Kafka, the last record comes out only if nothing lies behind it.
-#[derive(Debug, Clone)]
-pub struct RecordIter<'a> {
-    body: &'a [u8],
-    at: usize,
-    index: i32,
-    count: i32,
-    failed: bool,
-    base_offset: Offset,
-    base_timestamp: TimestampMs,
-    base_sequence: Sequence,
-    append_time: Option<TimestampMs>,
-}
-
-impl<'a> RecordIter<'a> {
-    /// The records in `body`, which is the plain or decompressed body of the batch that `header` belongs to.
-    pub fn new(header: &BatchHeader, body: &'a [u8]) -> RecordIter<'a> {
-        let append_time =
-            (header.timestamp_type() == TimestampType::LogAppendTime).then_some(header.max_timestamp);
-        RecordIter {
-            body,
-            at: 0,
-            index: 0,
-            count: header.count,
-            failed: false,
-            base_offset: header.base_offset,
-            base_timestamp: header.base_timestamp,
-            base_sequence: header.base_sequence,
-            append_time,
-        }
-    }
-
-    fn read(&mut self) -> Result<Option<Record<'a>>, RecordFault> {
-        if self.index >= self.count {
-            return match (self.count, self.body.len() - self.at) {
-                (count, _) if count < 0 => Err(RecordFault::BadCount { count }),
-                (_, 0) => Ok(None),
-                (_, left) => Err(RecordFault::TrailingBytes { left }),
-            };
-        }
-        let start = self.at;
-        let raw = read_record(self.body, &mut self.at)?;
-        if self.index + 1 == self.count && self.at != self.body.len() {
-            return Err(RecordFault::TrailingBytes { left: self.body.len() - self.at });
-        }
-        self.index += 1;
-        Ok(Some(Record {
-            attributes: raw.attributes,
-            offset: self.base_offset.wrapping_add(i64::from(raw.offset_delta)),
-            timestamp: self.append_time.unwrap_or(self.base_timestamp.wrapping_add(raw.timestamp_delta)),
-            sequence: match self.base_sequence {
-                base if base >= 0 => add_sequence(base, raw.offset_delta),
-                _ => NO_SEQUENCE,
-            },
-            key: raw.key,
-            value: raw.value,
-            headers: raw.headers,
-            size_in_bytes: self.at - start,
-        }))
-    }
-}
-
-impl<'a> Iterator for RecordIter<'a> {
-    type Item = Result<Record<'a>, RecordError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.failed {
-            return None;
-        }
-        self.read()
-            .map_err(|fault| RecordError { index: self.index, fault })
-            .inspect_err(|_| self.failed = true)
-            .transpose()
-    }
-}
-
-impl<'a> Batch<'a> {
-    /// The records of a batch that is not compressed; `None` if it is: see
-    /// [`Decompressor::records`](crate::compress::Decompressor::records), which reads both.
-    pub fn plain_records(&self) -> Option<RecordIter<'a>> {
-        (self.compression() == Some(Compression::None)).then(|| RecordIter::new(self.header(), self.body()))
-    }
 }

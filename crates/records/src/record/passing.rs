@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 
 use super::skim::Skimmed;
-use super::{RecordError, RecordFault, skim_record};
+use super::{RecordError, RecordFault, record_size, skim_record};
 use crate::compress::{DecompressError, pieces};
 use crate::{Batch, Compression, varint};
 
@@ -15,6 +15,8 @@ pub(crate) struct Passing<'a> {
     codec: Compression,
     reader: BufReader<Box<dyn Read + 'a>>,
     index: i32,
+    /// Most bytes of a record.
+    max: Option<usize>,
 }
 
 /// Why a record cannot be told.
@@ -37,7 +39,12 @@ impl From<RecordFault> for Fault {
 impl<'a> Passing<'a> {
     pub(crate) fn new(batch: &Batch<'a>, codec: Compression) -> Passing<'a> {
         let reader = BufReader::with_capacity(PIECE_BYTES, pieces::reader(codec, batch.body()));
-        Passing { codec, reader, index: 0 }
+        Passing { codec, reader, index: 0, max: None }
+    }
+
+    /// A longer record is a fault.
+    pub(crate) fn within(self, max: Option<usize>) -> Passing<'a> {
+        Passing { max, ..self }
     }
 
     /// The next record.
@@ -70,15 +77,20 @@ impl<'a> Passing<'a> {
     }
 
     fn next(&mut self) -> Result<Skimmed, Fault> {
-        let mut size = 0;
+        let (mut size, max) = (0, self.max);
+        let piece = self.buffered()?;
         // Nearly every record lies in one piece.
-        if let Ok(skimmed) = skim_record(self.buffered()?, &mut size) {
+        if let Ok(skimmed) = skim_record(piece, &mut size) {
+            max.map(|max| record_size(piece, &mut 0, max)).transpose()?;
             self.reader.consume(size);
             return Ok(skimmed);
         }
         let mut boundless = u64::MAX;
         let size = self.number(&mut boundless)?;
         let left = &mut u64::try_from(size).map_err(|_| RecordFault::Overrun)?;
+        if let Some(max) = max.filter(|max| *left > *max as u64) {
+            return Err(RecordFault::TooLarge { size: *left as usize, max }.into());
+        }
         self.byte(left)?;
         let (timestamp_delta, offset_delta) = (self.number(left)?, self.number(left)?);
         let has_key = self.pass(left)?;

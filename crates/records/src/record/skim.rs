@@ -1,6 +1,7 @@
-//! Walking over records whose contents nobody wants: what the check of every produced batch does.
+//! Records with short numbers, which nearly all are, and records whose contents nobody wants: what the check of every produced
+//! batch does.
 
-use super::{RecordFault, read_record};
+use super::{Headers, RawRecord, RecordFault, read_any_record};
 
 /// What a check of a batch needs to know of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,17 +11,14 @@ pub(crate) struct Skimmed {
     pub(crate) has_key: bool,
 }
 
-/// As [`read_record`], for callers that want no contents.
-///
-/// Nearly all records have short numbers and no headers; these are checked to the last byte here with a
-/// handful of well predicted branches. All others go through [`read_record`].
+/// As [`read_record`](super::read_record), for callers that want no contents.
 #[inline]
 pub(crate) fn skim_record(body: &[u8], at: &mut usize) -> Result<Skimmed, RecordFault> {
-    if let Some((skimmed, end)) = skim_short(body, *at) {
-        *at = end;
-        return Ok(skimmed);
+    if let Some(short) = Short::find(body, *at) {
+        *at = short.end;
+        return Ok(short.skimmed());
     }
-    let record = read_record(body, at)?;
+    let record = read_any_record(body, at)?;
     Ok(Skimmed {
         timestamp_delta: record.timestamp_delta,
         offset_delta: record.offset_delta,
@@ -28,33 +26,73 @@ pub(crate) fn skim_record(body: &[u8], at: &mut usize) -> Result<Skimmed, Record
     })
 }
 
-/// Numbers of up to three bytes and no headers; anything else, sound or not, is `None`.
-#[inline]
-fn skim_short(body: &[u8], at: usize) -> Option<(Skimmed, usize)> {
-    // Four numbers of up to three bytes, and the attributes.
-    let window: &[u8; 16] = body.get(at..)?.first_chunk()?;
-    let mut pos = 0;
-    let size = short_number(window, &mut pos)?;
-    let end = at + pos + (size >> 1) as usize;
-    pos += 1;
-    let timestamp = short_number(window, &mut pos)?;
-    let offset = short_number(window, &mut pos)?;
-    let key = short_number(window, &mut pos)?;
-    let value_at = at + pos + length_of(key);
-    let window: &[u8; 4] = body.get(value_at..)?.first_chunk()?;
-    let mut pos = 0;
-    let value = short_number(window, &mut pos)?;
-    let count_at = value_at + pos + length_of(value);
-    // Nothing but the header count, 0, may be left of the record.
-    if size & 1 == 1 || count_at + 1 != end || body.get(count_at) != Some(&0) {
-        return None;
+/// Where the parts of a record lie whose numbers have up to three bytes, and which has no headers. It is checked to the last
+/// byte with a handful of well predicted branches.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Short {
+    attributes: u8,
+    timestamp: u32,
+    offset: u32,
+    /// Lengths are zig-zag, too: odd ones mean null.
+    key: u32,
+    key_at: usize,
+    value: u32,
+    value_at: usize,
+    /// Behind the record.
+    pub(super) end: usize,
+}
+
+impl Short {
+    /// The record at `at`; anything else, sound or not, is `None`.
+    #[inline]
+    pub(super) fn find(body: &[u8], at: usize) -> Option<Short> {
+        // Four numbers of up to three bytes, and the attributes.
+        let window: &[u8; 16] = body.get(at..)?.first_chunk()?;
+        let mut pos = 0;
+        let size = short_number(window, &mut pos)?;
+        let end = at + pos + (size >> 1) as usize;
+        let attributes = window[pos & 15];
+        pos += 1;
+        let timestamp = short_number(window, &mut pos)?;
+        let offset = short_number(window, &mut pos)?;
+        let key = short_number(window, &mut pos)?;
+        let key_at = at + pos;
+        let value_at = key_at + length_of(key);
+        let window: &[u8; 4] = body.get(value_at..)?.first_chunk()?;
+        let mut pos = 0;
+        let value = short_number(window, &mut pos)?;
+        let value_at = value_at + pos;
+        let count_at = value_at + length_of(value);
+        // Nothing but the header count, 0, may be left of the record.
+        if size & 1 == 1 || count_at + 1 != end || body.get(count_at) != Some(&0) {
+            return None;
+        }
+        Some(Short { attributes, timestamp, offset, key, key_at, value, value_at, end })
     }
-    let skimmed = Skimmed {
-        timestamp_delta: i64::from((timestamp >> 1) as i32 ^ -((timestamp & 1) as i32)),
-        offset_delta: (offset >> 1) as i32 ^ -((offset & 1) as i32),
-        has_key: key & 1 == 0,
-    };
-    Some((skimmed, end))
+
+    #[inline]
+    fn skimmed(&self) -> Skimmed {
+        Skimmed {
+            timestamp_delta: i64::from((self.timestamp >> 1) as i32 ^ -((self.timestamp & 1) as i32)),
+            offset_delta: (self.offset >> 1) as i32 ^ -((self.offset & 1) as i32),
+            has_key: self.key & 1 == 0,
+        }
+    }
+
+    /// The record with its contents, from the bytes in which it was found.
+    #[inline]
+    pub(super) fn read(self, body: &[u8]) -> RawRecord<'_> {
+        let part = |zigzag: u32, at: usize| (zigzag & 1 == 0).then(|| &body[at..at + length_of(zigzag)]);
+        let Skimmed { timestamp_delta, offset_delta, .. } = self.skimmed();
+        RawRecord {
+            attributes: self.attributes as i8,
+            timestamp_delta,
+            offset_delta,
+            key: part(self.key, self.key_at),
+            value: part(self.value, self.value_at),
+            headers: Headers::default(),
+        }
+    }
 }
 
 /// A still zig-zag number of one to three bytes. The mask spares a bounds check: `N` is a power of two and
@@ -136,7 +174,8 @@ mod tests {
                         let mut body = record(slack, numbers, 1 << 20, headers);
                         body.extend(vec![0; behind]);
                         let (mut at, mut skim_at) = (0, 0);
-                        let read = read_record(&body, &mut at).map(|record| Skimmed {
+                        let whole = read_any_record(&body, &mut at);
+                        let read = whole.map(|record| Skimmed {
                             timestamp_delta: record.timestamp_delta,
                             offset_delta: record.offset_delta,
                             has_key: record.key.is_some(),
@@ -146,8 +185,8 @@ mod tests {
                             assert_eq!(at, skim_at);
                             sound += 1;
                         }
-                        if let Some((skimmed, end)) = skim_short(&body, 0) {
-                            assert_eq!((Ok(skimmed), end), (read, at));
+                        if let Some(found) = Short::find(&body, 0) {
+                            assert_eq!((Ok(found.read(&body)), found.end), (whole, at));
                             short += 1;
                         }
                     }
@@ -165,7 +204,7 @@ mod tests {
             let body = &body[..cut];
             let (mut at, mut skim_at) = (0, 0);
             loop {
-                let read = read_record(body, &mut at).map(|record| record.offset_delta);
+                let read = read_any_record(body, &mut at).map(|record| record.offset_delta);
                 let skimmed = skim_record(body, &mut skim_at).map(|record| record.offset_delta);
                 assert_eq!(skimmed, read, "{cut}");
                 if read.is_err() {

@@ -221,7 +221,7 @@ impl Compaction {
             },
         };
         self.covered = Some(covered);
-        while self.waiting.has_room() {
+        while self.waiting.has_room(self.dir.level()) {
             let group = self.next_group(covered);
             self.reading = group.start;
             if group.is_empty() {

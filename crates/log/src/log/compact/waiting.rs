@@ -1,7 +1,7 @@
 //! Segments that are written and not durable yet: the disk works on them while the next ones are written.
 //!
-//! Several get their names together, once all are durable: a file system that writes its journal keeps whoever changes names
-//! waiting.
+//! They get their names together, when all are durable: a file system that writes its journal, or gives room back, keeps whoever
+//! changes names waiting.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,11 +11,12 @@ use std::thread::{Builder, JoinHandle};
 use super::Rewritten;
 use crate::error::Error;
 use crate::fs::DiskFile;
+use crate::room::Level;
 
-/// So many bytes wait at most: they take room beside the segments that they replace.
-const WAITING_BYTES: u64 = 64 << 20;
+/// So many bytes wait at most: they take room beside the segments that they replace. One group of segments, where room is short.
+const WAITING_BYTES: u64 = 128 << 20;
 /// And so many groups of segments: whoever uses the log waits while they get their names.
-const WAITING_GROUPS: usize = 8;
+const WAITING_GROUPS: usize = 32;
 /// Threads that make files durable: a log and its two indexes at once, for which a file system writes its journal once.
 const THREADS: usize = 3;
 
@@ -36,9 +37,10 @@ enum Syncing {
 
 impl Waiting {
     /// Whether more may be written before those that wait get their names.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self, disk: Level) -> bool {
         let bytes: u64 = self.0.iter().map(|(_, rewritten)| rewritten.output.bytes()).sum();
-        self.0.len() < WAITING_GROUPS && bytes < WAITING_BYTES
+        let groups = if disk == Level::Plenty { WAITING_GROUPS } else { 1 };
+        self.0.len() < groups && bytes < WAITING_BYTES
     }
 
     /// Takes in segments that are complete but for the disk.

@@ -1,6 +1,7 @@
 //! A disk without a byte left: what is there is read, deleted from and opened again, and with room it goes on.
 
-use std::time::Duration;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use super::*;
 use crate::fs::Fault;
@@ -157,6 +158,14 @@ fn the_reserve_goes_when_there_is_nothing_left() {
     assert_eq!(records(&log, 0).len(), 10);
 }
 
+/// Appends once more, in a thread: a patient log may wait for room. Gives the offset, too.
+fn append_beside(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError>)> {
+    std::thread::spawn(move || {
+        let appended = append(&mut log, &batch(5, NOW)).map(|appended| appended.first_offset);
+        (log, appended)
+    })
+}
+
 #[test]
 fn a_patient_log_waits_for_room() {
     let bench = bench();
@@ -164,10 +173,7 @@ fn a_patient_log_waits_for_room() {
     let mut log = Log::create(&dir.patient(), &partition(), None, &bench.options(true)).unwrap();
     fill(&mut log, 1, 5);
     bench.disk.set_room(Some(10));
-    let waiting = std::thread::spawn(move || {
-        let appended = append(&mut log, &batch(5, NOW)).map(|appended| appended.first_offset);
-        (log, appended)
-    });
+    let waiting = append_beside(log);
     while dir.level() < Level::Hold {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -179,4 +185,29 @@ fn a_patient_log_waits_for_room() {
     dir.stop_waiting();
     assert!(is_full(append(&mut log, &batch(5, NOW))), "who stops does not wait");
     assert_eq!(records(&log, 0).len(), 10);
+}
+
+#[test]
+fn a_patient_log_is_opened_on_a_full_disk() {
+    let bench = bench();
+    let mut log = bench.create();
+    fill(&mut log, 3, 5);
+    drop(log);
+    bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
+    bench.disk.set_room(Some(0));
+    let (dir, options) = (bench.dir().patient(), bench.options(false));
+    let opening = std::thread::spawn(move || Log::open(&dir, &partition(), &options).unwrap().0);
+    let begun = Instant::now();
+    while !opening.is_finished() {
+        assert!(begun.elapsed() < Duration::from_secs(10), "it waits for room");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    let log = opening.join().unwrap();
+    assert_eq!(records(&log, 0).len(), 15);
+    let waiting = append_beside(log);
+    std::thread::sleep(Duration::from_millis(50));
+    assert!(!waiting.is_finished(), "what is written from then on waits for room");
+    bench.disk.set_room(None);
+    let (log, appended) = waiting.join().unwrap();
+    assert_eq!((appended.unwrap(), records(&log, 0).len()), (15, 20));
 }

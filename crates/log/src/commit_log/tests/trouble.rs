@@ -1,0 +1,167 @@
+//! Disks that are full or break, a power cut at any call, and many writers: nobody is promised what is not kept.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::*;
+use crate::dir::{DirOptions, LogDir};
+use crate::fs::{Disk, Fault, SimDisk};
+
+const DIR: &str = "/log";
+
+fn open(disk: &SimDisk, options: &CommitLogOptions) -> Result<CommitLog, CommitLogError> {
+    let disk = Arc::new(disk.clone());
+    options.open_in(LogDir::open(Path::new(DIR), DirOptions { disk, ..DirOptions::default() })?)
+}
+
+fn disk() -> SimDisk {
+    let disk = SimDisk::new();
+    disk.create_dir(Path::new(DIR)).unwrap();
+    disk.sync_dir(Path::new("/")).unwrap();
+    disk
+}
+
+#[test]
+fn a_full_disk_refuses_records_and_keeps_those_it_took() {
+    let (disk, options) = (disk(), CommitLogOptions::default().buffer_bytes(1000));
+    let log = open(&disk, &options).unwrap();
+    let mut taken = Vec::new();
+    let append = |taken: &mut Vec<String>, size: usize| {
+        let value = format!("{} {}", taken.len(), "x".repeat(size));
+        match log.append(&value) {
+            Ok(offset) => {
+                assert_eq!(offset, taken.len() as i64);
+                taken.push(value);
+                true
+            }
+            Err(CommitLogError::Storage(Error::DiskFull { .. })) => false,
+            Err(error) => panic!("{error}"),
+        }
+    };
+    for room in [3_000, 0, 700, 9_000] {
+        disk.set_room(Some(room));
+        // Some are smaller than the buffer, some larger.
+        let refused = (0..400).filter(|n| !append(&mut taken, n * 37 % 1500)).count();
+        assert!(refused > 300, "{refused} at {room}");
+        // What is left may just fit.
+        match log.flush() {
+            Ok(end) => assert_eq!(end, taken.len() as i64),
+            Err(error) => {
+                assert!(matches!(error, CommitLogError::Storage(Error::DiskFull { .. })), "{error}")
+            }
+        }
+    }
+    disk.set_room(None);
+    assert!(append(&mut taken, 5));
+    assert_eq!(log.flush().unwrap(), taken.len() as i64);
+    assert_eq!(values(&log, 0), taken);
+    log.close().unwrap();
+    assert_eq!(values(&open(&disk, &options).unwrap(), 0), taken);
+}
+
+#[test]
+fn after_a_power_cut_at_any_call_all_that_was_flushed_is_there_and_nothing_out_of_order() {
+    let mut cuts = 0;
+    for seed in 0..300 {
+        let (disk, mut random) = (disk(), Random::new(seed));
+        let options = CommitLogOptions::default()
+            .segment_bytes(2000 + random.below(9000) as u32)
+            .buffer_bytes(random.below(1500) as usize);
+        let log = open(&disk, &options).unwrap();
+        let fault = if seed % 3 == 0 { Fault::Error(ErrorKind::Other) } else { Fault::PowerCut };
+        disk.fail_at(disk.calls() + random.below(60) as u64, fault);
+        let (mut appended, mut flushed) = (Vec::new(), 0);
+        for step in 0..300 {
+            if random.below(20) == 0 {
+                match log.flush() {
+                    Ok(end) => flushed = end as usize,
+                    Err(_) => break,
+                }
+            } else {
+                let value = format!("{step} {}", "x".repeat(random.below(400) as usize));
+                match log.append(&value) {
+                    Ok(offset) => assert_eq!(offset, appended.len() as i64),
+                    Err(_) => break,
+                }
+                appended.push(value);
+            }
+        }
+        // After a failure nothing is acknowledged any more.
+        match log.flush() {
+            Ok(end) => flushed = end as usize,
+            Err(_) => cuts += 1,
+        }
+        drop(log);
+        disk.power_off();
+        disk.power_on(seed);
+        let log = open(&disk, &options).unwrap();
+        let left = values(&log, 0);
+        assert!(left.len() >= flushed, "seed {seed}: {flushed} were flushed, {} are left", left.len());
+        // What was refused may have reached the disk all the same, once.
+        let both = left.len().min(appended.len());
+        assert_eq!(left[..both], appended[..both], "seed {seed}");
+        assert!(left.len() <= appended.len() + 1, "seed {seed}");
+    }
+    assert!(cuts > 150, "{cuts}");
+}
+
+#[test]
+fn rows_of_several_writers_stay_together() {
+    for buffer_bytes in [0, 300, 5_000] {
+        let place = tempdir().unwrap();
+        let options = CommitLogOptions::default().buffer_bytes(buffer_bytes).segment_bytes(50_000);
+        let log = options.open(place.path()).unwrap();
+        let write = |writer: usize| {
+            for row in 0..40 {
+                let values: Vec<String> =
+                    (0..30).map(|n| format!("{writer} {row} {n} {}", "x".repeat(n * 13 % 200))).collect();
+                if row % 5 == 0 {
+                    for value in &values {
+                        log.append(value).unwrap();
+                    }
+                    continue;
+                }
+                let records = values.iter().map(|value| NewRecord::new(0, None, Some(value.as_bytes())));
+                let offsets = log.append_all(records).unwrap();
+                assert_eq!(offsets.end - offsets.start, 30);
+                let read = log.read(offsets.start).take(30).map(|record| record.unwrap());
+                assert!(
+                    read.map(|record| record.value().unwrap().to_vec())
+                        .eq(values.iter().map(|v| v.as_bytes()))
+                );
+            }
+        };
+        std::thread::scope(|scope| {
+            let writers = [0, 1, 2, 3].map(|writer| scope.spawn(move || write(writer)));
+            writers.into_iter().for_each(|writer| writer.join().unwrap());
+        });
+        assert_eq!(log.flush().unwrap(), 4 * 40 * 30);
+        assert_eq!(log.read(0).count(), 4 * 40 * 30);
+    }
+}
+
+#[test]
+fn a_record_that_is_kept_does_not_change_while_others_are_read() {
+    for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
+        let place = tempdir().unwrap();
+        let log = CommitLogOptions::default().compression(codec).open(place.path()).unwrap();
+        let value = |n: i64| format!("{n} {}", "x".repeat(n as usize % 300));
+        for n in 0..20_050 {
+            log.append(value(n)).unwrap();
+        }
+        let (mut records, mut kept, mut next) = (log.read(7), Vec::new(), 7);
+        loop {
+            if next % 100 == 0 {
+                kept.push(records.next().unwrap().unwrap());
+            } else {
+                let Some(record) = records.next_borrowed() else { break };
+                let record = record.unwrap();
+                assert_eq!((record.offset, record.value), (next, Some(value(next).as_bytes())));
+            }
+            next += 1;
+        }
+        assert_eq!((next, kept.len()), (20_050, 200));
+        assert!(kept.iter().all(|record| record.value().unwrap() == value(record.offset).as_bytes()));
+    }
+}
