@@ -167,6 +167,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             Command::Resign { epoch } => self.replica.resign(now, epoch),
             // Every turn does.
             Command::GoOn => {}
+            Command::Hold(until) => until(),
             Command::UpgradeKraftVersion { epoch, to, validate_only, answer } => {
                 let _ = answer.send(self.replica.upgrade_kraft_version(now, epoch, to, validate_only));
             }

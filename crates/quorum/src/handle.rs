@@ -127,6 +127,7 @@ pub(crate) enum Command {
     },
     /// The listener has room again.
     GoOn,
+    Hold(Box<dyn FnOnce() + Send>),
     UpgradeKraftVersion {
         epoch: LeaderEpoch,
         to: i16,
@@ -289,6 +290,11 @@ impl Handle {
     /// The listener has room again, after [`crate::Listener::has_room`] said that it has none.
     pub fn go_on(&self) {
         self.send(Command::GoOn);
+    }
+
+    /// The quorum's thread runs `until` and does nothing else meanwhile: to the others it is a node that stands still. For tests.
+    pub fn hold(&self, until: impl FnOnce() + Send + 'static) {
+        self.send(Command::Hold(Box::new(until)));
     }
 
     /// Upgrades `kraft.version`; see [`ottla_raft::Node::upgrade_kraft_version`].

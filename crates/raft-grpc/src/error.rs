@@ -42,6 +42,17 @@ pub enum Error {
     /// A change of the members was refused.
     #[error("the members were not changed: {0}")]
     Members(String),
+    /// A member was not taken out: without it, those that answer would be no majority, and nothing could be committed until others
+    /// are back. [`crate::Node::force_remove`] does it all the same.
+    #[error("{}", no_majority(*.id, *.left, .silent))]
+    NoMajority {
+        /// The member that stays.
+        id: i32,
+        /// How many there would be without it.
+        left: usize,
+        /// Those of them that do not answer.
+        silent: Vec<i32>,
+    },
     /// The member cannot start as it is set up.
     #[error("{0}")]
     Settings(String),
@@ -61,6 +72,7 @@ impl Error {
             Error::NoQueries => (Code::Unimplemented, "no-queries"),
             Error::Stopped(_) => (Code::Unavailable, "stopped"),
             Error::Members(_) => (Code::FailedPrecondition, "members"),
+            Error::NoMajority { .. } => (Code::FailedPrecondition, "no-majority"),
             Error::Settings(_) | Error::Directory(_) => (Code::Internal, "settings"),
         }
     }
@@ -85,6 +97,12 @@ impl Error {
             "no-queries" => Error::NoQueries,
             "stopped" => Error::Stopped(detail()),
             "members" => Error::Members(detail()),
+            "no-majority" => {
+                let mut numbers = numbers.split(' ');
+                let mut next = || numbers.next().unwrap_or_default();
+                let (id, left) = (next().parse().unwrap_or(-1), next().parse().unwrap_or(0));
+                Error::NoMajority { id, left, silent: numbers.flat_map(str::parse).collect() }
+            }
             _ => Error::Unknown,
         })
     }
@@ -95,6 +113,10 @@ impl From<Error> for Status {
         let (code, word) = error.word();
         let word = match &error {
             Error::TooLarge { size, limit } => format!("{word} {size} {limit}"),
+            Error::NoMajority { id, left, silent } => {
+                let silent: String = silent.iter().map(|id| format!(" {id}")).collect();
+                format!("{word} {id} {left}{silent}")
+            }
             _ => word.to_owned(),
         };
         let mut metadata = MetadataMap::new();
@@ -106,6 +128,15 @@ impl From<Error> for Status {
         }
         Status::with_metadata(code, error.to_string(), metadata)
     }
+}
+
+fn no_majority(id: i32, left: usize, silent: &[i32]) -> String {
+    let needed = left / 2 + 1;
+    let silent = silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
+    format!(
+        "member {id} was not removed: {needed} of the {left} members left would have to answer, and these do not: {silent}. Start \
+         them again, or remove them first"
+    )
 }
 
 /// Did this call fail before it left, because nobody listens there?
@@ -137,6 +168,7 @@ mod tests {
             Error::NoQueries,
             Error::Stopped("the disk is full".into()),
             Error::Members("no member 9".into()),
+            Error::NoMajority { id: 2, left: 4, silent: vec![3, 5] },
         ] {
             assert_eq!(Error::from_status(&Status::from(error.clone())), Some(error));
         }

@@ -7,8 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_quorum::{Handle, Leadership, Status};
 use ottla_raft::message::{ChangeResponse, RemoveVoterRequest};
-use ottla_raft::{Fault, HostPort, Request, Response};
-use tokio::sync::{oneshot, watch};
+use ottla_raft::{Fault, HostPort, Request, Response, VoterSet};
+use tokio::sync::{Mutex, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -36,6 +37,8 @@ pub(crate) struct Member {
     pub(crate) query: Query,
     pub(crate) reads: AtomicU64,
     pub(crate) forwarded: AtomicU64,
+    /// One change of the members at a time: what was found out for it holds until it is made.
+    pub(crate) changing: Mutex<()>,
 }
 
 /// Where the leader is.
@@ -165,32 +168,70 @@ impl Member {
         if promised.await == Ok(true) { for_ms } else { 0 }
     }
 
-    /// Takes a member out of the cluster.
-    pub(crate) async fn remove(&self, id: i32) -> Result<(), Error> {
-        let voters = |member: &Member| member.status().map(|status| status.voters).unwrap_or_default();
-        if !voters(self).is_empty() && voters(self).get(id).is_none() {
+    /// Takes a member out of the cluster, whoever leads; with `force` even where the others may do nothing for a while then.
+    pub(crate) async fn remove(&self, id: i32, force: bool) -> Result<(), Error> {
+        if self.status().is_some_and(|status| !status.voters.is_empty() && status.voters.get(id).is_none()) {
             return Err(Error::Members(format!("there is no member {id}")));
         }
         let mut search = self.search();
         loop {
-            let leader = search.next().await?;
-            let Some(voter) = voters(self).get(id).map(|voter| voter.key) else { return Ok(()) };
-            let cluster_id = Some(self.cluster_id.clone());
-            let request = Request::RemoveVoter(RemoveVoterRequest { cluster_id, voter });
-            let response = match leader {
-                Leader::Here => self.exchange_here(request).await.ok(),
-                Leader::At(at) => self.peers.exchange(&at, request).await.ok().map(|(response, _)| response),
+            let removed = match search.next().await? {
+                Leader::Here => self.remove_here(id, force).await,
+                Leader::At(at) => self.peers.remove(&at, id, force).await,
             };
-            match response {
-                Some(Response::RemoveVoter(ChangeResponse { error: Fault::None, .. })) => return Ok(()),
-                Some(Response::RemoveVoter(ChangeResponse { error: Fault::VoterNotFound, message })) => {
-                    return Err(Error::Members(
-                        message.unwrap_or_else(|| format!("there is no member {id}")),
-                    ));
-                }
-                // Another change is under way, or another member leads.
-                _ => {}
+            // Another change is under way, or another member leads.
+            if removed != Err(Error::NoLeader) {
+                return removed;
             }
+        }
+    }
+
+    /// [`Self::remove`], if this member leads.
+    pub(crate) async fn remove_here(&self, id: i32, force: bool) -> Result<(), Error> {
+        let _alone = self.changing.lock().await;
+        let voters = self.quorum()?.status().voters;
+        if !self.leads() {
+            return Err(Error::NoLeader);
+        }
+        let Some(voter) = voters.get(id).map(|voter| voter.key) else {
+            // Taken out already, by a call whose answer was lost: it holds if the others still follow.
+            return self.read_index_here().await.map(drop);
+        };
+        if !force {
+            self.check_majority_without(id, &voters).await?;
+        }
+        let cluster_id = Some(self.cluster_id.clone());
+        let request = Request::RemoveVoter(RemoveVoterRequest { cluster_id, voter });
+        match self.exchange_here(request).await? {
+            Response::RemoveVoter(ChangeResponse { error: Fault::None, .. }) => Ok(()),
+            Response::RemoveVoter(ChangeResponse { error: Fault::VoterNotFound, message }) => {
+                Err(Error::Members(message.unwrap_or_else(|| format!("there is no member {id}"))))
+            }
+            _ => Err(Error::NoLeader),
+        }
+    }
+
+    /// Are those who answer a majority once this member is gone? A newcomer needs no such question: it answers when it is let in.
+    async fn check_majority_without(&self, id: i32, voters: &VoterSet) -> Result<(), Error> {
+        let mut asked = JoinSet::new();
+        for voter in voters.iter().filter(|voter| ![id, self.id].contains(&voter.key.id)).cloned() {
+            let peers = self.peers.clone();
+            asked.spawn(async move {
+                let answer = match voter.endpoints.get(LISTENER) {
+                    Some(at) => peers.identify(at).await.ok(),
+                    None => None,
+                };
+                // With another directory it is another member, and has none of the votes of this one.
+                let directory = answer.and_then(|answer| Uuid::from_slice(&answer.directory_id).ok());
+                (directory.is_none() || directory != voter.key.directory).then_some(voter.key.id)
+            });
+        }
+        let mut silent: Vec<i32> = asked.join_all().await.into_iter().flatten().collect();
+        silent.sort_unstable();
+        let left = voters.len() - 1;
+        match left > 0 && left - silent.len() < left / 2 + 1 {
+            true => Err(Error::NoMajority { id, left, silent }),
+            false => Ok(()),
         }
     }
 }

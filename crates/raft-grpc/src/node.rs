@@ -126,10 +126,22 @@ impl<M: StateMachine> Node<M> {
     /// when it is started again.
     ///
     /// # Errors
+    /// [`Error::NoMajority`] if those that answer could commit nothing without it: take the dead ones out first.
     /// [`Error::Members`] if there is no such member, or it is the last one.
     pub async fn remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
-        self.on_runtime(async move { member.remove(id).await }).await
+        self.on_runtime(async move { member.remove(id, false).await }).await
+    }
+
+    /// [`Self::remove`], even if those that answer are no majority without it. Nothing is committed then, this change among it, until
+    /// enough of the others are back: for those that are sure to come back. If one of them does not, the cluster is lost.
+    ///
+    /// # Errors
+    /// [`Error::NoLeader`] if the others were not back for as long as [`Settings::patience`]; the member goes when they are, or stays.
+    /// [`Error::Members`] if there is no such member, or it is the last one.
+    pub async fn force_remove(&self, id: i32) -> Result<(), Error> {
+        let member = self.member.clone();
+        self.on_runtime(async move { member.remove(id, true).await }).await
     }
 
     /// Takes this member out of the cluster, and stops it.

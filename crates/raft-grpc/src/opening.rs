@@ -8,6 +8,7 @@ use ottla_log::LogDir;
 use ottla_quorum::{LogLimits, ReplicaConfig, Retention};
 use ottla_raft::{Config, Endpoints, HostPort, Voter, VoterSet};
 use parking_lot::RwLock;
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use crate::apply::{self, Applier, Feed, Progress};
@@ -53,6 +54,7 @@ pub(crate) fn assemble<M: StateMachine>(
         query: Box::new(move |query| asked.read().query(query)),
         reads: AtomicU64::new(0),
         forwarded: AtomicU64::new(0),
+        changing: Mutex::default(),
     });
     Parts { member, machine, feed, applier }
 }

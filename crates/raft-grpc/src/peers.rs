@@ -15,7 +15,9 @@ use crate::convert::{promised_ms, request_to_wire, response_from_wire};
 use crate::error::was_refused;
 use crate::messages::peer_client::PeerClient;
 use crate::messages::state_machine_client::StateMachineClient;
-use crate::messages::{IdentifyRequest, IdentifyResponse, ProposeRequest, ReadIndexRequest};
+use crate::messages::{
+    IdentifyRequest, IdentifyResponse, ProposeRequest, ReadIndexRequest, RemoveMemberRequest,
+};
 use crate::network::{Network, Way};
 
 /// A fetch answers with at least one batch, and a batch has at most 8 MiB.
@@ -143,6 +145,19 @@ impl Peers {
                 Some(error) => error,
                 None => Error::Unknown,
             }),
+        }
+    }
+
+    /// Has the leader take a member out.
+    pub(crate) async fn remove(&self, at: &HostPort, id: i32, force: bool) -> Result<(), Error> {
+        let way = self.way(at, Lane::Commands).map_err(|_| Error::NoLeader)?;
+        let request = RemoveMemberRequest { id, force, forwarded: true };
+        match StateMachineClient::new(way).remove_member(request).await {
+            Ok(_) => Ok(()),
+            // Whatever else went wrong: who is out already can be taken out once more.
+            Err(status) => Err(Error::from_status(&status)
+                .filter(|error| matches!(error, Error::Members(_) | Error::NoMajority { .. }))
+                .unwrap_or(Error::NoLeader)),
         }
     }
 

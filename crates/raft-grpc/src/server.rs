@@ -154,6 +154,8 @@ impl Peer for ForPeers {
         &self,
         _: Request<wire::IdentifyRequest>,
     ) -> Result<Response<wire::IdentifyResponse>, Status> {
+        // It takes no part any more.
+        self.0.check_open()?;
         // Before the directory is open nobody knows what is in it.
         let status = self.0.status().ok_or(Error::NoLeader)?;
         // A vote alone says nothing: whoever asked for it may have lost its disk before anything was written.
@@ -254,7 +256,11 @@ impl StateMachine for ForPrograms {
         &self,
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::RemoveMemberResponse>, Status> {
-        self.0.remove(request.get_ref().id).await?;
+        let wire::RemoveMemberRequest { id, force, forwarded } = request.into_inner();
+        match forwarded {
+            true => self.0.remove_here(id, force).await?,
+            false => self.0.remove(id, force).await?,
+        }
         Ok(Response::new(wire::RemoveMemberResponse {}))
     }
 }

@@ -216,7 +216,7 @@ impl Run {
 
     fn apply(&mut self, entries: Vec<Entry>) {
         for entry in entries {
-            let number = entry.context.as_ref().try_into().map(u64::from_le_bytes);
+            let number = <[u8; 8]>::try_from(&entry.context[..]).map(u64::from_le_bytes);
             if let Some(done) = number.ok().and_then(|number| self.waiting.remove(&number)) {
                 let _ = done.send(());
             }

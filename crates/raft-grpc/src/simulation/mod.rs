@@ -31,18 +31,22 @@ const TROUBLE: Duration = Duration::from_secs(8);
 /// When it is over, everybody has to be served again within this time.
 const RECOVERY: Duration = Duration::from_secs(20);
 
-/// What a seed is run with. All but the lease are bugs.
+/// What a seed is run with.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
     lease_ms: u64,
     /// Clocks are wrong by so many thousandths at most.
     drift: i64,
-    /// Reads do not ask whether what this member knows is the latest.
+    /// Disks are lost and members taken out, and little else happens.
+    shrinks: bool,
+    /// From here on they are bugs. Reads do not ask whether what this member knows is the latest.
     reads_unasked: bool,
     /// Members take part again right after a crash, whatever they have promised.
     forgets_promises: bool,
     /// A turn's time is read before its questions.
     looks_early: bool,
+    /// Members are taken out without a look at who is left.
+    removes_blindly: bool,
 }
 
 impl Plan {
@@ -104,6 +108,9 @@ fn what_clients_see_is_linearizable_whatever_happens() {
     for seed in seeds(9) {
         run(seed, Plan::of(seed));
     }
+    for seed in seeds(4) {
+        run(seed, Plan { shrinks: true, ..Plan::default() });
+    }
 }
 
 #[test]
@@ -111,4 +118,6 @@ fn bugs_are_found() {
     let leases = Plan { lease_ms: 400, ..Plan::default() };
     assert!(is_found(0..20, Plan { reads_unasked: true, ..Plan::default() }), "reads that ask nobody");
     assert!(is_found(0..40, Plan { forgets_promises: true, ..leases }), "promises that a crash forgets");
+    let blind = Plan { shrinks: true, removes_blindly: true, ..Plan::default() };
+    assert!(is_found(0..40, blind), "members taken out when the rest is no majority");
 }

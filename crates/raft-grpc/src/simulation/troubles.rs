@@ -16,8 +16,9 @@ pub(super) struct Troubles {
     loss: Loss,
 }
 
-/// What the cluster is short of. One disk may be lost for good: the next one might hold the last copy. And until somebody has its place,
-/// its voter counts as dead: without one more there might be no majority.
+/// What the cluster is short of. One disk may be lost for good: the next one might hold the last copy. Members may be taken out after that,
+/// also while the lost one is still counted: it is the cluster that refuses what would leave no majority. Not before it: a change that is
+/// half done when a disk is lost may need that very one.
 #[derive(Clone, Copy, PartialEq)]
 enum Loss {
     Nothing,
@@ -55,7 +56,11 @@ impl Troubles {
         sleep(ms(50 + self.random.below(400))).await;
         self.check().await;
         let victim = self.victim();
-        match self.random.below(14) {
+        let what = match victim.plan.shrinks {
+            true => [2, 10, 11, 11, 13][self.random.index(5)],
+            false => self.random.below(14),
+        };
+        match what {
             0 => victim.kill().await,
             1 => victim.cut_power().await,
             2 => {
@@ -85,8 +90,10 @@ impl Troubles {
                 victim.replace_disk();
                 victim.begin();
             }
-            11 if self.loss != Loss::Disk => {
-                self.loss = Loss::Members;
+            11 => {
+                if self.loss == Loss::Nothing {
+                    self.loss = Loss::Members;
+                }
                 self.take_out(victim).await;
             }
             _ => self.mend(),
@@ -106,8 +113,8 @@ impl Troubles {
     /// A member leaves the cluster, and comes back.
     async fn take_out(&mut self, victim: Arc<Host>) {
         if let Some((member, _)) = self.any().process() {
-            // It may fail: nobody may lead, or another change be under way.
-            let _ = member.remove(victim.id).await;
+            // It may fail: nobody may lead, another change be under way, or too many others be gone.
+            let _ = member.remove(victim.id, victim.plan.removes_blindly).await;
         }
         victim.kill().await;
         victim.begin();

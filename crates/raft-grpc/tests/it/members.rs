@@ -1,5 +1,7 @@
 //! Members that come, go, and come back.
 
+use std::time::Duration;
+
 use ottla_raft_grpc::Error;
 
 use crate::cluster::{Cluster, eventually};
@@ -44,6 +46,52 @@ async fn the_rest_goes_on_without_its_leader_and_an_empty_directory_replaces_it(
     cluster.drop(leader % 3 + 1);
     cluster.node(leader).propose("c").await.expect("applied");
     cluster.everybody_has(&["a", "b", "c"]).await;
+}
+
+/// Whoever is asked, and whoever is to go.
+#[tokio::test]
+async fn a_member_that_a_majority_needs_is_not_taken_out() {
+    let mut cluster = Cluster::start(3);
+    cluster.node(1).propose("a").await.expect("applied");
+    let leader = cluster.leader();
+    let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.drop(dead);
+    for asked in [leader, other] {
+        for id in [leader, other] {
+            let refused = cluster.node(asked).remove(id).await.expect_err("two members, one of them dead");
+            assert_eq!(refused, Error::NoMajority { id, left: 2, silent: vec![dead] }, "asked at {asked}");
+            let text = refused.to_string();
+            assert!(text.contains("2 of the 2 members left would have to answer"), "{text}");
+            assert!(text.contains(&format!("these do not: {dead}. Start them again, or remove")), "{text}");
+        }
+    }
+    assert!(matches!(cluster.node(other).leave().await, Err(Error::NoMajority { .. })));
+    cluster.node(other).propose("b").await.expect("it goes on");
+
+    // As the error says.
+    cluster.node(other).remove(dead).await.expect("the dead one first");
+    cluster.node(leader).remove(other).await.expect("then the other");
+    cluster.drop(other);
+    cluster.node(leader).propose("c").await.expect("alone");
+    cluster.everybody_has(&["a", "b", "c"]).await;
+}
+
+#[tokio::test]
+async fn a_member_is_taken_out_by_force_and_the_rest_waits_for_the_dead_one() {
+    let mut cluster = Cluster::new(3);
+    for id in 1..=3 {
+        let mut settings = cluster.settings(id);
+        settings.patience = Duration::from_secs(2);
+        cluster.up_with(id, settings);
+    }
+    cluster.node(1).propose("a").await.expect("applied");
+    let leader = cluster.leader();
+    let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.drop(dead);
+    assert_eq!(cluster.node(leader).force_remove(other).await, Err(Error::NoLeader));
+    cluster.up(dead);
+    cluster.node(dead).propose("b").await.expect("it is back");
+    cluster.everybody_has(&["a", "b"]).await;
 }
 
 #[tokio::test]
