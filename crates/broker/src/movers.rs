@@ -134,6 +134,7 @@ impl Mover {
         let mut is_accepted = false;
         let max_bytes = replicas.config().settings().long("replica.fetch.max.bytes").max(1) as usize;
         loop {
+            replicas.life().pause().wait();
             if replicas.is_stopping() {
                 // What is durable or not the next start finds out.
                 return copy.close().map_err(|error| error.to_string());

@@ -1,8 +1,10 @@
 //! A running node: puts its parts together, starts them in order, and stops them.
 
+mod parts;
+
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
@@ -12,47 +14,23 @@ use tokio_rustls::rustls::ServerConfig;
 use tracing::info;
 
 use crate::config::connections::Ways;
-use crate::config::dynamic::DynamicConfig;
 use crate::config::stores;
 use crate::controller::expired_tokens;
-use crate::controller::isr;
-use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{ControllerHost, Plan, broker_liveness};
-use crate::coordinator::{
-    GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
-};
-use crate::fetch::FetchSessionCache;
-use crate::fetcher::ReplicaFetcherManager;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::supervise;
 use crate::lifecycle::{Lifecycle, Phase};
-use crate::log_manager::cleaner::Cleaners;
 use crate::log_manager::housekeeping;
-use crate::metadata::cache::MetadataCache;
+#[cfg(test)]
 use crate::metadata_publisher::BrokerMetadataPublisher;
-use crate::metrics::line_budget::LineBudget;
-use crate::metrics::{Requests, Tell};
-use crate::movers::Movers;
+use crate::metrics::Tell;
 use crate::network;
 use crate::network::listen::{self, Accepting, Acceptor};
 use crate::observe::{Door, Observation};
-use crate::partition::ReplicaManager;
-use crate::quota::ClientQuotas;
-use crate::quota::connections::{self, Admission};
 use crate::request::thread::Limits;
-use crate::security::authorizer::Authorization;
-use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
-use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
 use crate::start_error::StartError;
-use crate::storage::dirs::{self, Dirs, Volumes};
-use crate::storage::disk_pool::DiskPool;
-use crate::telemetry::ClientTelemetry;
-
-/// Lines of the log that clients may cause at once, and the milliseconds after which there is one more.
-const LINES: (u32, i64) = (200, 1_000);
-/// Threads for what may block on a disk.
-const DISK_THREADS: usize = 2;
+use crate::storage::dirs;
 
 /// A running node.
 pub struct Node {
@@ -140,7 +118,7 @@ impl Node {
         let port = |name: &str| bound.iter().find(|(bound, _)| bound == name).map(|(_, at)| at.port());
         let plan = Plan::new(&config, &dirs, port)?;
         let life = Lifecycle::new(dirs.cluster_id.clone(), bound, dirs.previous_broker_epoch, interrupt);
-        let services = Arc::new(services(config, ways, life, &dirs, &sockets)?);
+        let services = Arc::new(parts::services(config, ways, life, &dirs, &sockets)?);
         let node = Arc::new(Node {
             services,
             threads: Mutex::default(),
@@ -178,7 +156,7 @@ impl Node {
     /// the cluster's, and until then told what it waits for.
     fn serve(&self, sockets: Vec<Accepting>) -> Result<(), StartError> {
         let (services, controller) = (&self.services, self.services.controller());
-        let publisher = BrokerMetadataPublisher::new(services.clone());
+        let publisher = parts::publisher(services);
         let changes = publisher.clone();
         controller.publish_to(move |delta| changes.publish(delta))?;
         self.start_threads(sockets)?;
@@ -187,7 +165,7 @@ impl Node {
         services.life.enter(Phase::Recovering);
         if services.config.file().roles.broker {
             controller.join_cluster()?;
-            publisher.put_strays_aside();
+            publisher.logs.put_strays_aside();
             self.take_on(Tasks::OfBroker);
         }
         services.life.run();
@@ -221,6 +199,7 @@ impl Node {
             .map_err(StartError::Thread)?;
         let (tasks, mut taken_on) = mpsc::unbounded_channel();
         let services = services.clone();
+        runtime.spawn(services.life.pause().hold());
         let join = std::thread::Builder::new()
             .name("node".into())
             .spawn(move || {
@@ -239,7 +218,7 @@ impl Node {
                                     supervise::spawn(&services.life, "token sweep", sweeps);
                                 }
                             }
-                            Tasks::OfBroker => run_broker(&services),
+                            Tasks::OfBroker => parts::run_broker(&services),
                         }
                     }
                 });
@@ -256,6 +235,7 @@ impl Node {
         if !life.begin_stop() {
             return;
         }
+        life.pause().end();
         life.enter(Phase::Leaving);
         controller.leave_cluster();
         life.enter(Phase::Stopping);
@@ -279,6 +259,7 @@ impl Node {
         if !services.life.begin_stop() {
             return;
         }
+        services.life.pause().end();
         services.life.enter(Phase::Stopping);
         // From here on nobody waits for room on a full disk.
         services.volumes.stop();
@@ -300,7 +281,35 @@ impl Node {
         services.groups.advance_time(ms);
         services.transactions.advance_time(ms);
         services.share_coordinator.advance_time(ms);
-        housekeeping::retention_at(&services.replicas, wall_ms() + ahead_ms);
+        if !self.is_paused() {
+            housekeeping::retention_at(&services.replicas, wall_ms() + ahead_ms);
+        }
+    }
+
+    /// The node stands still when this returns, as a process does after `SIGSTOP`: its connections stay open, the system takes what
+    /// is sent to it, nothing is answered, and no timer of its own runs out. [`Node::stop`] and [`Node::kill`] let it go on
+    /// for the moment that they take. For tests, in which nodes share a process.
+    pub fn pause(&self) {
+        let services = &self.services;
+        if services.life.pause().begin() {
+            services.controller().stand_still();
+            services.replicas.disk().stand_still(services.life.pause());
+            services.life.pause().settle();
+        }
+    }
+
+    /// A paused node goes on, as after `SIGCONT`: with what has come in meanwhile, and all that is due by now.
+    pub fn resume(&self) {
+        self.services.life.pause().end();
+        let ahead_ms = self.ahead_ms.load(Ordering::SeqCst);
+        if ahead_ms > 0 {
+            housekeeping::retention_at(&self.services.replicas, wall_ms() + ahead_ms);
+        }
+    }
+
+    /// Whether it is paused.
+    pub fn is_paused(&self) -> bool {
+        self.services.life.pause().is_paused()
     }
 
     /// Takes this node's disks for full to the last byte, or for as full as they are, and does what follows: nothing but what the
@@ -403,98 +412,9 @@ impl Node {
     pub(crate) fn services(&self) -> &Arc<Services> {
         &self.services
     }
-}
 
-/// The parts of a node, none of which runs yet.
-fn services(
-    config: NodeConfig,
-    ways: Ways,
-    life: Lifecycle,
-    dirs: &Dirs,
-    sockets: &[Accepting],
-) -> Result<Services, StartError> {
-    let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
-    let disk = DiskPool::start(DISK_THREADS).map_err(StartError::Thread)?;
-    let volumes = Volumes::new(dirs, &config);
-    let dynamic = Arc::new(DynamicConfig::new(config, ways.clone()));
-    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), life.clone(), dirs, disk);
-    let file = dynamic.file();
-    let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
-    let replicas = Arc::new(replicas);
-    let inter_broker = Arc::new(InterBrokerChannel::new(file, ways.to_brokers, metadata.clone()));
-    let share_coordinator = Arc::new(ShareCoordinator::of(file));
-    let persister = Arc::new(Persister::new(
-        dynamic.clone(),
-        metadata.clone(),
-        share_coordinator.clone(),
-        inter_broker.clone(),
-    ));
-    Ok(Services {
-        groups: Arc::new(GroupCoordinator::of(file)),
-        transactions: Arc::new(TransactionCoordinator::of(file)),
-        share: Arc::new(SharePartitionManager::new(replicas.clone(), persister.clone())),
-        share_coordinator,
-        persister,
-        internal_topics: Arc::default(),
-        inter_broker,
-        producer_ids: ProducerIdManager::default(),
-        fetch_sessions: FetchSessionCache::of_consumers(file.requests.fetch_session_slots.max(0) as usize),
-        fetchers: ReplicaFetcherManager::default(),
-        movers: Movers::default(),
-        cleaners: Cleaners::default(),
-        volumes: Arc::new(volumes),
-        admission: Admission::new(connections::Limits::of(file, file)),
-        quotas: Arc::new(ClientQuotas::new(file)),
-        authorization: Authorization::of(file, &lines)?,
-        tokens: DelegationTokens::of(file),
-        telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
-        secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
-        lines,
-        requests: Requests::default(),
-        controller: OnceLock::new(),
-        replicas,
-        config: dynamic,
-        metadata,
-        life,
-    })
-}
-
-/// What a broker does by itself while it is one of the cluster's.
-fn run_broker(services: &Arc<Services>) {
-    let Services { groups, transactions, share_coordinator, replicas, inter_broker, life, .. } = &**services;
-    let controller = services.controller();
-    let markers = TransactionMarkerWriter {
-        transactions: transactions.clone(),
-        groups: groups.clone(),
-        replicas: replicas.clone(),
-        inter_broker: inter_broker.clone(),
-    };
-    supervise::spawn(life, "group timer", groups.clone().run_timers());
-    supervise::spawn(life, "group errands", groups.clone().run_errands(replicas.clone()));
-    supervise::spawn(life, "transaction timer", transactions.clone().run_timers());
-    supervise::spawn(life, "share state timer", share_coordinator.clone().run_timers());
-    supervise::spawn(life, "share timer", services.share.clone().run_timers());
-    let queues = share::DeadLetterQueues {
-        replicas: replicas.clone(),
-        inter_broker: inter_broker.clone(),
-        lines: services.lines.clone(),
-    };
-    supervise::spawn(life, "dead-letter writer", queues.run(services.share.clone()));
-    let cleaning = share::delete_unneeded(share_coordinator.clone(), replicas.clone());
-    supervise::spawn(life, "share state cleaner", cleaning);
-    supervise::spawn(life, "inter-broker channel", inter_broker.clone().run());
-    supervise::spawn(life, "marker writer", markers.run());
-    supervise::spawn(life, "housekeeper", housekeeping::run(replicas.clone()));
-    services.cleaners.start(replicas);
-    let beating = controller.clone();
-    supervise::spawn(life, "heartbeat task", async move { beating.live().await });
-    let asking = services.clone();
-    supervise::spawn(life, "producer id task", async move {
-        asking.producer_ids.prepare(asking.controller()).await;
-    });
-    supervise::spawn(life, "ISR task", isr::run(replicas.clone(), controller.clone()));
-    supervise::spawn(life, "ISR watch", isr::watch(replicas.clone()));
-    if let Err(error) = services.fetchers.start(replicas) {
-        life.fail(&format!("the replica fetchers cannot start: {error}"));
+    #[cfg(test)]
+    pub(crate) fn publisher(&self) -> BrokerMetadataPublisher {
+        parts::publisher(&self.services)
     }
 }

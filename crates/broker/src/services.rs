@@ -3,7 +3,6 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::config::dynamic::DynamicConfig;
-use crate::config::stores;
 use crate::controller::producer_ids::ProducerIdManager;
 use crate::controller::{ControllerHost, InternalTopics, full_disks};
 use crate::coordinator::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, partition_for};
@@ -47,9 +46,9 @@ pub(crate) struct Services {
     pub(crate) inter_broker: Arc<InterBrokerChannel>,
     pub(crate) producer_ids: ProducerIdManager,
     pub(crate) fetch_sessions: FetchSessionCache,
-    pub(crate) fetchers: ReplicaFetcherManager,
-    pub(crate) movers: Movers,
-    pub(crate) cleaners: Cleaners,
+    pub(crate) fetchers: Arc<ReplicaFetcherManager>,
+    pub(crate) movers: Arc<Movers>,
+    pub(crate) cleaners: Arc<Cleaners>,
     /// The disks that the directories lie on.
     pub(crate) volumes: Arc<Volumes>,
     pub(crate) admission: Arc<Admission>,
@@ -73,11 +72,6 @@ pub(crate) struct Services {
 impl Services {
     pub(crate) fn controller(&self) -> &Arc<ControllerHost> {
         self.controller.get().expect("NODE-2 the controller host is there before anything is served")
-    }
-
-    /// Has listeners, and connections to other nodes, take their key stores as they are now.
-    pub(crate) fn renew_stores(&self) {
-        stores::renew(&self.config, &self.secured);
     }
 
     /// Moves a partition into another directory of this node.

@@ -297,7 +297,10 @@ mod tests {
             cluster: "c".into(),
             directories: "/d".into(),
             safe: true,
+            text: String::new(),
         };
+        let remedies = remedies.with_text();
+        assert!(remedies.lines().any(|line| line.ends_with("start.sh -daemon FILE")), "{remedies}");
         let remedies = Box::new(remedies);
         let error = StartError::Voters {
             configured: vec![1, 2],

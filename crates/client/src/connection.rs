@@ -424,10 +424,14 @@ async fn open(address: SocketAddr, receive_buffer_bytes: Option<u32>) -> std::io
 
 fn io_error(host: &str, port: u16, error: &std::io::Error) -> ConnectError {
     let (host, message) = (host.to_owned(), error.to_string());
-    if error.get_ref().is_some_and(|inner| inner.is::<Denial>()) {
-        return ConnectError::Denied { host, port, message };
-    }
-    ConnectError::Io { host, port, kind: error.kind(), message }
+    let kind = match error.kind() {
+        // A firewall's word, and not the server's about a login.
+        ErrorKind::PermissionDenied if !error.get_ref().is_some_and(|inner| inner.is::<Denial>()) => {
+            ErrorKind::NetworkUnreachable
+        }
+        kind => kind,
+    };
+    ConnectError::Io { host, port, kind, message }
 }
 
 #[cfg(test)]
@@ -440,7 +444,7 @@ mod tests {
         assert_eq!(io_error("h", 1, &login).denial(), Some("no such user"));
         assert_eq!(io_error("h", 1, &login).to_string(), "h:1: permission denied: no such user");
         let system = std::io::Error::from(std::io::ErrorKind::PermissionDenied);
-        assert!(matches!(io_error("h", 1, &system), ConnectError::Io { .. }));
+        assert_eq!(io_error("h", 1, &system).denial(), None);
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ pub enum ConnectError {
         /// The time that was given.
         after: Duration,
     },
-    /// Anything else that the system says.
+    /// Anything else that the system says; of the kind `PermissionDenied` is the server's refusal of a login.
     #[error("{host}:{port}: {kind}: {message}")]
     Io {
         /// The host.
@@ -45,16 +45,6 @@ pub enum ConnectError {
         /// The kind of the error.
         kind: io::ErrorKind,
         /// Its words.
-        message: String,
-    },
-    /// The server refuses the login; to ask again is no use then.
-    #[error("{host}:{port}: {}: {message}", io::ErrorKind::PermissionDenied)]
-    Denied {
-        /// The host.
-        host: String,
-        /// The port.
-        port: u16,
-        /// What the server says.
         message: String,
     },
     /// The connection stood, and the first exchange (ApiVersions) failed.
@@ -83,7 +73,7 @@ impl ConnectError {
     /// What the server says to a login that it refuses; to ask again is no use then.
     pub fn denial(&self) -> Option<&str> {
         match self {
-            ConnectError::Denied { message, .. } => Some(message),
+            ConnectError::Io { kind: io::ErrorKind::PermissionDenied, message, .. } => Some(message),
             _ => None,
         }
     }

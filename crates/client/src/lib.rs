@@ -8,6 +8,7 @@ pub mod exception;
 mod gate;
 mod handshake;
 mod http;
+pub mod in_flight;
 mod io;
 pub mod overview;
 mod peers;
@@ -19,11 +20,9 @@ mod share_consumer;
 pub mod streams;
 mod tokens;
 
-#[doc(hidden)]
-pub use cluster::Answer;
 pub use cluster::{
-    Cluster, ClusterError, CoordinatorKind, ErrorCodes, Isolation, Node, OffsetAndTimestamp, OffsetSpec,
-    TopicPartition,
+    Answer, Cluster, ClusterError, CoordinatorKind, ErrorCodes, Isolation, Node, OffsetAndTimestamp,
+    OffsetSpec, TopicPartition,
 };
 pub use connection::{Connection, Options};
 pub use consumer::{

@@ -7,6 +7,9 @@ use crate::settings::Settings;
 use crate::topic::Overrides;
 use crate::value::Value;
 
+/// The key of a group that names one of the node's assignors.
+const ASSIGNOR: &str = "streams.assignor.name";
+
 /// The node keys that bound a group key: the least and the most it may be.
 fn bounds(name: &str) -> (Option<String>, Option<String>) {
     let Some((group, what)) = name.split_once('.') else { return (None, None) };
@@ -19,6 +22,8 @@ fn bounds(name: &str) -> (Option<String>, Option<String>) {
         | "delivery.count.limit"
         | "partition.max.record.locks" => (bound("min", what), bound("max", what)),
         "num.standby.replicas" => (None, bound("max", "standby.replicas")),
+        "num.warmup.replicas" => (None, bound("max", "warmup.replicas")),
+        "task.offset.interval.ms" => (bound("min", what), None),
         _ => (None, None),
     }
 }
@@ -27,7 +32,11 @@ fn bounds(name: &str) -> (Option<String>, Option<String>) {
 #[must_use]
 pub fn group_default(settings: &Settings, name: &str) -> Option<Value> {
     match group_synonym(name) {
-        Some(node_key) => settings.value(node_key.name).ok().flatten(),
+        Some(node_key) => match settings.value(node_key.name).ok().flatten()? {
+            // Of the assignors that a node has, a group has the first one.
+            Value::List(assignors) if name == ASSIGNOR => assignors.into_iter().next().map(Value::Text),
+            value => Some(value),
+        },
         None => group_key(name)?.default_value(),
     }
 }
@@ -75,6 +84,13 @@ pub fn validate_group(settings: &Settings, after: &Overrides) -> Result<(), Refu
         {
             return Err(Refusal::config(format!("{session} must be greater than {heartbeat}")));
         }
+    }
+    let assignors = settings.list("group.streams.assignors");
+    if let Some(name) = after.get(ASSIGNOR).filter(|name| !assignors.contains(name)) {
+        return Err(Refusal::config(format!(
+            "{ASSIGNOR} '{name}' is not a registered task assignor. Registered assignors are: [{}].",
+            assignors.join(", ")
+        )));
     }
     let dead_letters = "errors.deadletterqueue.topic.name";
     if after.get(dead_letters).is_some_and(|topic| topic.starts_with("__")) {
@@ -139,6 +155,10 @@ mod tests {
             "streams.num.standby.replicas must be less than or equal to group.streams.max.standby.replicas"
         );
         assert_eq!(
+            checked(&settings, &[("streams.task.offset.interval.ms", "3")]).unwrap_err(),
+            "streams.task.offset.interval.ms must be greater than or equal to group.streams.min.task.offset.interval.ms"
+        );
+        assert_eq!(
             checked(&settings, &[("nothing", "3")]).unwrap_err(),
             "Unknown group config name: nothing"
         );
@@ -151,6 +171,12 @@ mod tests {
             checked(&settings, &[("errors.deadletterqueue.topic.name", "__dlq")]).unwrap_err(),
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'"
         );
+        assert_eq!(checked(&settings, &[("streams.assignor.name", "sticky")]), Ok(()));
+        assert_eq!(
+            checked(&settings, &[("streams.assignor.name", "x")]).unwrap_err(),
+            "streams.assignor.name 'x' is not a registered task assignor. Registered assignors are: [sticky]."
+        );
+        assert_eq!(group_default(&settings, "streams.assignor.name"), Some(Value::Text("sticky".to_owned())));
         settings.set("group.consumer.min.session.timeout.ms", "1", Origin::Override);
         settings.set("group.consumer.min.heartbeat.interval.ms", "1", Origin::Override);
         assert_eq!(

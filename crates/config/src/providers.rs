@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use regex_lite::Regex;
@@ -61,6 +62,10 @@ pub enum ProviderError {
 /// What the providers of a running node read; nothing where nobody has said.
 #[derive(Clone, Default)]
 pub(crate) struct Reach(pub(crate) Option<Arc<dyn Outside + Send + Sync>>);
+
+/// What is read does not change here, and a panic leaves nothing half done.
+impl UnwindSafe for Reach {}
+impl RefUnwindSafe for Reach {}
 
 impl fmt::Debug for Reach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

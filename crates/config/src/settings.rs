@@ -27,7 +27,6 @@ pub enum Origin {
 }
 
 /// The former name of [`Origin`].
-#[doc(hidden)]
 pub type Place = Origin;
 
 impl fmt::Display for Origin {

@@ -72,6 +72,8 @@ pub struct TopicConfig {
     pub file_delete_delay_ms: i64,
     /// `max.message.bytes`
     pub max_message_bytes: i32,
+    /// `max.decompressed.message.bytes`
+    pub max_decompressed_message_bytes: i32,
     /// `cleanup.policy`
     pub cleanup: Cleanup,
     /// `delete.retention.ms`
@@ -157,6 +159,7 @@ impl TopicConfig {
             retention_ms: read.long("retention.ms"),
             file_delete_delay_ms: read.long("file.delete.delay.ms"),
             max_message_bytes: read.int("max.message.bytes"),
+            max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             cleanup: {
                 let policy = read.list("cleanup.policy");
                 let has = |word: &str| policy.iter().any(|entry| entry == word);

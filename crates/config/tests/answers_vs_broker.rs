@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use ottla_config::alter::{Change, Operation, apply, validate};
 use ottla_config::describe::{Described, Effective, describe_client_metrics, effective_topic};
+use ottla_config::keys::is_since_4_4;
 use ottla_config::{BrokerConfigs, NodeConfig, Overrides, Refusal, Resource};
 
 /// Lines of the file that are not defaults, of every kind that DescribeConfigs treats in a way of its own.
@@ -161,11 +162,11 @@ impl Drop for Node {
     }
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0")
-        .and_then(|listener| listener.local_addr())
-        .expect("a port is free")
-        .port()
+/// Below those that outgoing connections take theirs from: one of these may be gone before a JVM listens.
+fn free_ports() -> [u16; 2] {
+    let first = 20_000 + (std::process::id() % 1_000) as u16 * 10;
+    let mut free = (first..32_000).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    [(); 2].map(|()| free.next().expect("a port is free"))
 }
 
 fn java(libs: &str) -> Command {
@@ -176,7 +177,7 @@ fn java(libs: &str) -> Command {
 
 /// Starts Apache Kafka on a fresh directory; gives its client port and the file it was started with.
 fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
-    let (port, controller) = (free_port(), free_port());
+    let [port, controller] = free_ports();
     let text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
          listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
@@ -199,7 +200,7 @@ fn start(libs: &str, dir: &Path) -> (Node, u16, String) {
     let node = Node(child);
     let started = Instant::now();
     while TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(started.elapsed() < Duration::from_secs(60), "Kafka listens");
+        assert!(started.elapsed() < Duration::from_secs(180), "Kafka listens");
         std::thread::sleep(Duration::from_millis(100));
     }
     (node, port, text)
@@ -401,7 +402,8 @@ fn answers_are_kafkas() {
         let theirs = unwrapped(theirs);
         let (mut ours, theirs): (Vec<&str>, Vec<&str>) = (answer.lines().collect(), theirs.lines().collect());
         // Apache Kafka has these keys from 4.4 on.
-        ours.retain(|line| !line.starts_with("errors.deadletterqueue.") || theirs.contains(line));
+        let is_newer = |line: &str| line.split(['=', '\t', ' ']).next().is_some_and(is_since_4_4);
+        ours.retain(|line| !is_newer(line) || theirs.contains(line));
         let question = question.replace('\t', " ");
         differences.extend(
             theirs

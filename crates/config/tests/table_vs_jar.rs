@@ -11,9 +11,6 @@ use std::process::{Command, Stdio};
 use ottla_config::key::{Check, Fallback, Importance, Key, Update};
 use ottla_config::{Kind, Properties, keys};
 
-/// How the keys begin that are there from Apache Kafka 4.4 on.
-const FROM_4_4: &str = "\terrors.deadletterqueue.";
-
 fn libs() -> String {
     let libs = std::env::var("KAFKA_LIBS").expect("set KAFKA_LIBS to the directory of Apache Kafka's jars");
     format!("{libs}/*")
@@ -127,8 +124,8 @@ fn table_equals_the_jar() {
     let dump = java("ConfigDump.java", &libs(), b"");
     let mut theirs: Vec<&str> = dump.lines().collect();
     // Apache Kafka 4.3 does not have these yet.
-    if !dump.contains(FROM_4_4) {
-        ours.retain(|line| !line.contains(FROM_4_4));
+    if !dump.contains("errors.deadletterqueue.") {
+        ours.retain(|line| !line.split('\t').nth(1).is_some_and(keys::is_since_4_4));
     }
     assert!(theirs.len() > 400, "the dump is whole");
     // Lists of the same topic key keep their order: sort by what comes first in the line only.

@@ -40,6 +40,11 @@ impl<T: Clone + Eq + Hash> Timers<T> {
         self.places.contains_key(timer)
     }
 
+    /// When `timer` goes off, if it is set.
+    pub fn deadline(&self, timer: &T) -> Option<i64> {
+        self.places.get(timer).map(|(deadline, _)| *deadline)
+    }
+
     /// The earliest deadline.
     pub fn next_deadline(&self) -> Option<i64> {
         self.queue.keys().next().map(|(deadline, _)| *deadline)

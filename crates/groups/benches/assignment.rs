@@ -71,28 +71,34 @@ fn assign(bencher: Bencher<'_, '_>, (assignor, wish): (Assignor, Wish)) {
     }
 }
 
+/// The topics by their names. Each is hashed once, as by a broker.
 #[derive(Debug)]
-struct Image;
+struct Image(BTreeMap<String, Topic>);
 
-fn id_of(name: &str) -> Uuid {
-    Uuid::from_u128(name.parse().unwrap_or(0))
+impl Image {
+    fn new() -> Image {
+        let topic = |(id, partitions): (Uuid, i32)| {
+            let name = id.as_u128().to_string();
+            let hash = topic_hash(id, &name, &vec![BTreeSet::new(); partitions as usize]);
+            (name, Topic { id, partitions, hash })
+        };
+        Image(topics().into_iter().map(topic).collect())
+    }
 }
 
 impl Topics for Image {
     fn topic(&self, name: &str) -> Option<Topic> {
-        let id = id_of(name);
-        let hash = topic_hash(id, name, &vec![BTreeSet::new(); PARTITIONS as usize]);
-        topics().get(&id).map(|partitions| Topic { id, partitions: *partitions, hash })
+        self.0.get(name).copied()
     }
 }
 
 impl CoordinatorMetadataImage for Image {
     fn topic_name(&self, id: Uuid) -> Option<String> {
-        topics().contains_key(&id).then(|| id.as_u128().to_string())
+        self.0.iter().find(|(_, topic)| topic.id == id).map(|(name, _)| name.clone())
     }
 
     fn topic_names(&self) -> Vec<Arc<str>> {
-        topics().keys().map(|id| id.as_u128().to_string().into()).collect()
+        self.0.keys().map(|name| name.as_str().into()).collect()
     }
 
     fn version(&self) -> i64 {
@@ -153,7 +159,7 @@ impl Stage {
 /// The heartbeat with which the last of them joins: all that keeps other groups of the shard waiting.
 #[divan::bench]
 fn the_last_member_joins(bencher: Bencher<'_, '_>) {
-    let settings = Settings { image: Arc::new(Image), ..Settings::default() };
+    let settings = Settings { image: Arc::new(Image::new()), ..Settings::default() };
     let mut shard = Shard::with(settings);
     shard.loaded(0);
     let mut stage = Stage { shard, now_ms: 0, log_end: 0 };

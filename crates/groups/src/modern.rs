@@ -14,6 +14,7 @@
 mod change;
 mod commit;
 mod group;
+mod instance;
 mod kind;
 mod reconcile;
 mod request;
@@ -24,6 +25,7 @@ pub use change::{Change, Current, Held, MemberState, Partitions, TargetEpoch};
 pub(crate) use change::{collected, is_part, listed, plain};
 pub(crate) use commit::Committer;
 pub use group::ModernGroup;
+pub(crate) use instance::PAUSED;
 pub use kind::{GroupMetadata, Kind};
 pub(crate) use reconcile::{Aim, Lost};
 pub(crate) use request::{LEAVING, is_blank, refuse};

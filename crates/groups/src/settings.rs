@@ -27,6 +27,11 @@ pub trait CoordinatorMetadataImage: Topics + fmt::Debug + Send + Sync {
 
     /// What a group has set for itself under a key such as `consumer.session.timeout.ms`, held within the node's bounds.
     fn group_setting(&self, group: &str, key: &str) -> Option<i32>;
+
+    /// The same as its text, also where it is a larger number, or a list with commas.
+    fn group_text(&self, _group: &str, _key: &str) -> Option<String> {
+        None
+    }
 }
 
 /// The metadata of a cluster without topics.
@@ -72,6 +77,9 @@ pub struct Settings {
     pub share: ShareConfig,
     /// Streams groups.
     pub streams: StreamsConfig,
+    /// Whether members are told to send their next heartbeat sooner while there may be something for them. Kafka tells them the usual
+    /// interval.
+    pub early_heartbeats: bool,
     /// The cluster.
     pub image: Arc<dyn CoordinatorMetadataImage>,
 }
@@ -83,9 +91,14 @@ impl Default for Settings {
             consumer: ConsumerConfig::default(),
             share: ShareConfig::default(),
             streams: StreamsConfig::default(),
+            early_heartbeats: false,
             image: Arc::new(NoMetadata),
         }
     }
+}
+
+fn listed(text: &str) -> Vec<String> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
 impl From<Config> for Settings {
@@ -111,6 +124,7 @@ impl Settings {
     /// The settings of one streams group.
     pub(crate) fn of_streams_group(&self, group: &str) -> StreamsConfig {
         let own = |key| self.image.group_setting(group, key);
+        let text = |key| self.image.group_text(group, key);
         let node = &self.streams;
         StreamsConfig {
             session_timeout_ms: own("streams.session.timeout.ms").unwrap_or(node.session_timeout_ms),
@@ -120,6 +134,13 @@ impl Settings {
             initial_rebalance_delay_ms: own("streams.initial.rebalance.delay.ms")
                 .unwrap_or(node.initial_rebalance_delay_ms),
             num_standby_replicas: own("streams.num.standby.replicas").unwrap_or(node.num_standby_replicas),
+            task_offset_interval_ms: own("streams.task.offset.interval.ms")
+                .unwrap_or(node.task_offset_interval_ms),
+            acceptable_recovery_lag: text("streams.acceptable.recovery.lag")
+                .and_then(|lag| lag.parse().ok())
+                .unwrap_or(node.acceptable_recovery_lag),
+            rack_aware_assignment_tags: text("streams.rack.aware.assignment.tags")
+                .map_or_else(|| node.rack_aware_assignment_tags.clone(), |tags| listed(&tags)),
             ..node.clone()
         }
     }

@@ -6,6 +6,7 @@ mod commit;
 mod consumer;
 mod context;
 mod coordinated;
+mod disconnect;
 mod expiry;
 mod fetch;
 mod group;
@@ -21,6 +22,7 @@ mod transaction;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use ottla_protocol::error_code::ErrorCode;
@@ -59,6 +61,10 @@ pub struct Shard {
     /// Groups of other kinds are only kept: whoever runs the shard does not serve them.
     is_classic_only: bool,
 }
+
+/// As for any value: who goes on with one whose call has panicked does not know how far it came.
+impl UnwindSafe for Shard {}
+impl RefUnwindSafe for Shard {}
 
 impl Shard {
     /// A shard that is still to be loaded: until [`Shard::loaded`] it answers COORDINATOR_LOAD_IN_PROGRESS.

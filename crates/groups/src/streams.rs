@@ -14,7 +14,9 @@ mod endpoints;
 mod heartbeat;
 mod internal_topics;
 mod kind;
+mod offsets;
 mod request;
+mod roles;
 mod step;
 #[cfg(test)]
 mod tests;

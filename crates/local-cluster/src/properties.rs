@@ -6,7 +6,8 @@ use crate::topology::{Quorum, Topology};
 /// The text of `server.properties` for `node`, one of `nodes`.
 pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     let brokers = topology.brokers();
-    let copies = brokers.min(3);
+    // Also where there are controllers alone: no number of replicas is 0.
+    let copies = brokers.clamp(1, 3);
     let in_sync = if copies > 2 { 2 } else { 1 };
     let mut lines = vec![
         format!("process.roles={}", node.role.text()),
@@ -33,6 +34,8 @@ pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     lines.push(format!("offsets.topic.replication.factor={copies}"));
     lines.push(format!("transaction.state.log.replication.factor={copies}"));
     lines.push(format!("transaction.state.log.min.isr={in_sync}"));
+    lines.push(format!("share.coordinator.state.topic.replication.factor={copies}"));
+    lines.push(format!("share.coordinator.state.topic.min.isr={in_sync}"));
     lines.push("group.initial.rebalance.delay.ms=0".to_owned());
     for (key, value) in &topology.settings {
         lines.retain(|line| line.split('=').next() != Some(key));

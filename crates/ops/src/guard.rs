@@ -8,12 +8,46 @@ use hyper::header::{CONTENT_LENGTH, HOST, HeaderMap, ORIGIN, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
+use crate::query::Target;
+use crate::visitors::Peer;
+
 /// Paths for programs that probe and scrape; they tell nothing of what is in the cluster's records, and are reached by
 /// whatever name a machine has.
 const OPEN: [&str; 3] = ["/livez", "/metrics", "/readyz"];
 
-/// What is done and not asked: a visit begins and ends.
-pub(crate) const DEEDS: [&str; 2] = ["/login", "/logout"];
+/// What the console's own questions carry. A page of another origin cannot send it without asking first, which is refused.
+pub(crate) const CONSOLE: &str = "x-ottla-console";
+
+/// What a path stands for. It is looked at decoded, as those see it who answer: `%6Fffsets` is `offsets`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Deed {
+    /// It is asked, and nothing is done.
+    None,
+    /// A visit begins or ends.
+    Visit,
+    /// Something in the cluster is changed: a group is moved.
+    Change,
+}
+
+impl Deed {
+    pub(crate) fn of(path: &str) -> Deed {
+        let parts = Target::read(path, None).map(|target| target.path).unwrap_or_default();
+        match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["login" | "logout"] => Deed::Visit,
+            ["api", "groups", _, "offsets"] => Deed::Change,
+            _ => Deed::None,
+        }
+    }
+}
+
+/// Headers by which a proxy says that somebody else asks.
+const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "via"];
+
+/// Whether somebody asks at the machine itself.
+pub(crate) fn is_near(head: &Parts, from: Peer) -> bool {
+    from.address.to_canonical().is_loopback()
+        && !FORWARDED.iter().any(|name| head.headers.contains_key(*name))
+}
 
 /// The names by which this node may be asked, in lower case, besides addresses and `localhost`.
 #[derive(Debug, Clone, Default)]
@@ -52,12 +86,12 @@ fn refused(status: StatusCode, why: impl Into<String>) -> Result<(), Refused> {
 
 /// Looks at the head of a request.
 pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Refused> {
-    let is_deed = DEEDS.contains(&head.uri.path());
-    if is_deed && head.method != Method::POST {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "only POST: a link must not log anybody in or out");
+    let deed = Deed::of(head.uri.path());
+    if deed != Deed::None && head.method != Method::POST {
+        return refused(StatusCode::METHOD_NOT_ALLOWED, "only POST: a link must not do anything");
     }
-    if !is_deed && !matches!(head.method, Method::GET | Method::HEAD) {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD: everything here is read only");
+    if deed == Deed::None && !matches!(head.method, Method::GET | Method::HEAD) {
+        return refused(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD: this is read only");
     }
     let has_body = head.headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
     if has_body || head.headers.contains_key(TRANSFER_ENCODING) {
@@ -65,6 +99,9 @@ pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Refused> {
     }
     if OPEN.contains(&head.uri.path()) {
         return Ok(());
+    }
+    if deed == Deed::Change && !head.headers.contains_key(CONSOLE) {
+        return refused(StatusCode::FORBIDDEN, "what changes something needs the header x-ottla-console: 1");
     }
     check_host(head, names)
 }
@@ -219,10 +256,32 @@ mod tests {
         assert_eq!(deed("POST", &[("origin", "http://localhost:8782")]), Err(403));
         assert_eq!(deed("POST", &[("content-length", "9")]), Err(413));
         assert_eq!(asked("POST", "/logout", &[("host", "evil.example")]), Err(421));
+        assert_eq!(asked("GET", "/%6Cogout", &[("host", "localhost")]), Err(405));
     }
 
     #[test]
-    fn nothing_is_written() {
+    fn a_group_is_moved_by_the_console_alone() {
+        let moved = |method, path, headers: &[(&str, &str)]| {
+            let all: Vec<_> = [("host", "localhost:8781")].iter().chain(headers).copied().collect();
+            asked(method, path, &all)
+        };
+        let (path, own) = ("/api/groups/a%2Fb/offsets", ("x-ottla-console", "1"));
+        assert_eq!((moved("POST", path, &[own]), moved("GET", path, &[own])), (Ok(()), Err(405)));
+        assert_eq!(moved("POST", path, &[]), Err(403), "a form of another page can send this much");
+        assert_eq!(moved("POST", path, &[own, ("origin", "http://evil.example")]), Err(403));
+        assert_eq!(moved("POST", path, &[own, ("sec-fetch-site", "same-site")]), Err(403));
+        for same in ["/api/groups/a/%6Fffsets", "/%61pi/groups/a/offsets", "/api/groups//offsets"] {
+            assert_eq!((moved("GET", same, &[]), moved("POST", same, &[])), (Err(405), Err(403)), "{same}");
+        }
+        for question in
+            ["/api/groups/offsets", "/api/groups/a/b/offsets", "/api/groups/a", "/api/groups/a%2Foffsets"]
+        {
+            assert_eq!((moved("GET", question, &[]), moved("POST", question, &[own])), (Ok(()), Err(405)));
+        }
+    }
+
+    #[test]
+    fn nothing_else_is_written() {
         for method in ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"] {
             assert_eq!(asked(method, "/livez", &[]), Err(405), "{method}");
         }

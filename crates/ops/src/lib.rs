@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `observed` | what a node shows of itself: the seam between it and this crate |
 //! | `port` | the socket, connections and their limits |
-//! | `guard` | who may ask: Host, Origin, method |
+//! | `guard` | who may ask, and who may change something: Host, Origin, method, address |
 //! | `visitors` | who looks, where clients have to say who they are |
 //! | `attempts` | how long somebody waits who guesses passwords |
 //! | `route` | paths, and the heads of answers |
@@ -20,7 +20,7 @@
 //! | `collector` | sends on what clients push of their metrics |
 //! | `page/` | the console: one page, a style sheet, a script; nothing from elsewhere |
 //!
-//! Everything is read only. Nothing here is on the way of a record: one thread of its own, a few connections, bounded
+//! Only `api/groups/reset` changes something. Nothing here is on the way of a record: one thread of its own, a few connections, bounded
 //! requests and answers, deadlines.
 
 // Where another crate of the build asks hyper for HTTP/2, a connection's type is nested deeper than the compiler looks.
@@ -50,5 +50,4 @@ pub use observed::{Door, Figure, Kind, NodeStatus, Observed, Open, State, WayIn}
 pub use port::{Bound, Ops};
 
 /// The former name of [`NodeStatus`].
-#[doc(hidden)]
 pub type Standing = NodeStatus;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tonic::body::Body;
 
 use crate::api::{self, Problem};
-use crate::guard::{self, Names};
+use crate::guard::{self, CONSOLE, Deed, Names};
 use crate::messages::WatchResponse;
 use crate::observed::Observed;
 use crate::query::Target;
@@ -33,11 +33,11 @@ const DEADLINE: Duration = Duration::from_secs(10);
 /// So many may stay and watch at a time.
 const WATCHERS: usize = 24;
 
+/// To who would change something from elsewhere.
+const FAR: &str = "nobody logs in at this node, so that only its own machine may change something here: `ottla group reset` does it from elsewhere";
+
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-
-/// What the console's own questions carry.
-const CONSOLE: &str = "x-ottla-console";
 
 /// The console, as it lies in the binary.
 const PAGE: &[(&str, &str, &str)] = &[
@@ -81,8 +81,7 @@ pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
     if let Err(refused) = guard::check(head, &shared.names) {
         let mut answer = with(refused.status, TEXT, refused.why + "\n");
         if refused.status == StatusCode::METHOD_NOT_ALLOWED {
-            let is_deed = guard::DEEDS.contains(&head.uri.path());
-            let allowed = if is_deed { "POST" } else { "GET, HEAD" };
+            let allowed = if Deed::of(head.uri.path()) == Deed::None { "GET, HEAD" } else { "POST" };
             answer.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         }
         return answer;
@@ -196,6 +195,11 @@ impl Asked<'_> {
 
     async fn api(&self, rest: &[&str]) -> Result<HttpResponse, Stranger> {
         let visitor = self.visitor().await?;
+        // Where nobody is asked who he is, the port may be open to more people than the brokers are.
+        let is_change = Deed::of(self.head.uri.path()) == Deed::Change;
+        if is_change && visitor.user.is_none() && !guard::is_near(self.head, self.from) {
+            return Ok(json(StatusCode::FORBIDDEN, &Refused { error: FAR.to_owned() }));
+        }
         let late = || Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time"));
         let answer = timeout(DEADLINE, api::answer(self.shared, &visitor, rest, self.target)).await;
         Ok(match answer.unwrap_or_else(|_| late()) {

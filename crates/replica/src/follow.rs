@@ -164,7 +164,7 @@ impl Replica {
                 follower.log_start_raised(log.log_start());
             }
             Err(error) if is_full(&error) => {
-                follower.append_failed(AppendFailure::Full, host.now_ms());
+                follower.had_no_room(host.now_ms());
             }
             Err(error) => {
                 follower.append_failed(failure(&error), host.now_ms());

@@ -10,6 +10,8 @@ use crate::AppendRefusal;
 
 /// What is held of a decompressed batch; one that becomes more is read piece by piece.
 const HELD_BYTES: usize = 16 << 20;
+/// What `max.decompressed.message.bytes` is where nobody sets it: more than a record can have.
+const NO_LIMIT: i32 = i32::MAX - 8;
 /// What a thread keeps of the memory that it took.
 const KEPT_BYTES: usize = 1 << 20;
 
@@ -26,6 +28,8 @@ pub struct Tools {
 #[derive(Debug, Clone, Copy)]
 pub struct ProduceRules {
     rules: Rules,
+    /// Most bytes of a record in a compressed batch, where the topic has a limit.
+    max_record_bytes: Option<usize>,
     compression: TopicCompression,
 }
 
@@ -44,7 +48,9 @@ impl ProduceRules {
             inspect_compressed: true,
             max_decompressed_bytes: HELD_BYTES,
         };
-        ProduceRules { rules, compression: config.compression }
+        let limit = Some(config.max_decompressed_message_bytes).filter(|limit| *limit < NO_LIMIT);
+        let max_record_bytes = limit.and_then(|limit| usize::try_from(limit).ok());
+        ProduceRules { rules, max_record_bytes, compression: config.compression }
     }
 
     /// Checks what a produce request carries for the partition, and has it appended with the codec that the topic asks for.
@@ -58,7 +64,8 @@ impl ProduceRules {
         tools: &mut Tools,
         append: impl FnOnce(Accepted<'_>) -> Result<R, AppendRefusal>,
     ) -> Result<R, AppendRefusal> {
-        let accepted = validate::produced(records, &self.rules, wall_ms, &mut tools.decompressor);
+        let (max, decompressor) = (self.max_record_bytes, &mut tools.decompressor);
+        let accepted = validate::produced_within(records, &self.rules, max, wall_ms, decompressor);
         let appended = accepted.map_err(AppendRefusal::Rejected).and_then(|accepted| {
             let Some(codec) = self.other_codec(accepted.batch.compression()) else { return append(accepted) };
             let bytes = self.recompress(&accepted.batch, codec, tools)?;

@@ -27,6 +27,9 @@ struct Known {
     is_over: bool,
 }
 
+/// When a member said something, of which records that the partition had behind it, and of which others.
+type Asked = (i64, Vec<(i64, i8)>, Vec<(i64, i8)>);
+
 struct World {
     random: Random,
     settings: Settings,
@@ -37,7 +40,7 @@ struct World {
     stored: (i64, BTreeMap<i64, (i16, i8)>),
     writing: Option<WriteState>,
     /// Acknowledgements without an answer: when they came, and what they say of each record.
-    asked: BTreeMap<u64, (i64, Vec<(i64, i8)>)>,
+    asked: BTreeMap<u64, Asked>,
     tokens: u64,
     log_end: i64,
     handed_out: usize,
@@ -162,10 +165,11 @@ impl World {
             false => (first..=last).map(|_| self.random.below(5) as i8).collect(),
         };
         let each = (first..=last).enumerate().map(|(at, offset)| (offset, types[at.min(types.len() - 1)]));
-        let each: Vec<_> = each.filter(|(offset, _)| *offset >= self.partition.start_offset()).collect();
+        let (past, each): (Vec<_>, Vec<_>) =
+            each.partition(|(offset, _)| *offset < self.partition.start_offset());
         self.letters.absent.extend(each.iter().filter(|(_, kind)| *kind == 0).map(|(offset, _)| offset));
         self.tokens += 1;
-        self.asked.insert(self.tokens, (self.now_ms, each));
+        self.asked.insert(self.tokens, (self.now_ms, past, each));
         let ranges = [Acknowledged { first, last, types }];
         self.partition.acknowledge(self.now_ms, self.tokens, MEMBERS[member], &ranges, &self.settings);
     }
@@ -228,11 +232,18 @@ impl World {
                 }
                 Effect::Write(write) => assert!(self.writing.replace(write).is_none(), "one write at a time"),
                 Effect::Reply { token, outcome } => {
-                    let (asked_ms, each) = self.asked.remove(&token).expect("one answer");
+                    let (asked_ms, past, each) = self.asked.remove(&token).expect("one answer");
                     if outcome.is_err() {
                         continue;
                     }
-                    let start = self.partition.start_offset();
+                    for (offset, kind) in &past {
+                        let is_settled =
+                            matches!(kind, 2 | 4) || *offset < self.stored.0 || self.records[offset].is_over;
+                        assert!(
+                            is_settled,
+                            "{offset} was acknowledged late, and that it is done with is not stored"
+                        );
+                    }
                     for (offset, kind) in each {
                         let known = self.records.entry(offset).or_default();
                         match (kind, &mut known.holder) {
@@ -242,8 +253,7 @@ impl World {
                         }
                         let is_dead = kind != 3 || self.letters.told.contains(&offset);
                         assert!(is_dead || !self.settings.dead_letters, "{offset} is rejected, and lost");
-                        // What was given up before the member spoke is none of its business any more.
-                        let is_settled = matches!(kind, 2 | 4) || known.is_over || offset < start;
+                        let is_settled = matches!(kind, 2 | 4) || known.is_over || offset < self.stored.0;
                         assert!(is_settled, "{offset} is acknowledged, and not stored");
                     }
                 }

@@ -21,6 +21,8 @@ pub enum Kind {
     Compaction,
     /// Consumer groups of the protocol in which the coordinator says who reads what (KIP-848).
     Consumers,
+    /// Streams groups (KIP-1071), and consumer groups beside them.
+    Streams,
     /// Share groups (KIP-932).
     Shares,
     /// People who read and write as access control lets them.
@@ -36,6 +38,7 @@ impl fmt::Display for Kind {
             Kind::Transactions => "transactions",
             Kind::Compaction => "compaction",
             Kind::Consumers => "consumers",
+            Kind::Streams => "streams",
             Kind::Shares => "shares",
             Kind::Principals => "principals",
         })

@@ -39,6 +39,10 @@ const fn in_consumers(name: &'static str, bug: &'static str, seeds: u64) -> Muta
     Mutant { name, bug, seeds, kind: Kind::Consumers }
 }
 
+const fn in_streams(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
+    Mutant { name, bug, seeds, kind: Kind::Streams }
+}
+
 const fn in_shares(name: &'static str, bug: &'static str, seeds: u64) -> Mutant {
     Mutant { name, bug, seeds, kind: Kind::Shares }
 }
@@ -222,6 +226,10 @@ pub const MUTANTS: &[Mutant] = &[
     in_consumers("stranger-commits", "groups: offsets are taken from who is no member any more", 200),
     in_consumers("silent-member-stays", "groups: who is silent keeps its partitions for ever", 200),
     in_consumers("clock-believed", "groups: nothing is assigned until a wrong clock's time has come", 400),
+    in_streams("revoked-task-is-free", "groups: a task is free as soon as its member is to give it up", 200),
+    in_streams("task-twice-in-process", "groups: a process has a task, and a copy of its state", 200),
+    in_streams("orphans-left", "groups: tasks of who is gone are given to nobody", 200),
+    in_streams("copy-outlives-its-use", "groups: who is active for a task keeps its copy, too", 200),
     in_shares("given-while-held", "share: records that a member has are given to the next", 200),
     in_shares("acknowledged-unstored", "share: what a member says is acknowledged before it is stored", 400),
     in_shares("deliveries-forgotten", "share: a new leader counts deliveries from 0 on", 200),

@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A cluster whose nodes run in this process. Dropped, it is gone with its data. Others may run beside it.
 ///
 /// What one process can do to a part of itself has limits. A node that is killed here says nothing to anybody and flushes nothing, but
-/// its memory is given back in order. A node that stands still while its connections stay open (`SIGSTOP`) takes a process of its
-/// own: [`ottla_local_cluster::Cluster`] has such nodes.
+/// its memory is given back in order. Nodes whose processes can be looked at, or be killed in the middle of an instruction, are those of
+/// [`ottla_local_cluster::Cluster`].
 pub struct Cluster {
     seats: Vec<Seat>,
     cluster_id: String,
@@ -149,6 +149,25 @@ impl Cluster {
     /// As [`Cluster::restart`].
     pub fn restart_all(&self) -> Result<(), Error> {
         self.start_nodes(&self.seats.iter().filter(|seat| seat.node().is_none()).collect::<Vec<_>>())
+    }
+
+    /// A node stands still when this returns, as after `SIGSTOP`: its connections stay open, and whoever asks it something waits. The
+    /// others find it missing by the same timers as one that is cut off.
+    ///
+    /// # Errors
+    /// [`Error::NoNode`] and [`Error::NotRunning`].
+    pub fn pause(&self, id: i32) -> Result<(), Error> {
+        self.node(id)?.pause();
+        Ok(())
+    }
+
+    /// Lets a paused node go on: first with what has come in meanwhile, as if no time had passed. It serves when this returns.
+    ///
+    /// # Errors
+    /// [`Error::NoNode`] and [`Error::NotRunning`]; [`Error::NotReady`] when the cluster does not take it back.
+    pub fn resume(&self, id: i32) -> Result<(), Error> {
+        self.node(id)?.resume();
+        self.wait_ready()
     }
 
     // ---- network, disks and time

@@ -70,7 +70,7 @@ impl Seat {
 
     /// Whether clients and other nodes reach it.
     pub(crate) fn is_reached(&self) -> bool {
-        self.node().is_some() && !self.is_cut.load(Ordering::Relaxed)
+        self.node().is_some_and(|node| !node.is_paused()) && !self.is_cut.load(Ordering::Relaxed)
     }
 
     /// Takes the node away, to be ended.

@@ -1,5 +1,7 @@
 //! Clusters inside of this test, with a real client.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use ottla_client::{Consumer, Polled, Producer, Properties, ToSend};
@@ -16,8 +18,10 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 async fn send(servers: &str, value: &str) -> Result<()> {
-    let client = ottla_client::Cluster::connect(servers, &Properties::new()).await?;
-    let producer = Producer::new(client, &Properties::new()).await?;
+    // Whoever asks a node that stands still asks another one soon.
+    let properties = Properties::new().with("request.timeout.ms", "1000");
+    let client = ottla_client::Cluster::connect(servers, &properties).await?;
+    let producer = Producer::new(client, &properties).await?;
     let record = ToSend { topic: TOPIC, value: Some(value.as_bytes()), ..Default::default() };
     producer.send(&record).await?.await?;
     producer.close(LIMIT).await;
@@ -139,12 +143,63 @@ fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_node_that_is_cut_off_is_missed_and_comes_back() -> Result<()> {
+/// Three nodes that miss each other soon.
+fn impatient() -> Result<Cluster> {
     let times = [("broker.session.timeout.ms", 1_000), ("broker.heartbeat.interval.ms", 200)];
     let builder =
         times.iter().fold(Cluster::builder().nodes(3), |builder, (key, value)| builder.property(key, value));
-    let cluster = builder.property("controller.quorum.fetch.timeout.ms", 500).start()?;
+    Ok(builder.property("controller.quorum.fetch.timeout.ms", 500).start()?)
+}
+
+#[test]
+fn a_paused_node_answers_nobody_until_it_goes_on() -> Result<()> {
+    let cluster = Cluster::start(1)?;
+    let connect = || {
+        let connection = TcpStream::connect(cluster.bootstrap_servers())?;
+        connection.set_read_timeout(Some(Duration::from_millis(300)))?;
+        std::io::Result::Ok(connection)
+    };
+    let ask = |mut to: &TcpStream| to.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255]);
+    let heard = |mut from: &TcpStream| {
+        let mut answer = [0; 4096];
+        from.read(&mut answer).map(|_| answer[7])
+    };
+    let before = connect()?;
+    ask(&before)?;
+    assert_eq!(heard(&before)?, 7, "ApiVersions has its correlation id back");
+    cluster.pause(1)?;
+    let meanwhile = connect()?;
+    for connection in [&before, &meanwhile] {
+        ask(connection)?;
+        assert!(heard(connection).is_err(), "the system takes the request, and nobody reads it");
+    }
+    cluster.resume(1)?;
+    assert_eq!((heard(&before)?, heard(&meanwhile)?), (7, 7));
+    cluster.pause(1)?;
+    cluster.kill(1)?;
+    assert!(matches!(cluster.resume(1), Err(Error::NotRunning(1))));
+    Ok(())
+}
+
+#[test]
+fn a_paused_node_is_missed_and_comes_back() -> Result<()> {
+    let cluster = impatient()?;
+    let servers = cluster.bootstrap_servers();
+    run(send(&servers, "one"))?;
+    // One of them leads the partition, and one the quorum.
+    for id in cluster.node_ids() {
+        cluster.pause(id)?;
+        run(send(&servers, "more"))?;
+        cluster.resume(id)?;
+    }
+    let (_, values) = run(read(&servers, "readers", 4))?;
+    assert_eq!(values, ["one", "more", "more", "more"]);
+    Ok(())
+}
+
+#[test]
+fn a_node_that_is_cut_off_is_missed_and_comes_back() -> Result<()> {
+    let cluster = impatient()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
     for id in [1, 2] {

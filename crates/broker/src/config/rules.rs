@@ -6,6 +6,7 @@ use ottla_config::alter::{self, Resource};
 use ottla_config::{NodeConfig, describe};
 use ottla_metadata::Refusal;
 use ottla_metadata::decide::{ConfigRules, EffectiveConfig};
+use ottla_metadata::features::Offer;
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
 use ottla_protocol::ErrorCode;
@@ -71,6 +72,10 @@ impl ConfigRules for Rules {
                 read_only: false,
             })
             .collect()
+    }
+
+    fn offer(&self) -> Offer {
+        Offer::of(self.file.settings().boolean("unstable.feature.versions.enable"))
     }
 }
 

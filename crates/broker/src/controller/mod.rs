@@ -257,6 +257,14 @@ impl ControllerHost {
         self.replicas.life().broker_epoch()
     }
 
+    /// The threads of the controller and of the quorum stand still as long as the node does.
+    pub(crate) fn stand_still(&self) {
+        let pause = self.replicas.life().pause();
+        let (controller, quorum) = (pause.thread(), pause.thread());
+        let _ = self.events.send(Event::Job(Box::new(move |_| controller.stand_still())));
+        self.quorum.hold(move || quorum.stand_still());
+    }
+
     /// Ends the quorum and the threads. What was committed is on disk; what was not is answered with an error.
     pub(crate) fn stop(&self) {
         self.end(Self::stop_quorum);

@@ -98,7 +98,7 @@ impl ControllerHost {
                 "this directory was formatted without voters, and no other controller can be asked for them\n    next: format it with --standalone, or set controller.quorum.bootstrap.servers".into(),
             ));
         }
-        let sender = match sender.start(quorum.clone()) {
+        let sender = match sender.start(quorum.clone(), life.pause().hold()) {
             Ok(thread) => thread,
             Err(error) => {
                 stop_quorum(driver);
@@ -122,6 +122,7 @@ impl ControllerHost {
             (connections::controller(config), to_controllers),
         )
         .map_err(StartError::Thread)?;
+        channel.spawn(life.pause().hold());
         let publisher = ImagePublisher::new(
             replicas.clone(),
             quorum.clone(),
@@ -230,7 +231,6 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
         static_unclean_leader_election: config.topic_defaults.unclean_leader_election,
         delete_topic_enable: config.topics.delete_enabled,
         early_fencing: config.quorum.early_fencing,
-        offer: offer(config),
         ..Settings::new(config.node_id, cluster_id)
     }
 }

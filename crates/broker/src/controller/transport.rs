@@ -71,13 +71,18 @@ impl Sender {
         self.news.peers()
     }
 
-    /// Starts the thread, which answers to `quorum` and ends with it.
-    pub(super) fn start(self, quorum: Handle) -> Result<JoinHandle<()>, StartError> {
+    /// Starts the thread, which answers to `quorum` and ends with it; `beside` runs beside the connections.
+    pub(super) fn start(
+        self,
+        quorum: Handle,
+        beside: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<JoinHandle<()>, StartError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
             .build()
             .map_err(StartError::Thread)?;
+        runtime.spawn(beside);
         let run = move || {
             runtime.block_on(self.run(quorum));
             // A name that is being looked up keeps nobody.

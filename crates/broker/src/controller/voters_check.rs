@@ -82,7 +82,7 @@ fn remedies(config: &NodeConfig, dirs: &Dirs, stored: &[i32], safe: bool) -> Rem
         directories = format!("{directories} {metadata}");
     }
     let (old, cluster) = (old.join(","), dirs.cluster_id.clone());
-    Remedies { old, controllers, broker, cluster, directories, safe }
+    Remedies { old, controllers, broker, cluster, directories, safe, text: String::new() }.with_text()
 }
 
 #[cfg(test)]

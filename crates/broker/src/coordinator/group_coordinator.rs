@@ -44,6 +44,7 @@ impl GroupCoordinator {
             consumer: consumer(config),
             share: share(config),
             streams: streams(config),
+            early_heartbeats: config.early_heartbeats,
             ..Settings::default()
         })
     }
@@ -91,6 +92,7 @@ impl GroupCoordinator {
             consumer: consumer(config),
             share: share(config),
             streams: streams(config),
+            early_heartbeats: config.early_heartbeats,
             image: Arc::new(GroupMetadata::new(image.clone(), config.clone(), newest)),
         };
         self.set_config(settings.clone());
@@ -165,6 +167,9 @@ fn streams(config: &NodeConfig) -> StreamsConfig {
         assignment_interval_ms: settings.long("group.streams.assignment.interval.ms"),
         initial_rebalance_delay_ms: settings.int("group.streams.initial.rebalance.delay.ms"),
         num_standby_replicas: settings.int("group.streams.num.standby.replicas"),
+        task_offset_interval_ms: settings.int("group.streams.task.offset.interval.ms"),
+        acceptable_recovery_lag: settings.long("group.streams.acceptable.recovery.lag"),
+        rack_aware_assignment_tags: settings.list("group.streams.rack.aware.assignment.tags"),
     }
 }
 

@@ -33,6 +33,13 @@ impl GroupMetadata {
         GroupMetadata { image, config, newest_topic_version, hashes: Mutex::default() }
     }
 
+    /// What a group has set for itself. Values outside of the node's bounds are held within them; whoever set them was told of the bounds
+    /// of that time.
+    fn own_value(&self, group: &str, key: &str) -> Option<Value> {
+        let own = self.image.configs.of(&ConfigResource::new(GROUP, group))?;
+        own.contains_key(key).then(|| group_value(self.config.settings(), own, key, &mut Vec::new()))?
+    }
+
     fn hash(&self, topic: &ottla_metadata::image::Topic) -> i64 {
         let rack = |broker: &i32| self.image.brokers.get(broker).and_then(|broker| broker.rack.as_deref());
         let racks = |partition: &ottla_metadata::image::Partition| -> BTreeSet<&str> {
@@ -69,14 +76,13 @@ impl CoordinatorMetadataImage for GroupMetadata {
     }
 
     fn group_setting(&self, group: &str, key: &str) -> Option<i32> {
-        let own = self.image.configs.of(&ConfigResource::new(GROUP, group))?;
-        // Values outside of the node's bounds are held within them; whoever set them was told of the bounds of that time.
-        match own
-            .contains_key(key)
-            .then(|| group_value(self.config.settings(), own, key, &mut Vec::new()))??
-        {
+        match self.own_value(group, key)? {
             Value::Integer(value) => i32::try_from(value).ok(),
             _ => None,
         }
+    }
+
+    fn group_text(&self, group: &str, key: &str) -> Option<String> {
+        self.own_value(group, key).map(|value| value.to_java())
     }
 }

@@ -10,6 +10,7 @@ mod context;
 mod group_coordinator;
 mod inter_broker;
 mod loader;
+mod member_connection;
 #[cfg(test)]
 mod memory;
 mod metadata_image;
@@ -24,6 +25,7 @@ use ottla_metadata::Image;
 
 pub(crate) use group_coordinator::{GroupCoordinator, GroupFuture};
 pub(crate) use inter_broker::InterBrokerChannel;
+pub(crate) use member_connection::MemberConnection;
 pub(crate) use runtime::{CoordinatorRuntime, ResponseFuture};
 pub(crate) use transaction_coordinator::{TransactionCoordinator, TransactionFuture};
 pub(crate) use transaction_marker_writer::TransactionMarkerWriter;

@@ -156,6 +156,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.schedule(deadline);
     }
 
+    /// What the clock of its shards shows.
+    pub(crate) fn running_ms(&self) -> i64 {
+        self.clock.now().running_ms
+    }
+
     /// Something about the shard of `partition`, as it is now.
     pub(crate) fn look<T>(&self, partition: i32, see: impl FnOnce(&S) -> T) -> T {
         see(self.context(partition).inner.lock().keeper.shard())

@@ -103,6 +103,7 @@ fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
                 Err(error) => return replicas.fail(&format!("a replica fetcher cannot start: {error}")),
             };
             let _supervised = Supervised::new(replicas.life(), "replica fetcher");
+            runtime.spawn(replicas.life().pause().hold());
             runtime.block_on(async {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}

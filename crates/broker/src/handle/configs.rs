@@ -5,6 +5,7 @@
 
 mod alter;
 mod describe;
+mod in_flight;
 mod loggers;
 
 pub(crate) use alter::{alter, alter_incremental};

@@ -45,6 +45,7 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let told = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
         shard.at(now).consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
     });
+    call.hears(&request.group_id, &request.member_id);
     answer(call, told)
 }
 

@@ -26,6 +26,13 @@ pub(super) fn ask(call: &Call<'_>, group_id: &str, request: Request) -> GroupFut
     ask_partition(call, call.services().group_partition(group_id), request)
 }
 
+/// As [`ask`], of a member that shows by it that it lives.
+fn ask_for(call: &Call<'_>, group_id: &str, member_id: &str, request: Request) -> GroupFuture {
+    let answer = ask(call, group_id, request);
+    call.hears(group_id, member_id);
+    answer
+}
+
 pub(super) fn ask_partition(call: &Call<'_>, partition: i32, request: Request) -> GroupFuture {
     let host = call.context.host();
     call.services().groups.ask(partition, client(call, &host), request)
@@ -71,20 +78,20 @@ fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, Refusal> {
 
 pub(crate) fn join(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: JoinGroupRequest = call.owned()?;
-    let group_id = request.group_id.clone();
-    answer(call, ask(call, &group_id, Request::JoinGroup { request, fresh: Uuid::new_v4() }))
+    let (group, member) = (request.group_id.clone(), request.member_id.clone());
+    answer(call, ask_for(call, &group, &member, Request::JoinGroup { request, fresh: Uuid::new_v4() }))
 }
 
 pub(crate) fn sync(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: SyncGroupRequest = call.owned()?;
-    let group_id = request.group_id.clone();
-    answer(call, ask(call, &group_id, Request::SyncGroup(request)))
+    let (group, member) = (request.group_id.clone(), request.member_id.clone());
+    answer(call, ask_for(call, &group, &member, Request::SyncGroup(request)))
 }
 
 pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: HeartbeatRequest = call.owned()?;
-    let group_id = request.group_id.clone();
-    answer(call, ask(call, &group_id, Request::Heartbeat(request)))
+    let (group, member) = (request.group_id.clone(), request.member_id.clone());
+    answer(call, ask_for(call, &group, &member, Request::Heartbeat(request)))
 }
 
 pub(crate) fn leave(call: &Call<'_>) -> Result<Outcome, Refusal> {

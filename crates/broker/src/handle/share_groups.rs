@@ -59,9 +59,10 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let error_code = ErrorCode::UnsupportedVersion.code();
         return call.reply(&ShareGroupHeartbeatResponse { error_code, ..Default::default() });
     }
-    let group = request.group_id.clone();
+    let (group, member) = (request.group_id.clone(), request.member_id.clone());
     let (host, partition) = (call.context.host(), call.services().group_partition(&group));
     let answer = ask_as(call.services(), partition, client(call, &host), ShareRequest::Heartbeat(request));
+    call.hears(&group, &member);
     let (services, to) = (call.services().clone(), call.reply_to());
     match answer {
         GroupFuture::Ready(response) if !lacks_topic(&services, &response) => {

@@ -65,6 +65,7 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let answer = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
         shard.at(now).streams_group_heartbeat(now.running_ms, sender, token, &request);
     });
+    call.hears(&request.group_id, &request.member_id);
     let member = Member {
         services: services.clone(),
         client: call.context.client(),

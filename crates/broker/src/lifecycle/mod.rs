@@ -1,6 +1,7 @@
 //! Where a node is in its life, under which name it lives it, and what ends it (the state of Kafka's `BrokerLifecycleManager`).
 
 pub(crate) mod clock;
+pub(crate) mod pause;
 pub(crate) mod supervise;
 
 use std::net::SocketAddr;
@@ -10,6 +11,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
 use tokio::sync::{Notify, watch};
 use tracing::error;
 use uuid::Uuid;
+
+use pause::Pause;
 
 /// Where a node is in its life; the numbers are those of Kafka's `BrokerState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,6 +61,7 @@ pub(crate) struct Lifecycle {
     /// Whether clients are answered, for those who wait for it.
     serving: watch::Sender<bool>,
     failed: Notify,
+    pause: Arc<Pause>,
 }
 
 impl Lifecycle {
@@ -78,6 +82,7 @@ impl Lifecycle {
             stopping: AtomicBool::new(false),
             serving: watch::Sender::new(false),
             failed: Notify::new(),
+            pause: Arc::default(),
         }
     }
 
@@ -149,6 +154,11 @@ impl Lifecycle {
     /// Whether a start that waits has to end.
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupt.load(Ordering::SeqCst)
+    }
+
+    /// What holds the node's threads when it is to stand still.
+    pub(crate) fn pause(&self) -> &Arc<Pause> {
+        &self.pause
     }
 
     /// The node cannot go on, for this reason.

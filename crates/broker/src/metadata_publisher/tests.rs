@@ -59,7 +59,7 @@ fn led_by(incarnation_id: Uuid, topic_id: Uuid, leader_epoch: i32) -> Delta {
 fn what_a_former_life_led_is_opened_and_not_led() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
-    let (services, publisher) = (node.services(), BrokerMetadataPublisher::new(node.services().clone()));
+    let (services, publisher) = (node.services(), node.publisher());
     let own = services.life.incarnation_id();
     for (incarnation, leads) in [(Uuid::from_u128(1), false), (own, true)] {
         let topic = Uuid::new_v4();
@@ -75,7 +75,7 @@ fn what_a_former_life_led_is_opened_and_not_led() {
 fn who_leads_again_reads_anew_what_share_groups_did() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
-    let (services, publisher) = (node.services(), BrokerMetadataPublisher::new(node.services().clone()));
+    let (services, publisher) = (node.services(), node.publisher());
     let (own, topic) = (services.life.incarnation_id(), Uuid::new_v4());
     publisher.publish(led_by(own, topic, 7));
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -11,10 +11,13 @@ use ottla_protocol::Listener;
 use ottla_security::Principal;
 use ottla_security::sasl::Mechanism;
 use ottla_security::sasl::authenticator::{Authenticator, Reaction};
-use ottla_security::tls::distinguished_name;
+use ottla_security::tls::{self, distinguished_name};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::server::Acceptor;
+use tokio_rustls::server::TlsStream;
 use tracing::info;
 
 use super::transport::Transport;
@@ -29,6 +32,9 @@ use crate::security::{ListenerSecurity, Rules, Sasl};
 const HANDSHAKE: u8 = 0x16;
 /// How long a client that logs in by SCRAM waits for this broker to know its users.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Room for a frame before it has come: most messages of logins are shorter, and are read by one call.
+const FRAME_BYTES: usize = 512;
 
 /// Why a client does not come in.
 enum Denied {
@@ -97,8 +103,8 @@ async fn pass(
         let why = "SSL handshake failed: the client does not speak TLS, its security.protocol is another one";
         return Err(Denied::Because(why.to_owned()));
     }
-    let accepted = tls.accept(stream).await;
-    let mut stream = accepted.map_err(|error| Denied::Because(format!("SSL handshake failed: {error}")))?;
+    let shaken = shake(tls, stream).await;
+    let mut stream = shaken.map_err(|error| Denied::Because(format!("SSL handshake failed: {error}")))?;
     if let Some(sasl) = &rules.sasl {
         let (principal, login) = log_in(thread, &mut stream, sasl, peer).await?;
         return Ok((Transport::Tls(Box::new(stream)), principal, Some(login)));
@@ -113,6 +119,13 @@ async fn pass(
         }
     };
     Ok((Transport::Tls(Box::new(stream)), principal, None))
+}
+
+/// The handshake, by the configuration that fits its client.
+async fn shake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let config = tls.for_client(&hello.client_hello()).clone();
+    hello.into_stream(config).await
 }
 
 async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
@@ -173,7 +186,7 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
     stream.flush().await
 }
 
-/// One frame without its length. Memory is taken as its bytes come.
+/// One frame without its length. Beyond [`FRAME_BYTES`] memory is taken as its bytes come.
 async fn frame<S: AsyncRead + Unpin>(stream: &mut S, most: usize) -> Result<Vec<u8>, Denied> {
     let length = stream.read_i32().await?;
     let size = usize::try_from(length).ok().filter(|size| *size <= most).ok_or_else(|| {
@@ -181,7 +194,12 @@ async fn frame<S: AsyncRead + Unpin>(stream: &mut S, most: usize) -> Result<Vec<
         let hint = if looks_like_tls { ": the client speaks TLS, and this listener does not" } else { "" };
         Denied::Because(format!("Failing SASL authentication due to invalid receive size {length}{hint}"))
     })?;
-    let mut frame = Vec::new();
-    let read = stream.take(size as u64).read_to_end(&mut frame).await?;
-    if read == size { Ok(frame) } else { Err(Denied::Gone) }
+    let mut frame = Vec::with_capacity(size.min(FRAME_BYTES));
+    let mut rest = stream.take(size as u64);
+    while frame.len() < size {
+        if rest.read_buf(&mut frame).await? == 0 {
+            return Err(Denied::Gone);
+        }
+    }
+    Ok(frame)
 }

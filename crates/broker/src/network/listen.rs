@@ -153,7 +153,9 @@ impl Acceptor {
             gate: services.config.ways().gate.clone(),
             threads: threads.to_vec(),
         };
+        let hold = services.life.pause().hold();
         let join = std::thread::Builder::new().name("acceptor".into()).spawn(move || {
+            runtime.spawn(hold);
             runtime.block_on(async move {
                 for socket in sockets {
                     let name = socket.listener_name.clone();

@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 use tracing::debug;
 
+use crate::coordinator::MemberConnection;
 use crate::fetch::{self, FetchSessionCache};
 use crate::network::connection::Connection;
 use crate::quota::channel::Channel;
@@ -98,6 +99,7 @@ pub(crate) struct Handle {
 /// Starts network thread `index`. It ends when every sender of [`Handle::accepted`] is gone, closing its connections.
 pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io::Result<Handle> {
     let (admission, gate) = (services.admission.clone(), services.config.ways().gate.clone());
+    let hold = services.life.pause().hold();
     let (accepted, mut incoming) = mpsc::unbounded_channel::<Accepted>();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
     let join = std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
@@ -105,6 +107,7 @@ pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io
         let watermark_delay = thread.watermark_delay.clone();
         let connections = Rc::new(Connections { thread, open: RefCell::default(), last: Cell::new(0) });
         let local = LocalSet::new();
+        local.spawn_local(hold);
         local.spawn_local(fetch::run_timers(watermark_delay));
         local.spawn_local(sweep_idle(Rc::downgrade(&connections)));
         local.spawn_local(close_surplus(Rc::downgrade(&connections), admission));
@@ -146,6 +149,7 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
         session: None,
         replica_session: FetchSessionCache::of_replica(),
         channel: Channel::default(),
+        members: MemberConnection::default(),
         share: ShareConnection::default(),
         telemetry: TelemetryConnection::default(),
     };

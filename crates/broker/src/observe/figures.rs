@@ -25,6 +25,7 @@ impl Services {
         if self.config.file().roles.broker {
             self.telemetry.tell(wall_ms(), tell);
             self.tell_broker(tell);
+            self.tell_shares(&image, tell);
         }
         if self.config.file().roles.controller {
             self.tell_controller(&image, tell);

@@ -6,6 +6,7 @@
 mod doors;
 mod exporter;
 mod figures;
+mod shares;
 
 use std::path::Path;
 

@@ -16,6 +16,7 @@ use ottla_security::Principal;
 use ottla_security::authorizer::Access;
 
 use crate::controller::{Client, Unavailable};
+use crate::coordinator::MemberConnection;
 use crate::fetch::FetchSessionCache;
 use crate::quota::channel::Channel;
 use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
@@ -45,6 +46,8 @@ pub(crate) struct RequestContext {
     pub(crate) replica_session: FetchSessionCache,
     /// What it has used of its quotas.
     pub(crate) channel: Channel,
+    /// The members of groups that are heard on it.
+    pub(crate) members: MemberConnection,
     /// The share sessions that end with the connection.
     pub(crate) share: ShareConnection,
     /// What its client says of itself.
@@ -63,6 +66,7 @@ impl RequestContext {
             session: None,
             replica_session: FetchSessionCache::of_replica(),
             channel: Channel::default(),
+            members: MemberConnection::default(),
             share: ShareConnection::default(),
             telemetry: TelemetryConnection::default(),
         }
@@ -79,6 +83,7 @@ impl RequestContext {
             session,
             replica_session: FetchSessionCache::of_replica(),
             channel: Channel::default(),
+            members: MemberConnection::default(),
             share: ShareConnection::default(),
             telemetry: self.telemetry.known(),
         }
@@ -172,6 +177,15 @@ impl<'a> Call<'a> {
 
     pub(crate) fn now_ms(&self) -> i64 {
         self.thread.now_ms()
+    }
+
+    /// The request was a sign of life of a group's member.
+    pub(crate) fn hears(&self, group: &str, member: &str) {
+        let services = self.services();
+        if services.config.file().early_expulsion {
+            let partition = services.group_partition(group);
+            self.context.members.hears(&services.groups, partition, group, member);
+        }
     }
 
     /// The request, borrowed from its frame.

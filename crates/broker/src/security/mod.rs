@@ -18,7 +18,6 @@ use ottla_security::sasl::Mechanism;
 use ottla_security::stores::{KeyStore, Written};
 use ottla_security::tls::{self, ClientAuth};
 use ottla_security::{Principal, PrincipalMapping};
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::warn;
 
@@ -34,7 +33,7 @@ pub(crate) struct ListenerSecurity {
 
 /// What is asked of those who come in.
 pub(crate) struct Rules {
-    pub(crate) tls: Option<TlsAcceptor>,
+    pub(crate) tls: Option<tls::Server>,
     /// From the name in a certificate to a user's.
     pub(crate) mapping: PrincipalMapping,
     pub(crate) sasl: Option<Sasl>,
@@ -231,7 +230,7 @@ impl Keys<'_> {
         Ok(settings)
     }
 
-    fn tls(&self) -> Result<TlsAcceptor, StartError> {
+    fn tls(&self) -> Result<tls::Server, StartError> {
         const CLIENT_AUTH: &str = "ssl.client.auth";
         // Who logs in by a password needs no certificate, unless this very listener asks for one.
         let asked = match self.own(CLIENT_AUTH) {
@@ -242,9 +241,8 @@ impl Keys<'_> {
         let client_auth = ClientAuth::of_name(&asked).ok_or_else(|| {
             self.wrong(CLIENT_AUTH, format!("{asked} is none of required, requested and none"))
         })?;
-        let config = tls::server(&|key| self.text(key), client_auth)
-            .map_err(|error| self.wrong(error.key, error.why))?;
-        Ok(TlsAcceptor::from(config))
+        tls::Server::load(&|key| self.text(key), client_auth)
+            .map_err(|error| self.wrong(error.key, error.why))
     }
 
     fn sasl(&self) -> Result<Sasl, StartError> {

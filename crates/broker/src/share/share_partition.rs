@@ -1,15 +1,17 @@
 //! One partition as one group reads it, on the node that leads it: what `ottla-share` makes of it behind a lock, and who is woken
 //! when there is something to hand out.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_client::in_flight::Records;
 use ottla_log::Slice;
 use ottla_protocol::ErrorCode;
 use ottla_records::{BatchHeader, HEADER_SIZE};
 use ottla_replication::follower::Fetch;
 use ottla_share::{
-    Acknowledged, Acquired, DeadLetters, LedEffect, LedPartition, LogBatches, LogRead, Request, Settings,
-    SharePartitionKey, Stored, Wanted,
+    Acknowledged, Acquired, DeadLetters, InFlight, LedEffect, LedPartition, LogBatches, LogRead, Request,
+    Settings, SharePartitionKey, Stored, Wanted,
 };
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -24,6 +26,15 @@ use crate::partition::{Partition, Reader};
 pub(super) struct Taken {
     pub(super) slice: Slice,
     pub(super) acquired: Vec<Acquired>,
+}
+
+/// How a group stands in a partition.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ShareFigures {
+    /// The first record that the group is not done with.
+    pub(crate) start_offset: i64,
+    /// What each member has, and without a name what waits to be handed out again.
+    pub(crate) held: BTreeMap<Option<Arc<str>>, Records>,
 }
 
 /// The answer to an acknowledgement.
@@ -82,6 +93,24 @@ impl LedSharePartition {
     pub(super) fn end(&self, why: ErrorCode) {
         self.act(|led| led.end(why));
         self.waiters.wake_all();
+    }
+
+    /// How the group stands here; nothing while that is not known. Members have records for `lock_ms`.
+    pub(super) fn figures(&self, now_ms: i64, lock_ms: i64) -> Option<ShareFigures> {
+        let led = self.led.lock();
+        let machine = led.machine()?;
+        let mut figures = ShareFigures { start_offset: machine.start_offset(), ..ShareFigures::default() };
+        for InFlight { first, last, delivery_count, holder } in machine.in_flight() {
+            let (member, until_ms) = holder.unzip();
+            let records = Records {
+                count: last - first + 1,
+                oldest_ms: until_ms.map_or(0, |until_ms| (now_ms - (until_ms - lock_ms)).max(0)),
+                most_deliveries: delivery_count,
+            };
+            let held = figures.held.entry(member).or_default();
+            *held = [*held, records].into_iter().sum();
+        }
+        Some(figures)
     }
 
     /// Why it is served no more.

@@ -22,7 +22,7 @@ use super::connection::ShareConnection;
 use super::group_config::{ShareGroupConfig, ShareGroupConfigs};
 use super::persister::Persister;
 use super::reset;
-use super::share_partition::{GivenUp, LedSharePartition, Told};
+use super::share_partition::{GivenUp, LedSharePartition, ShareFigures, Told};
 use crate::partition::ReplicaManager;
 
 /// What is to be stored on its way.
@@ -137,6 +137,20 @@ impl SharePartitionManager {
                 self.forget(&share);
             }
         }
+    }
+
+    /// How groups, or one of them, stand in the partitions that they read here.
+    pub(crate) fn figures(&self, group_id: Option<&str>) -> Vec<(SharePartitionKey, ShareFigures)> {
+        let all = match group_id {
+            Some(group_id) => self.of_group(group_id),
+            None => self.led.read().values().cloned().collect(),
+        };
+        let now_ms = self.now_ms();
+        let figures = all.iter().filter_map(|share| {
+            let lock_ms = self.config(&share.key.group_id).settings.lock_ms;
+            Some((share.key.clone(), share.figures(now_ms, lock_ms)?))
+        });
+        figures.collect()
     }
 
     fn of_group(&self, group_id: &str) -> Vec<Arc<LedSharePartition>> {
@@ -299,6 +313,8 @@ impl SharePartitionManager {
     ) -> Option<Request> {
         let settings = self.config(&share.key.group_id).settings;
         let next = share.stored(self.now_ms(), outcome, &settings);
+        // Records that are given back may be locked anew or run out of time by then.
+        self.schedule(share.next_deadline());
         let has_ended = share.ended().is_some();
         match outcome {
             Err(error) if has_ended => {

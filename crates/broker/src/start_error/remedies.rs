@@ -1,11 +1,13 @@
 //! What to do when the voters have changed in the configuration file alone.
 
 use std::fmt;
+use std::ops::Deref;
 
 /// The key that allows an only voter to get one more beside it.
 pub(crate) const VOTER_CHANGE: &str = "ottla.voter.change.enable";
 
-/// The ways out of a list of voters that changed in the file alone, with what to type.
+/// The ways out of a list of voters that changed in the file alone, with what to type. Used as a string it is the text in which `FILE` stands
+/// for the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remedies {
     /// The stored list, as the key has it.
@@ -18,13 +20,21 @@ pub struct Remedies {
     pub(crate) directories: String,
     /// Whether [`VOTER_CHANGE`] may allow the change.
     pub(crate) safe: bool,
+    /// See [`Remedies::with_text`].
+    pub(crate) text: String,
 }
 
 impl Remedies {
+    /// The same, with the text that stands for it where it is used as a string.
+    pub(crate) fn with_text(mut self) -> Remedies {
+        self.text = self.of(super::FILE);
+        self
+    }
+
     /// The lines for a node whose configuration file is `file`.
     #[must_use]
     pub fn of(&self, file: &str) -> String {
-        let Remedies { old, controllers, broker, cluster, directories, safe } = self;
+        let Remedies { old, controllers, broker, cluster, directories, safe, .. } = self;
         let typed = |line: String| format!("           {line}");
         let text = |line: &str| format!("       {line}");
         let mut lines = vec![
@@ -69,8 +79,16 @@ impl Remedies {
     }
 }
 
+impl Deref for Remedies {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
+}
+
 impl fmt::Display for Remedies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.of(super::FILE))
+        f.write_str(self)
     }
 }

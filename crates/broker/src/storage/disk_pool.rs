@@ -7,6 +7,8 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
+use crate::lifecycle::pause::Pause;
+
 type Job = Box<dyn FnOnce() + Send>;
 
 /// The threads. Jobs run in the order they came, several at a time.
@@ -40,6 +42,14 @@ impl DiskPool {
     pub(crate) fn run(&self, job: impl FnOnce() + Send + 'static) {
         if let Some(jobs) = &*self.jobs.lock() {
             let _ = jobs.send(Box::new(job));
+        }
+    }
+
+    /// Its threads stand still as long as the node does.
+    pub(crate) fn stand_still(&self, pause: &Arc<Pause>) {
+        let threads = self.threads.lock().len();
+        for thread in (0..threads).map(|_| pause.thread()) {
+            self.run(move || thread.stand_still());
         }
     }
 

@@ -11,6 +11,7 @@ use ottla_records::BatchIter;
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
+use crate::figures::figures;
 use crate::offsets::find_group;
 use crate::support::{Client, PATIENCE, Server, batch};
 
@@ -116,7 +117,8 @@ fn set(server: &Server, group: &[(&str, &str)]) {
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// Value, offset, delivery count and reason of each record in a queue, once there are so many.
+/// Value, offset, delivery count and reason of each record in a queue, once there are so many, by their offsets: what is given up at
+/// different times is written side by side.
 fn letters(
     server: &Server,
     queue: &'static str,
@@ -142,6 +144,7 @@ fn letters(
             }
         }
         if found.len() >= count {
+            found.sort_by_key(|letter: &(_, String, _, _)| letter.1.parse::<i64>().unwrap());
             return found;
         }
         assert!(since.elapsed() < PATIENCE, "{found:?}, error {}", answer.error_code);
@@ -169,9 +172,16 @@ fn what_is_given_up_lies_in_the_dead_letter_queue() {
     server.client().append("t", 0, batch(&["rejected", "never done"]));
     let mut member = Member::join(&server, "t", topic_id);
     assert_eq!(member.get(), [(0, 1, 1)]);
+    let told = |server: &Server| {
+        let all = figures(server);
+        ["kafka_server_sharepartitionmetrics_inflightmessagecount", "ottla_share_group_most_deliveries"]
+            .map(|name| all[&format!("{name}{{group=\"g\",topic=\"t\",partition=\"0\"}}")])
+    };
+    assert_eq!(told(&server), [2.0, 1.0]);
     member.say(0, REJECT);
     member.say(1, RELEASE);
     assert_eq!(member.get(), [(1, 1, 2)]);
+    assert_eq!(told(&server), [1.0, 2.0]);
     member.say(1, RELEASE);
     let letter = |value: &str, offset: &str, count: &str, why: &str| {
         (Some(value.to_owned()), offset.to_owned(), count.to_owned(), why.to_owned())

@@ -203,7 +203,7 @@ fn cause(why: &ConnectError) -> String {
             None => "the host name has no address".to_owned(),
         },
         ConnectError::Timeout { after, .. } => format!("no answer within {} ms", after.as_millis()),
-        ConnectError::Denied { message, .. } => format!("the login is refused: {message}"),
+        why if let Some(denial) = why.denial() => format!("the login is refused: {denial}"),
         ConnectError::Io { kind, message, .. } => format!("{kind}: {message}"),
         ConnectError::NotYet { why, .. } => format!("it does not serve yet: {why}"),
         ConnectError::Handshake { why, .. } => {

@@ -21,7 +21,6 @@ use uuid::Uuid;
 pub use error::{ClusterError, UNASSIGNED};
 pub use error_codes::ErrorCodes;
 /// Its former name.
-#[doc(hidden)]
 pub use error_codes::ErrorCodes as Answer;
 pub use offsets::{Isolation, OffsetAndTimestamp, OffsetSpec};
 

@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// The leaders as they are told now, and the partitions that have none.
-    pub(super) async fn leaders_now(
+    pub(crate) async fn leaders_now(
         &self,
         partitions: &[TopicPartition],
     ) -> Result<(BTreeMap<TopicPartition, i32>, Vec<TopicPartition>), ClusterError> {

@@ -5,6 +5,8 @@ keys! {
 
     Int "consumer.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
+    Boolean internal "consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
     Int "consumer.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ClusterWide, Served,
         "Time between heartbeats that the members are told.";
     Int "consumer.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ClusterWide, Served,
@@ -15,6 +17,8 @@ keys! {
         "Topic that gets what the members of a share group give up; empty for none. From share.version 2 on.";
     Int "share.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
+    Boolean internal "share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
     String "share.auto.offset.reset" = "latest", ShareOffsetReset, Medium, ClusterWide, Served,
         "Where a partition without a start offset begins: earliest, latest or by_duration:PnDTnHnMn.nS.";
     Int "share.delivery.count.limit" = "5", AtLeast(2.0), Medium, ClusterWide, Served,
@@ -32,8 +36,15 @@ keys! {
         "Whether a consumer may renew its hold on a record.";
     Int "share.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ClusterWide, Served,
         "A member that is silent for this long leaves the group.";
+    Long internal "streams.acceptable.recovery.lag" = "10000", AtLeast(0.0), Medium, ClusterWide,
+        Served,
+        "Members say at once how far they are when a warm-up task is no further behind than this.";
     Int "streams.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
+    String "streams.assignor.name" = null, Any, Medium, ClusterWide, NoEffect("sticky is the only one"),
+        "The assignor of the group.";
+    Boolean internal "streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
     Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ClusterWide, Served,
         "Time between heartbeats that the members are told.";
     Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0.0), Medium, ClusterWide,
@@ -41,6 +52,14 @@ keys! {
         "How long the first rebalance of the empty group waits for more members.";
     Int "streams.num.standby.replicas" = "0", AtLeast(0.0), Medium, ClusterWide, Served,
         "Standby copies of each task's state.";
+    Int internal "streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ClusterWide,
+        NoEffect("Apache Kafka 4.4 gives no warm-up tasks yet"),
+        "Copies of tasks' state that may be built at a time before tasks move to them.";
+    List "streams.rack.aware.assignment.tags" = "", ANY_LIST, Low, ClusterWide, Served,
+        "Tags that clients are to have; as in Apache Kafka 4.4, copies of tasks are placed without them yet.";
     Int "streams.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ClusterWide, Served,
         "A member that is silent for this long leaves the group.";
+    Int internal "streams.task.offset.interval.ms" = "60000", AtLeast(1.0), Medium, ClusterWide,
+        Served,
+        "Time between two reports of tasks' offsets that members are told.";
 }

@@ -5,6 +5,8 @@ keys! {
 
     Int "group.consumer.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of a group.";
+    Boolean internal "group.consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
     List "group.consumer.assignors" = "uniform,range", SOME_LIST, Medium, ReadOnly, Served,
         "Assignors of the broker; the first is used where a group names none.";
     Int "group.consumer.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly, Served,
@@ -73,4 +75,8 @@ keys! {
         "Replicas of __consumer_offsets; it is created when that many brokers are there.";
     Int "offsets.topic.segment.bytes" = "104857600", AtLeast(1.0), High, ReadOnly, Served,
         "Segment size of __consumer_offsets; small ones load and compact faster.";
+    Boolean internal "ottla.early.expulsion.enable" = "true", Any, Low, ReadOnly, Served,
+        "Not in Kafka. A member of a group whose connection ended, and that is not heard by another one, leaves after two fifths of its session timeout, not after all of it; static members keep all of it.";
+    Boolean internal "ottla.early.heartbeat.enable" = "true", Any, Low, ReadOnly, Served,
+        "Not in Kafka. A member of a consumer, share or streams group is told to send its next heartbeat sooner than usual while there may be something for it: for six intervals after an assignment, after a tenth of the interval if it waits for partitions, else after a fifth.";
 }

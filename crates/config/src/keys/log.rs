@@ -108,6 +108,8 @@ keys! {
         "Size at which a segment is closed and the next one begins.";
     Long "log.segment.delete.delay.ms" = "60000", AtLeast(0.0), High, ClusterWide, Served,
         "Files of a deleted segment stay this long, so that running reads finish.";
+    Int "max.decompressed.message.bytes" = "2147483639", Between(1.0, 2147483639.0), Medium, ClusterWide, Served,
+        "Largest record that is taken in a compressed batch, decompressed.";
     Int "message.max.bytes" = "1048588", AtLeast(0.0), High, ClusterWide, Served,
         "Largest record batch that is taken, compressed size and header included.";
     Int "min.insync.replicas" = "1", AtLeast(1.0), High, ClusterWide, Served,

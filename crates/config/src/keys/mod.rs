@@ -1,4 +1,4 @@
-//! The one table of every configuration key of Apache Kafka 4.3.1, one file for each family.
+//! The one table of every configuration key of Apache Kafka 4.3.1 and 4.4.0, one file for each family.
 //!
 //! A row reads `Type "name" = default, check, importance, when it changes, what we do with it, meaning`. The
 //! facts were taken from Kafka's own definitions by `tests/java/ConfigDump.java`, and the test
@@ -55,6 +55,7 @@ mod group;
 mod groups;
 mod log;
 mod network;
+mod newer;
 mod quorum;
 mod quota;
 mod remote;
@@ -64,6 +65,8 @@ mod security;
 mod share;
 mod topic;
 mod transactions;
+
+pub use newer::is_since_4_4;
 
 /// The families of node keys with what each is about, in the order in which documentation shows them.
 pub const NODE_FAMILIES: [(&str, &[Key]); 11] = [
@@ -285,6 +288,7 @@ pub fn topic_synonyms(topic_key: &str) -> &'static [TopicSynonym] {
         "local.retention.bytes" => list![same("log.local.retention.bytes")],
         "local.retention.ms" => list![same("log.local.retention.ms")],
         "max.compaction.lag.ms" => list![same("log.cleaner.max.compaction.lag.ms")],
+        "max.decompressed.message.bytes" => list![same("max.decompressed.message.bytes")],
         "max.message.bytes" => list![same("message.max.bytes")],
         "message.timestamp.after.max.ms" => list![same("log.message.timestamp.after.max.ms")],
         "message.timestamp.before.max.ms" => list![same("log.message.timestamp.before.max.ms")],
@@ -293,6 +297,8 @@ pub fn topic_synonyms(topic_key: &str) -> &'static [TopicSynonym] {
         "min.compaction.lag.ms" => list![same("log.cleaner.min.compaction.lag.ms")],
         "min.insync.replicas" => list![same("min.insync.replicas")],
         "preallocate" => list![same("log.preallocate")],
+        "remote.copy.lag.bytes" => list![same("log.remote.copy.lag.bytes")],
+        "remote.copy.lag.ms" => list![same("log.remote.copy.lag.ms")],
         "retention.bytes" => list![same("log.retention.bytes")],
         "retention.ms" => list![
             same("log.retention.ms"),
@@ -322,6 +328,9 @@ pub fn group_synonym(group_key: &str) -> Option<&'static Key> {
     ) {
         return None;
     }
+    if group_key == "streams.assignor.name" {
+        return node_key("group.streams.assignors");
+    }
     node_key(&format!("group.{group_key}"))
 }
 
@@ -340,7 +349,7 @@ mod tests {
                 assert_eq!(node_key(key.name).map(|found| found.doc), Some(key.doc));
             }
         }
-        assert_eq!(node_keys().len(), 377);
+        assert_eq!(node_keys().len(), 396);
         assert!(node_key("nothing").is_none());
     }
 
@@ -379,7 +388,7 @@ mod tests {
             group_synonym("consumer.session.timeout.ms").unwrap().name,
             "group.consumer.session.timeout.ms"
         );
-        assert_eq!(group_keys().iter().filter(|key| group_synonym(key.name).is_some()).count(), 14);
+        assert_eq!(group_keys().iter().filter(|key| group_synonym(key.name).is_some()).count(), 22);
         assert_eq!(
             node_synonyms("log.retention.hours", true),
             ["log.retention.ms", "log.retention.minutes", "log.retention.hours"]

@@ -7,6 +7,10 @@ keys! {
         "Bytes of a partition that stay here too; -2 follows log.retention.bytes.";
     Long "log.local.retention.ms" = "-2", AtLeast(-2.0), Medium, ClusterWide, Later("tiered storage"),
         "How long segments stay here too once they are stored remotely; -2 follows log.retention.ms.";
+    Long "log.remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+        "Bytes that follow a closed segment before it is copied to remote storage; -1 follows log.local.retention.bytes.";
+    Long "log.remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+        "Age at which a closed segment is copied to remote storage; -1 follows log.local.retention.ms.";
     Int "remote.fetch.max.wait.ms" = "500", AtLeast(1.0), Medium, ClusterWide, Later("tiered storage"),
         "Longest wait of a fetch for remote storage.";
     Long "remote.list.offsets.request.timeout.ms" = "30000", AtLeast(1.0), Medium, ClusterWide,

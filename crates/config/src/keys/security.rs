@@ -58,6 +58,12 @@ keys! {
         "First pause before a failed login is tried again.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Served,
         "SASL mechanism among brokers.";
+    Boolean "sasl.oauthbearer.allow.unverified.audience" = "false", Any, Medium, ReadOnly,
+        NoEffect("an audience is asked for where sasl.oauthbearer.expected.audience names one"),
+        "Whether a node starts that takes tokens for any audience.";
+    Boolean "sasl.oauthbearer.allow.unverified.issuer" = "false", Any, Medium, ReadOnly,
+        NoEffect("an issuer is asked for where sasl.oauthbearer.expected.issuer names one"),
+        "Whether a node starts that takes tokens of any issuer.";
     String "sasl.oauthbearer.assertion.algorithm" =
         "RS256", OneOfAnyCase(&["ES256", "RS256"]), Medium, ReadOnly,
         Later("tokens for signed assertions"),

@@ -9,10 +9,16 @@ keys! {
         "How the names of dead-letter queues begin; empty for any name.";
     Int "group.share.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of a share group.";
+    Boolean internal "group.share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
     List "group.share.assignors" = "simple", SOME_LIST, Medium, ReadOnly, Served,
         "The assignor of share groups; exactly one.";
     Int "group.share.delivery.count.limit" = "5", Between(2.0, 10.0), Medium, ReadOnly, Served,
         "Times a record is handed out before it is given up.";
+    String internal "group.share.dlq.manager.class.name" =
+        "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Any, Medium, ReadOnly,
+        NoEffect("the leader of a partition writes its dead letters"),
+        "Java class that writes dead letters.";
     Int "group.share.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly, Served,
         "Time between heartbeats that members are told.";
     Int internal "group.share.initialize.retry.interval.ms" = "30000", AtLeast(1.0), Low, ReadOnly, Served,
@@ -55,9 +61,16 @@ keys! {
         "How long a consumer holds the records it was given before others may get them.";
     Int "group.share.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ReadOnly, Served,
         "A member that is silent for this long leaves its share group.";
+    Long internal "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0.0), Medium, ReadOnly,
+        Served,
+        "Members say at once how far they are when a warm-up task is no further behind than this.";
     Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide,
         Served,
         "Shortest time between two assignments of a streams group.";
+    Boolean internal "group.streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
+        "Whether assignments are computed beside the coordinator's own work.";
+    List "group.streams.assignors" = "sticky", SOME_LIST, Medium, ReadOnly, Refused("plug-in classes"),
+        "Assignors of streams groups; the first is used where a group names none.";
     Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly,
         Served,
         "Time between heartbeats that members are told.";
@@ -77,6 +90,8 @@ keys! {
         "Most members of one streams group.";
     Int "group.streams.max.standby.replicas" = "2", AtLeast(0.0), Medium, ReadOnly, Served,
         "Most standby copies a streams group may set.";
+    Int internal "group.streams.max.warmup.replicas" = "20", AtLeast(0.0), Medium, ReadOnly, Served,
+        "Most warm-up copies a streams group may set.";
     Int "group.streams.min.assignment.interval.ms" = "0", AtLeast(0.0), Medium, ReadOnly,
         Served,
         "Smallest assignment interval a streams group may set.";
@@ -86,10 +101,22 @@ keys! {
     Int "group.streams.min.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ReadOnly,
         Served,
         "Shortest session timeout a streams group may set.";
+    Int internal "group.streams.min.task.offset.interval.ms" = "15000", AtLeast(1.0), Medium, ReadOnly, Served,
+        "Shortest time between two reports of tasks' offsets a streams group may set.";
     Int "group.streams.num.standby.replicas" = "0", AtLeast(0.0), Medium, ReadOnly, Served,
         "Standby copies of each task's state.";
+    Int internal "group.streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ReadOnly,
+        NoEffect("Apache Kafka 4.4 gives no warm-up tasks yet"),
+        "Copies of tasks' state that may be built at a time before tasks move to them.";
+    List "group.streams.rack.aware.assignment.tags" = "", ANY_LIST, Low, ReadOnly, Served,
+        "Tags that clients are to have; as in Apache Kafka 4.4, copies of tasks are placed without them yet.";
     Int "group.streams.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ReadOnly, Served,
         "A member that is silent for this long leaves its streams group.";
+    Int internal "group.streams.task.offset.interval.ms" = "60000", AtLeast(1.0), Medium, ReadOnly,
+        Served,
+        "Time between two reports of tasks' offsets that members are told.";
+    Class "group.streams.topology.description.plugin.class" = null, Any, Medium, ReadOnly, Refused("plug-in classes"),
+        "Java class that stores the descriptions of topologies.";
     Int "share.coordinator.append.linger.ms" = "-1", AtLeast(-1.0), Medium, ReadOnly,
         NoEffect("what arrives together is written together"),
         "How long share records are gathered before they are written; -1 adapts.";

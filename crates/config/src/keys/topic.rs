@@ -44,6 +44,8 @@ keys! {
     Long "max.compaction.lag.ms" = "9223372036854775807", AtLeast(1.0), Medium, ClusterWide,
         Served,
         "Records older than this are compacted even if little else is.";
+    Int "max.decompressed.message.bytes" = "2147483639", Between(1.0, 2147483639.0), Medium, ClusterWide, Served,
+        "Largest record that is taken in a compressed batch, decompressed.";
     Int "max.message.bytes" = "1048588", AtLeast(0.0), Medium, ClusterWide, Served,
         "Largest record batch that is taken, compressed size and header included.";
     Long "message.timestamp.after.max.ms" = "3600000", AtLeast(0.0), Medium, ClusterWide, Served,
@@ -62,6 +64,10 @@ keys! {
         "Replicas that must hold a record before acks=all is answered.";
     Boolean "preallocate" = "false", Any, Medium, ClusterWide, NoEffect("files grow as they are written"),
         "Give a new segment its full size at once.";
+    Long "remote.copy.lag.bytes" = "-1", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+        "Bytes that follow a closed segment before it is copied to remote storage; -1 follows local.retention.bytes.";
+    Long "remote.copy.lag.ms" = "0", AtLeast(-1.0), Medium, ClusterWide, Later("tiered storage"),
+        "Age at which a closed segment is copied to remote storage; -1 follows local.retention.ms.";
     Boolean "remote.log.copy.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),
         "Stop copying to remote storage while what is there stays readable.";
     Boolean "remote.log.delete.on.disable" = "false", Any, Medium, ClusterWide, Later("tiered storage"),

@@ -52,6 +52,8 @@ impl NodeConfig {
             transactions: transactions(&settings),
             ops_listener,
             telemetry_collector,
+            early_expulsion: settings.boolean("ottla.early.expulsion.enable"),
+            early_heartbeats: settings.boolean("ottla.early.heartbeat.enable"),
             settings,
         };
         rules::check(&config, &mut errors);

@@ -71,6 +71,10 @@ pub struct NodeConfig {
     pub ops_listener: OpsListener,
     /// `ottla.telemetry.collector`
     pub telemetry_collector: Option<HostPort>,
+    /// `ottla.early.expulsion.enable`
+    pub early_expulsion: bool,
+    /// `ottla.early.heartbeat.enable`
+    pub early_heartbeats: bool,
     pub(crate) settings: Settings,
 }
 

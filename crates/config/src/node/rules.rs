@@ -446,6 +446,9 @@ impl Rules<'_> {
             format!("group.share.assignors must contain exactly one assignor, but found {assignors}");
         self.require(assignors == 1, "group.share.assignors", sentence, "");
         self.at_most("group.streams.num.standby.replicas", "group.streams.max.standby.replicas");
+        self.at_most("group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas");
+        let what = "task.offset.interval.ms";
+        self.at_least(&format!("group.streams.{what}"), &format!("group.streams.min.{what}"));
     }
 
     fn share_groups(&mut self) {

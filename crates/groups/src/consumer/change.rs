@@ -229,6 +229,14 @@ impl Kind for Consumer {
         member.rebalance_timeout_ms
     }
 
+    fn heartbeat_interval_ms(response: &mut ConsumerGroupHeartbeatResponse) -> &mut i32 {
+        &mut response.heartbeat_interval_ms
+    }
+
+    fn is_static(member: &MemberMetadata) -> bool {
+        member.instance_id.is_some()
+    }
+
     fn classic_session_ms(member: &MemberMetadata) -> Option<i32> {
         Some(member.classic_member_metadata.as_ref()?.session_timeout_ms)
     }

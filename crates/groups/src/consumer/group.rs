@@ -9,9 +9,6 @@ use super::assignor::Assignor;
 use super::change::{Consumer, MemberMetadata, held};
 use crate::modern::{ModernGroup, Partitions, Topics, listed};
 
-/// The epoch of a static member that has left and will be back.
-pub(super) const PAUSED: i32 = -2;
-
 /// A group of the consumer protocol (KIP-848).
 pub type ConsumerGroup = ModernGroup<Consumer>;
 

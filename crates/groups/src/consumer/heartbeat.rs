@@ -3,19 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use ottla_protocol::messages::consumer_group_heartbeat_response as response;
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
 use super::change::{Change, MemberMetadata, Own, Resolved};
 use super::expression::check_expression;
-use super::group::{ConsumerGroup, PAUSED};
+use super::group::ConsumerGroup;
 use super::request::ConsumerConfig;
 use super::step::{Step, Subscribes};
 use crate::modern::{
     Current, Held, LEAVING, Lost, Partitions, RebalanceTimer, Refused, Sender, Taken, Topics, collected,
-    is_part, listed, plain, refuse,
+    is_part, listed, plain,
 };
 use crate::settings::CoordinatorMetadataImage;
 
@@ -87,23 +86,14 @@ impl ConsumerGroup {
             self.check_size(config.max_size)?;
         }
         if joins {
-            let Some(holder) = request.instance_id.as_ref().and_then(|it| self.own.instances.get(it)) else {
-                return Ok(None);
-            };
+            let Some(instance) = &request.instance_id else { return Ok(None) };
+            let Some(holder) = self.own.instances.get(instance) else { return Ok(None) };
             let is_classic = self.members.get(holder).is_some_and(|it| it.classic_member_metadata.is_some());
-            if is_classic || self.currents.get(holder).is_some_and(|current| current.epoch == PAUSED) {
-                return Ok(Some(holder.clone()));
-            }
-            if holder != id {
-                let instance = request.instance_id.as_deref().unwrap_or_default();
-                return refuse(
-                    ErrorCode::UnreleasedInstanceId,
-                    format!(
-                        "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."
-                    ),
-                );
-            }
-            return Ok(None);
+            return if is_classic {
+                Ok(Some(holder.clone()))
+            } else {
+                self.check_released(holder, id, instance)
+            };
         }
         self.find(request)?;
         // The answer that told it of its new epoch may have been lost: then it has a part of what it was given.
@@ -116,20 +106,7 @@ impl ConsumerGroup {
     pub(crate) fn find(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refused> {
         let id = &request.member_id;
         if let Some(instance) = &request.instance_id {
-            match self.own.instances.get(instance) {
-                None => {
-                    return refuse(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."));
-                }
-                Some(holder) if holder != id => {
-                    return refuse(
-                        ErrorCode::FencedInstanceId,
-                        format!(
-                            "Static member {id} with instance id {instance} was fenced by member {holder}."
-                        ),
-                    );
-                }
-                Some(_) => {}
-            }
+            self.check_holder(self.holder(instance), id, instance)?;
         }
         self.check_known(id)
     }
@@ -150,15 +127,8 @@ impl ConsumerGroup {
             let step = self.expel(id, topics).expect("GROUPS-29 it was found just now");
             return Ok(Step { response, ..step });
         }
-        let mut paused = self.currents.get(id).cloned().unwrap_or_default();
-        (paused.epoch, paused.revoking) = (PAUSED, Held::new());
-        paused
-            .assigned
-            .values_mut()
-            .flat_map(|partitions| partitions.values_mut())
-            .for_each(|epoch| *epoch = 0);
         let mut step = Taken::of(self);
-        step.write(Change::Current(id.clone(), Some(paused)));
+        step.pause(id);
         Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() })
     }
 

@@ -4,8 +4,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
 use super::assignor::Assignor;
-use super::group::PAUSED;
-use crate::modern::{Refused, is_blank, refuse};
+use crate::modern::{PAUSED, Refused, is_blank, refuse};
 
 /// Which way a group with members may change between the classic and the consumer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -3,7 +3,7 @@
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
 use super::assignor::Subscriber;
-use super::change::{Change, Consumer, Current, MemberMetadata};
+use super::change::{Change, Consumer, MemberMetadata};
 use super::request::ConsumerConfig;
 use crate::modern::{self, Aim, Lost, Partitions, RebalanceTimer, Sender, Taken, Topics};
 
@@ -34,18 +34,6 @@ pub(super) enum Subscribes {
 }
 
 impl Taken<'_, Consumer> {
-    /// A static member is back under another id, and has what it had.
-    pub(super) fn replace(&mut self, old: &str, new: &str) {
-        let member = self.group.members.get(old).cloned();
-        let target = self.group.targets.get(old).cloned().unwrap_or_default();
-        let current = self.group.currents.get(old).cloned().unwrap_or_default();
-        self.remove(old);
-        self.write(Change::Member(new.to_owned(), member));
-        self.write(Change::Target(new.to_owned(), Some(target)));
-        let current = Current { epoch: 0, previous_epoch: 0, ..current };
-        self.write(Change::Current(new.to_owned(), Some(current)));
-    }
-
     /// Stores what a member says of itself.
     pub(super) fn describe_member(
         &mut self,

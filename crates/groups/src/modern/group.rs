@@ -7,7 +7,7 @@ use ottla_protocol::error_code::ErrorCode;
 use super::change::{Change, Current, MemberState, Partitions, TargetEpoch};
 use super::kind::{GroupMetadata, Kind};
 use super::request::{Refused, refuse};
-use super::step::RebalanceTimer;
+use super::step::{RebalanceTimer, is_within};
 use super::topics::{Topic, Topics, group_hash};
 
 /// A group whose coordinator says who does what.
@@ -175,6 +175,37 @@ impl<K: Kind> ModernGroup<K> {
     /// Whether a member has been told to give partitions up, and has not said yet that it did.
     pub(crate) fn is_revoking(&self, member: &str) -> bool {
         self.currents.get(member).is_some_and(|current| current.state == MemberState::UnrevokedPartitions)
+    }
+
+    /// In how many milliseconds a member is to be heard again, if that is sooner than usual: when there may be something for it that it
+    /// waits for, since members often come and go one after the other, or when one of them `is_missing`. `apart_ms` is the shortest time
+    /// between two assignments.
+    pub(crate) fn next_heartbeat_ms(
+        &self,
+        member: &str,
+        wall_ms: i64,
+        apart_ms: i64,
+        usual_ms: i64,
+        is_missing: bool,
+    ) -> Option<i64> {
+        let (prepares, since_ms) = (self.own.prepares()?, self.targeted.assignment_timestamp);
+        let soonest_ms = usual_ms / 10;
+        if self.epoch() > self.target_epoch() {
+            let due_ms = since_ms.saturating_add(apart_ms).saturating_sub(wall_ms);
+            return Some(if is_within(since_ms, apart_ms, wall_ms) {
+                due_ms.max(soonest_ms)
+            } else {
+                soonest_ms
+            });
+        }
+        // What takes longer may never come: members then ask as seldom as ever.
+        let is_new = is_within(since_ms, usual_ms.saturating_mul(6), wall_ms);
+        let current = self.currents.get(member);
+        let waits = current.is_some_and(|current| current.state == MemberState::UnreleasedPartitions);
+        match is_new && (prepares || waits) {
+            true => Some(soonest_ms),
+            false => (is_new || is_missing).then_some(usual_ms / 5),
+        }
     }
 
     /// All members, each with how long it may be silent if it has said so itself, and the timer that it has besides its session's.

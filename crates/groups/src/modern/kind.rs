@@ -30,6 +30,8 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     const TARGET_EPOCH: i16;
     /// Whether the topics that a group reads hang on its members.
     const IS_READ_FOR_MEMBERS: bool = true;
+    /// Whether a group that everybody has left counts as assigned.
+    const IS_ASSIGNED_WHEN_EMPTY: bool = false;
 
     /// The group's own record.
     type Metadata: GroupMetadata;
@@ -125,6 +127,20 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     /// How long a member may take to give partitions up.
     fn rebalance_timeout_ms(_member: &Self::Member) -> i32 {
         0
+    }
+
+    /// Whether a member keeps its place over restarts (KIP-345).
+    fn is_static(_member: &Self::Member) -> bool {
+        false
+    }
+
+    /// The time until the next heartbeat, as an answer tells it.
+    fn heartbeat_interval_ms(response: &mut Self::Response) -> &mut i32;
+
+    /// Whether topics are being made ready for the group, so that members have more to do soon. `None`: something is wrong with them,
+    /// and nobody is at work on that.
+    fn prepares(&self) -> Option<bool> {
+        Some(false)
     }
 
     /// How long a member that speaks the classic protocol may be silent; `None` for others.

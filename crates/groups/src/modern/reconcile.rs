@@ -27,20 +27,24 @@ pub(crate) struct Aim<'a, K: Kind> {
 pub(crate) struct Lost;
 
 impl<K: Kind> Aim<'_, K> {
+    /// Whether a member stays where it is: it is there, or others wait for what it still has.
+    pub(crate) fn stays(&self, current: &Current<K::AssignmentKey>) -> Result<bool, Lost> {
+        match current.state {
+            MemberState::Stable => Ok(current.epoch == self.epoch),
+            MemberState::UnrevokedPartitions => Ok(self.still_has(&current.revoking)),
+            MemberState::UnreleasedPartitions => Ok(false),
+            MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => Ok(false),
+            MemberState::Unknown => Err(Lost),
+        }
+    }
+
     /// Where a member is after this heartbeat. `is_free` says whether nobody else has a partition.
-    pub(super) fn next(
+    pub(crate) fn next(
         &self,
         current: &Current<K::AssignmentKey>,
         is_free: impl Fn(&K::AssignmentKey, i32) -> bool,
     ) -> Result<Current<K::AssignmentKey>, Lost> {
-        let stays = match current.state {
-            MemberState::Stable => current.epoch == self.epoch,
-            MemberState::UnrevokedPartitions => self.still_has(&current.revoking),
-            MemberState::UnreleasedPartitions => false,
-            MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => false,
-            MemberState::Unknown => return Err(Lost),
-        };
-        if stays {
+        if self.stays(current)? {
             return Ok(match self.wants_anew {
                 Some(wanted) => self.without_others(current, wanted),
                 None => current.clone(),

@@ -155,8 +155,14 @@ impl<'a, K: Kind> Taken<'a, K> {
         let (current, nothing) = (group.currents.get(id), Current::default());
         let next =
             aim.next(current.unwrap_or(&nothing), |place, partition| is_free(group, place, partition))?;
-        if current == Some(&next) {
-            return Ok(RebalanceTimer::Unchanged);
+        Ok(self.put_current(id, next))
+    }
+
+    /// Notes where a member is by now.
+    pub(crate) fn put_current(&mut self, id: &str, next: Current<K::AssignmentKey>) -> RebalanceTimer {
+        let group = &self.group;
+        if group.currents.get(id) == Some(&next) {
+            return RebalanceTimer::Unchanged;
         }
         let timeout_ms = group.members.get(id).map_or(0, K::rebalance_timeout_ms);
         let timer = match next.state {
@@ -164,7 +170,7 @@ impl<'a, K: Kind> Taken<'a, K> {
             _ => RebalanceTimer::Stop,
         };
         self.write(Change::Current(id.to_owned(), Some(next)));
-        Ok(timer)
+        timer
     }
 }
 
@@ -188,6 +194,10 @@ impl<K: Kind> ModernGroup<K> {
             false => step.group.metadata.metadata_hash(),
         };
         step.raise_epoch(metadata_hash);
+        if K::IS_ASSIGNED_WHEN_EMPTY && step.group.members.is_empty() {
+            let assignment_epoch = step.group.epoch();
+            step.write(Change::TargetEpoch(Some(TargetEpoch { assignment_epoch, assignment_timestamp: 0 })));
+        }
         Step { rebalance_timer: RebalanceTimer::Stop, ..step.done() }
     }
 }

@@ -130,6 +130,8 @@ pub(crate) struct ShardContext {
     /// What the wall clock is ahead of `now_ms`.
     pub(super) wall_ahead_ms: i64,
     pub(super) timers: Timers<Timer>,
+    /// Groups of which a member may be gone, until that is known: the others are to hear of it soon.
+    pub(super) missed: BTreeMap<Arc<str>, i64>,
     pub(super) effects: VecDeque<ShardEffect>,
     pub(super) writes: BTreeMap<AppendId, Write>,
     pub(super) issued: AppendId,
@@ -142,6 +144,7 @@ impl ShardContext {
             now_ms: 0,
             wall_ahead_ms: 0,
             timers: Timers::default(),
+            missed: BTreeMap::new(),
             effects: VecDeque::new(),
             writes: BTreeMap::new(),
             issued: 0,

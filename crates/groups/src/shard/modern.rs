@@ -35,6 +35,9 @@ pub(super) trait Kept: Kind {
 
     /// How long members may be silent.
     fn session_timeout_ms(settings: &Settings, group: &str) -> i32;
+
+    /// The shortest time between two assignments.
+    fn assignment_interval_ms(settings: &Settings, group: &str) -> i64;
 }
 
 macro_rules! kept {
@@ -56,6 +59,10 @@ macro_rules! kept {
 
             fn session_timeout_ms(settings: &Settings, group: &str) -> i32 {
                 settings.$settings(group).session_timeout_ms
+            }
+
+            fn assignment_interval_ms(settings: &Settings, group: &str) -> i64 {
+                settings.$settings(group).assignment_interval_ms
             }
         }
     };
@@ -177,7 +184,10 @@ impl Shard {
             _ => {}
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
-        let (response, errand) = (step.response.clone(), step.errand.clone());
+        let (mut response, errand) = (step.response.clone(), step.errand.clone());
+        if context.settings.early_heartbeats && epoch >= 0 {
+            context.hurry(id, group, &member, K::heartbeat_interval_ms(&mut response));
+        }
         let gone = if epoch == LEAVING { vec![member] } else { Vec::new() };
         Ok((self.write_step(id, opened, step, gone), response, errand))
     }
@@ -274,6 +284,17 @@ impl ShardContext {
             }
             RebalanceTimer::Stop => self.timers.cancel(&timer),
         }
+    }
+
+    /// Has a member send its next heartbeat sooner, if there may be something for it.
+    fn hurry<K: Kept>(&self, id: &Arc<str>, group: &ModernGroup<K>, member: &str, interval_ms: &mut i32) {
+        let (apart_ms, usual_ms) = (K::assignment_interval_ms(&self.settings, id), i64::from(*interval_ms));
+        let is_missing = self.missed.get(id).is_some_and(|until_ms| *until_ms >= self.now_ms);
+        let soon_ms = group.next_heartbeat_ms(member, self.wall_ms(), apart_ms, usual_ms, is_missing);
+        let Some(soon_ms) = soon_ms else { return };
+        let delay = self.timers.deadline(&Timer::InitialRebalance { group: id.clone() });
+        let delay_ms = delay.map_or(0, |deadline| deadline.saturating_sub(self.now_ms));
+        *interval_ms = i32::try_from(soon_ms.max(delay_ms).min(usual_ms)).unwrap_or(*interval_ms);
     }
 
     /// As [`ShardContext::begin_sessions`], of a group of any kind but the classic one.

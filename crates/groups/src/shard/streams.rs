@@ -56,15 +56,24 @@ impl Shard {
         let was_delayed = self.context.timers.is_set(&delay);
         let is_empty = self.groups.get(&id).is_none_or(|group| group.is_empty());
         let begins = !was_delayed && is_empty && epoch == 0 && config.initial_rebalance_delay_ms > 0;
-        let beaten =
-            self.beat::<Streams>(&id, (member, epoch), client, opened, |group, sender, settings| {
-                group.heartbeat(sender, request, &*settings.image, &config, was_delayed || begins)
-            })?;
         if begins {
             let deadline = self.context.after(config.initial_rebalance_delay_ms);
-            self.context.timers.set(delay, deadline);
+            self.context.timers.set(delay.clone(), deadline);
         }
-        Ok(beaten)
+        let beaten = self.beat::<Streams>(&id, (member, epoch), client, opened, |group, sender, settings| {
+            group.heartbeat(sender, request, &*settings.image, &config, was_delayed || begins)
+        });
+        if begins && beaten.is_err() {
+            self.context.timers.cancel(&delay);
+        }
+        let (append, mut response, missing) = beaten?;
+        // Version 0 does not know that status.
+        if client.api_version > 0 && epoch >= 0 {
+            let group = self.groups.get(&id).and_then(Streams::of);
+            let lacks = group.and_then(|group| group.missing_tags(member, &config));
+            response.status.get_or_insert_default().extend(lacks);
+        }
+        Ok((append, response, missing))
     }
 
     /// A group has waited for more members: those that came get their tasks.

@@ -144,6 +144,14 @@ impl Kind for Share {
         Some("Stable")
     }
 
+    fn heartbeat_interval_ms(response: &mut ShareGroupHeartbeatResponse) -> &mut i32 {
+        &mut response.heartbeat_interval_ms
+    }
+
+    fn prepares(&self) -> Option<bool> {
+        Some(self.state.as_ref().is_some_and(|state| !state.initializing.is_empty()))
+    }
+
     fn forget_unlogged(&mut self) {
         self.initializing_since_ms = 0;
     }

@@ -1,4 +1,4 @@
-//! The assignor `sticky`: tasks stay where they were, or go to who has a copy of their state, as long as nobody has more than others;
+//! The assignor `sticky`: tasks stay where they are, or go to who has most of their state, as long as nobody has more than others;
 //! the rest goes to the process with the least to do.
 //!
 //! It goes by the members' order, so that the same group gets the same assignment everywhere. Racks and tags count for nothing.
@@ -6,15 +6,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 
-use super::kind::{TaskRole, Tasks};
+use ottla_records::mutant;
+
+use super::kind::{AssignedSubtopology, TaskRole, Tasks};
+use super::offsets::TaskOffsets;
+use crate::modern::Held;
 
 /// A member, as the assignor sees it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Worker<'a> {
     /// Members of one process never have two copies of a task.
     pub(super) process: &'a str,
-    /// What it was to do until now.
-    pub(super) target: &'a Tasks,
+    /// What it has by now.
+    pub(super) has: &'a Held<AssignedSubtopology>,
+    /// How far it says that it is with the state of tasks, whether it has them or not.
+    pub(super) offsets: &'a TaskOffsets,
 }
 
 /// A subtopology.
@@ -104,34 +110,55 @@ pub(super) fn assign(workers: &[Worker<'_>], parts: &[Part<'_>], copies: usize) 
         total: Quota::new(active + copied * copies, workers.len()),
     };
     if !workers.is_empty() {
-        let (actives, standbys) = before(workers, parts);
-        dealt.deal_active(&actives, &standbys);
-        dealt.deal_copies(&actives, &standbys, copies);
+        let before = Before::of(workers, parts);
+        dealt.deal_active(&before);
+        dealt.deal_copies(&before, copies);
     }
     dealt.assigned
 }
 
-/// Who had a task until now.
-type Before = HashMap<Task, Vec<usize>>;
+/// Who has what by now.
+#[derive(Debug, Default)]
+struct Before {
+    active: HashMap<Task, usize>,
+    /// Who has state of a task: first those whose standby task it is, and of them first who has most of it.
+    heirs: HashMap<Task, Vec<usize>>,
+}
 
-/// Who had which tasks until now, as active and as standby ones.
-fn before(workers: &[Worker<'_>], parts: &[Part<'_>]) -> (Before, Before) {
-    let places: HashMap<&str, usize> = parts.iter().enumerate().map(|(at, part)| (part.id, at)).collect();
-    let (mut actives, mut standbys) = (Before::new(), Before::new());
-    for (at, worker) in workers.iter().enumerate() {
-        for ((role, id), partitions) in worker.target {
-            let Some(part) = places.get(&**id) else { continue };
-            let of_role = match role {
-                TaskRole::Active => &mut actives,
-                TaskRole::Standby => &mut standbys,
-                TaskRole::Warmup => continue,
-            };
-            for partition in partitions {
-                of_role.entry((*part, *partition)).or_default().push(at);
+impl Before {
+    fn of(workers: &[Worker<'_>], parts: &[Part<'_>]) -> Before {
+        let places: HashMap<&str, usize> = parts.iter().enumerate().map(|(at, part)| (part.id, at)).collect();
+        let (mut active, mut found) = (HashMap::new(), HashMap::<Task, Vec<_>>::new());
+        for (at, worker) in workers.iter().enumerate() {
+            let mut standbys = HashSet::new();
+            for ((role, id), partitions) in worker.has {
+                let Some(part) = places.get(&**id) else { continue };
+                for partition in partitions.keys() {
+                    let task = (*part, *partition);
+                    match role {
+                        TaskRole::Active => drop(active.insert(task, at)),
+                        TaskRole::Standby => {
+                            let offset = worker.offsets.get(&(id.clone(), *partition)).copied().unwrap_or(0);
+                            found.entry(task).or_default().push((false, Reverse(offset), at));
+                            standbys.insert(task);
+                        }
+                        TaskRole::Warmup => {}
+                    }
+                }
+            }
+            for ((id, partition), offset) in worker.offsets {
+                let task = places.get(&**id).map(|part| (*part, *partition));
+                if let Some(task) = task.filter(|task| !standbys.contains(task)) {
+                    found.entry(task).or_default().push((true, Reverse(*offset), at));
+                }
             }
         }
+        let ranked = |(task, mut of): (Task, Vec<(bool, Reverse<i64>, usize)>)| {
+            of.sort_unstable();
+            (task, of.into_iter().map(|(.., at)| at).collect())
+        };
+        Before { active, heirs: found.into_iter().map(ranked).collect() }
     }
-    (actives, standbys)
 }
 
 impl Dealt<'_> {
@@ -146,10 +173,28 @@ impl Dealt<'_> {
         self.total.note(self.counts[to]);
     }
 
-    /// Whose process has the least to do, and who has the least of those in it.
-    fn idlest(&self, members: &[usize]) -> Option<usize> {
-        let load = |member: &usize| (self.processes[self.process_of[*member]].load(), self.counts[*member]);
-        members.iter().copied().min_by_key(load)
+    /// Whether a member's process has a task.
+    fn has(&self, member: usize, task: Task) -> bool {
+        self.processes[self.process_of[member]].tasks.contains(&task)
+    }
+
+    /// The first of them, unless another one has less to do, and so has its process.
+    fn idlest(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
+        let load = |member: usize| (self.processes[self.process_of[member]].load(), self.counts[member]);
+        members.reduce(|first, other| {
+            let ((process, own), (others_process, others)) = (load(first), load(other));
+            if others_process < process && others < own { other } else { first }
+        })
+    }
+
+    /// Who is to have a copy of a task, because it has state of it already.
+    fn keeper(&self, before: &Before, task: Task) -> Option<usize> {
+        let has_room = |member: &usize| self.counts[*member] < self.total.each;
+        let active = before.active.get(&task).copied().filter(|member| !self.has(*member, task));
+        active.filter(has_room).or_else(|| {
+            let heirs = before.heirs.get(&task).into_iter().flatten().copied();
+            self.idlest(heirs.filter(|member| !self.has(*member, task))).filter(has_room)
+        })
     }
 
     /// All tasks, partition by partition.
@@ -158,13 +203,16 @@ impl Dealt<'_> {
         parts.flat_map(|(at, part)| (0..part.tasks).map(move |partition| (partition, at))).collect()
     }
 
-    fn deal_active(&mut self, actives: &Before, standbys: &Before) {
+    fn deal_active(&mut self, before: &Before) {
         let mut left = self.tasks(|_| true);
-        for had in [actives, standbys] {
+        for inherits in [false, true] {
             left.retain(|(partition, part)| {
                 let task = (*part, *partition);
-                let before = had.get(&task).and_then(|members| self.idlest(members));
-                let keeps = before.filter(|member| self.counts[*member] < self.active.each);
+                let member = match inherits {
+                    false => before.active.get(&task).copied(),
+                    true => self.idlest(before.heirs.get(&task).into_iter().flatten().copied()),
+                };
+                let keeps = member.filter(|member| self.counts[*member] < self.active.each);
                 if let Some(member) = keeps {
                     self.give(member, task, TaskRole::Active);
                 }
@@ -173,13 +221,16 @@ impl Dealt<'_> {
         }
         let mut left: Vec<Task> = left.into_iter().map(|(partition, part)| (part, partition)).collect();
         left.sort();
+        if mutant::is("orphans-left") && !before.active.is_empty() {
+            left.clear();
+        }
         let mut idle = self.by_load();
         for task in left {
             self.give_idlest(&mut idle, task, TaskRole::Active);
         }
     }
 
-    fn deal_copies(&mut self, actives: &Before, standbys: &Before, copies: usize) {
+    fn deal_copies(&mut self, before: &Before, copies: usize) {
         if copies == 0 {
             return;
         }
@@ -187,13 +238,7 @@ impl Dealt<'_> {
         for (partition, part) in self.tasks(|part| part.is_stateful).into_iter().rev() {
             let task = (part, partition);
             for _ in 0..copies {
-                let before = [actives, standbys].into_iter().filter_map(|had| had.get(&task));
-                let can = |member: &usize| {
-                    let process = &self.processes[self.process_of[*member]];
-                    !process.tasks.contains(&task) && self.counts[*member] < self.total.each
-                };
-                let mut candidates = before.map(|all| all.iter().copied().filter(can).collect::<Vec<_>>());
-                match candidates.find_map(|members| self.idlest(&members)) {
+                match self.keeper(before, task) {
                     Some(member) => self.give(member, task, TaskRole::Standby),
                     None => left.push(task),
                 }
@@ -237,11 +282,24 @@ mod tests {
     const PARTS: [Part<'static>; 2] =
         [Part { id: "0", tasks: 4, is_stateful: false }, Part { id: "1", tasks: 6, is_stateful: true }];
 
+    /// Tasks that a member has, since some epoch.
+    fn held(tasks: &Tasks) -> Held<AssignedSubtopology> {
+        let of = |partitions: &BTreeSet<i32>| partitions.iter().map(|partition| (*partition, 1)).collect();
+        tasks.iter().map(|(place, partitions)| (place.clone(), of(partitions))).collect()
+    }
+
     fn assigned(processes: &[&str], before: &[Tasks], copies: usize) -> Vec<Tasks> {
-        let nothing = Tasks::new();
-        let targets = before.iter().chain(std::iter::repeat(&nothing));
+        assigned_by(processes, before, &[], copies)
+    }
+
+    fn assigned_by(processes: &[&str], before: &[Tasks], said: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
+        let has: Vec<_> = before.iter().map(held).collect();
+        let (nothing, silent) = (Held::new(), TaskOffsets::new());
+        let has = has.iter().chain(std::iter::repeat(&nothing));
+        let said = said.iter().chain(std::iter::repeat(&silent));
+        let workers = processes.iter().zip(has).zip(said);
         let workers: Vec<Worker<'_>> =
-            processes.iter().zip(targets).map(|(process, target)| Worker { process, target }).collect();
+            workers.map(|((process, has), offsets)| Worker { process, has, offsets }).collect();
         let all = assign(&workers, &PARTS, copies);
         for (part, partition) in PARTS.iter().flat_map(|part| (0..part.tasks).map(move |at| (part, at))) {
             let has = |role| {
@@ -295,12 +353,28 @@ mod tests {
         assert!(first[2][&stateful].iter().any(|partition| has_copy(&partition)), "{first:?} {left:?}");
     }
 
+    /// Four instances have the state of a task on their disks, and nobody is at work on it.
+    #[test]
+    fn who_has_most_of_the_state_takes_over() {
+        let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
+        let standby = Tasks::from([((TaskRole::Standby, "1".to_owned()), BTreeSet::from([0]))]);
+        let active = |all: &[Tasks]| {
+            let place = (TaskRole::Active, "1".to_owned());
+            all.iter().position(|tasks| tasks.get(&place).is_some_and(|it| it.contains(&0))).unwrap()
+        };
+        let processes = ["a", "b", "c", "d"];
+        let offsets = [said(7), said(9), said(8)];
+        assert_eq!(active(&assigned_by(&processes, &[], &offsets, 0)), 1);
+        let before = [Tasks::new(), Tasks::new(), standby.clone(), standby];
+        assert_eq!(active(&assigned_by(&processes, &before, &offsets, 0)), 2, "a standby task goes first");
+    }
+
     #[test]
     fn a_thousand_members_share_ten_thousand_tasks() {
-        let nothing = Tasks::new();
+        let (nothing, silent) = (Held::new(), TaskOffsets::new());
         let processes: Vec<String> = (0..1_000).map(|at| at.to_string()).collect();
         let workers: Vec<Worker<'_>> =
-            processes.iter().map(|process| Worker { process, target: &nothing }).collect();
+            processes.iter().map(|process| Worker { process, has: &nothing, offsets: &silent }).collect();
         let all = assign(&workers, &[Part { id: "0", tasks: 10_000, is_stateful: true }], 1);
         assert!(counts(&all).iter().all(|count| *count == 20));
     }

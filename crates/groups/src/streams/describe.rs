@@ -8,12 +8,15 @@ use ottla_protocol::messages::streams_group_describe_response as describe;
 
 use super::StreamsGroup;
 use super::kind::{TaskRole, Tasks, in_role};
+use super::offsets::{Progress, listed};
 use crate::modern::plain;
 
 impl StreamsGroup {
     /// The group as StreamsGroupDescribe shows it.
     pub fn describe(&self) -> describe::DescribedGroup {
+        let silent = Progress::default();
         let members = self.members.iter().map(|(id, member)| {
+            let progress = self.own.progress.get(id).unwrap_or(&silent);
             let current = self.currents.get(id).cloned().unwrap_or_default();
             let tag = |tag: &KeyValue| describe::KeyValue { key: tag.key.clone(), value: tag.value.clone() };
             describe::Member {
@@ -32,6 +35,8 @@ impl StreamsGroup {
                 client_tags: member.client_tags.iter().map(tag).collect(),
                 assignment: assignment(&plain(&current.assigned)),
                 target_assignment: self.targets.get(id).map(assignment).unwrap_or_default(),
+                task_offsets: listed(&progress.offsets),
+                task_end_offsets: listed(&progress.end_offsets),
                 ..Default::default()
             }
         });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::coordinator_records::streams_group_member_metadata_value::Endpoint as MemberEndpoint;
 use ottla_protocol::messages::streams_group_heartbeat_response::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
@@ -12,11 +13,9 @@ use super::topology::source_topics;
 use crate::modern::{Topics, plain};
 
 impl StreamsGroup {
-    /// A member has other tasks than before. Others hear of it if they could ask it.
-    pub(super) fn endpoint_moved(&mut self, member: &str) {
-        if self.members.get(member).is_some_and(|member| member.user_endpoint.is_some()) {
-            self.own.endpoint_epoch += 1;
-        }
+    /// Where a member can be asked.
+    pub(super) fn endpoint_of(&self, member: &str) -> Option<&MemberEndpoint> {
+        self.members.get(member)?.user_endpoint.as_ref()
     }
 
     /// All members that can be asked, and for what.

@@ -11,12 +11,15 @@ use super::kind::{TaskRole, Tasks, in_role};
 use super::request::StreamsConfig;
 use super::step::owned;
 use super::{Step, StreamsGroup};
-use crate::modern::{Current, LEAVING, Lost, Refused, Sender, Taken, Topics, is_part, plain, refuse};
+use crate::modern::{
+    Current, LEAVING, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, is_part, plain, refuse,
+};
 
 /// What members are told besides their tasks; the topics' own codes lie between these.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
+const MISSING_CLIENT_TAGS: i8 = 6;
 
 fn status(status_code: i8, detail: impl Into<String>) -> Status {
     Status { status_code, status_detail: detail.into() }
@@ -38,28 +41,27 @@ impl StreamsGroup {
         is_delayed: bool,
     ) -> Result<Step, Refused> {
         let id = request.member_id.as_str();
-        if request.member_epoch == LEAVING {
+        if request.member_epoch < 0 {
             return self.leave(request, topics);
         }
         let owned = owned(request);
-        if request.member_epoch == 0 {
-            // As in Kafka, members that are there have no room either when they join anew.
-            self.check_size(config.max_size)?;
-        }
-        let lost = |current: &Current<_>| owned.as_ref().is_some_and(|it| is_part(it, &current.assigned));
-        if request.member_epoch != 0 {
-            self.check_epoch(id, request.member_epoch, lost)?;
-        }
+        let replaced = self.admit(request, owned.as_ref(), config)?;
         if self.is_empty() {
             // Who wanted the application to stop is gone with the last member.
             self.own.shutdown_by = None;
         }
-        let before = self.currents.get(id).map(|current| plain(&current.assigned)).unwrap_or_default();
+        let who = replaced.as_deref().unwrap_or(id);
+        let before = self.currents.get(who).map(|current| plain(&current.assigned)).unwrap_or_default();
+        let endpoint_before = self.endpoint_of(who).cloned();
         let is_first = self.own.topology.is_none();
         let mut step = Taken::of(self);
+        if let Some(old) = replaced {
+            step.replace(&old, id);
+        }
         let is_new = step.describe_member(sender, request);
         let followed = step.bring_topology(request).and_then(|()| step.follow(is_new, topics, config));
-        if let Err(refused) = followed.and_then(|()| step.group.check_tasks(owned.as_ref())) {
+        let checked = followed.and_then(|()| step.group.check_tasks(owned.as_ref()));
+        if let Err(refused) = checked.and_then(|()| step.group.note_progress(request)) {
             step.give_up();
             return Err(refused);
         }
@@ -87,9 +89,11 @@ impl StreamsGroup {
         let has_other = owned.as_ref().is_some_and(|it| *it != has);
         let tells = request.member_epoch == 0 || has != before || has_other;
         let tasks = |role| tells.then(|| task_ids(&has, role));
+        let endpoint = group.endpoint_of(id);
+        let has_moved = endpoint != endpoint_before.as_ref() || (endpoint.is_some() && has != before);
         // As in Kafka, the first member of a group is told epoch 0.
-        if tells && !is_first {
-            group.endpoint_moved(id);
+        if has_moved && !is_first {
+            group.own.endpoint_epoch += 1;
         }
         let is_known = group.own.endpoint_epoch == request.endpoint_information_epoch;
         told.extend(group.hindrances());
@@ -98,6 +102,8 @@ impl StreamsGroup {
             member_id: id.to_owned(),
             member_epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
+            task_offset_interval_ms: config.task_offset_interval_ms,
+            acceptable_recovery_lag: config.acceptable_recovery_lag,
             // Null would leave what the client was told before standing.
             status: Some(told),
             active_tasks: tasks(TaskRole::Active),
@@ -110,21 +116,65 @@ impl StreamsGroup {
         Ok(Step { response, rebalance_timer, errand, ..step.done() })
     }
 
+    /// Whether the sender is a member, or may be one; gives the static member whose place it takes.
+    fn admit(
+        &self,
+        request: &StreamsGroupHeartbeatRequest,
+        owned: Option<&Tasks>,
+        config: &StreamsConfig,
+    ) -> Result<Option<String>, Refused> {
+        let id = &request.member_id;
+        if request.member_epoch != 0 {
+            self.check_instance(request)?;
+            let lost = |current: &Current<_>| owned.is_some_and(|it| is_part(it, &current.assigned));
+            self.check_epoch(id, request.member_epoch, lost)?;
+            return Ok(None);
+        }
+        let instance = request.instance_id.as_deref();
+        if let Some((instance, holder)) = instance.and_then(|it| Some((it, self.holder(it)?))) {
+            return self.check_released(holder, id, instance);
+        }
+        if !self.has_member(id) {
+            self.check_size(config.max_size)?;
+        }
+        Ok(None)
+    }
+
+    /// The member of a static id.
+    fn holder(&self, instance: &str) -> Option<&str> {
+        let mut members = self.members.iter();
+        let holder = members.find(|(_, member)| member.instance_id.as_deref() == Some(instance));
+        holder.map(|(id, _)| id.as_str())
+    }
+
+    fn check_instance(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
+        match &request.instance_id {
+            Some(instance) => self.check_holder(self.holder(instance), &request.member_id, instance),
+            None => Ok(()),
+        }
+    }
+
     fn leave(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
         topics: &dyn Topics,
     ) -> Result<Step, Refused> {
         let id = &request.member_id;
+        self.check_instance(request)?;
         self.check_known(id)?;
         if request.shutdown_application && self.own.shutdown_by.is_none() {
             self.own.shutdown_by = Some(id.clone());
         }
         let response = StreamsGroupHeartbeatResponse {
             member_id: id.clone(),
-            member_epoch: LEAVING,
+            member_epoch: request.member_epoch,
             ..Default::default()
         };
+        if request.member_epoch != LEAVING {
+            let mut step = Taken::of(self);
+            step.pause(id);
+            return Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() });
+        }
         let step = self.expel(id, topics).expect("GROUPS-38 it was found just now");
         Ok(Step { response, ..step })
     }
@@ -139,6 +189,19 @@ impl StreamsGroup {
             status(STALE_TOPOLOGY, detail)
         };
         known.filter(|known| has < *known).map(detail).into_iter().collect()
+    }
+
+    /// What a member is told that lacks tags in which the copies of a task shall differ.
+    pub(crate) fn missing_tags(&self, member: &str, config: &StreamsConfig) -> Option<Status> {
+        let has = &self.members.get(member)?.client_tags;
+        let is_missing = |tag: &&String| !has.iter().any(|it| it.key == **tag);
+        let missing: Vec<&str> =
+            config.rack_aware_assignment_tags.iter().filter(is_missing).map(String::as_str).collect();
+        let detail = format!(
+            "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>' in your Streams config.",
+            missing.join(", ")
+        );
+        (!missing.is_empty()).then(|| status(MISSING_CLIENT_TAGS, detail))
     }
 
     /// What keeps the application from working: topics, or a member that wants it to stop.
@@ -164,8 +227,9 @@ impl StreamsGroup {
                 return refuse(ErrorCode::InvalidRequest, message);
             };
             if let Some(task) = partitions.iter().find(|task| !(0..*count).contains(*task)) {
-                let message =
-                    format!("Task {task} of subtopology {part} does not exist: it has {count} tasks.");
+                let message = format!(
+                    "Task {task} for subtopology {part} is invalid. Number of tasks for this subtopology: {count}"
+                );
                 return refuse(ErrorCode::InvalidRequest, message);
             }
         }

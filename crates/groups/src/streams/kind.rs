@@ -16,6 +16,7 @@ use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHear
 use ottla_protocol::wire::Message;
 
 use super::internal_topics::Configured;
+use super::offsets::Progress;
 use super::topology::{required_topics, source_topics};
 use crate::api::Record;
 use crate::modern::{Current, GroupMetadata, Held, Kind, MemberState, Partitions, collected, plain};
@@ -50,6 +51,8 @@ pub struct Streams {
     pub(super) shutdown_by: Option<String>,
     /// Goes up whenever a member with an endpoint has other tasks.
     pub(super) endpoint_epoch: i32,
+    /// How far each member is with the state of tasks.
+    pub(super) progress: BTreeMap<String, Progress>,
 }
 
 impl GroupMetadata for StreamsGroupMetadataValue {
@@ -82,6 +85,7 @@ impl Kind for Streams {
     const TARGET_EPOCH: i16 = 20;
     /// It reads what its topology names, whoever is there.
     const IS_READ_FOR_MEMBERS: bool = false;
+    const IS_ASSIGNED_WHEN_EMPTY: bool = true;
 
     type Metadata = StreamsGroupMetadataValue;
     type Member = StreamsGroupMemberMetadataValue;
@@ -215,8 +219,31 @@ impl Kind for Streams {
         (epoch != Some(metadata.validated_topology_epoch)).then_some("NotReady")
     }
 
+    fn heartbeat_interval_ms(response: &mut StreamsGroupHeartbeatResponse) -> &mut i32 {
+        &mut response.heartbeat_interval_ms
+    }
+
+    fn prepares(&self) -> Option<bool> {
+        // Clients give up after some intervals without the topics that they read.
+        let configured = self.configured.as_ref()?;
+        let is_made = !configured.missing.is_empty();
+        (is_made || configured.obstacle.is_none()).then_some(is_made)
+    }
+
+    fn member_changed(
+        &mut self,
+        id: &str,
+        _: Option<&StreamsGroupMemberMetadataValue>,
+        new: Option<&StreamsGroupMemberMetadataValue>,
+    ) {
+        if new.is_none() {
+            self.progress.remove(id);
+        }
+    }
+
     fn forget_unlogged(&mut self) {
         (self.configured, self.shutdown_by, self.endpoint_epoch) = (None, None, 0);
+        self.progress.clear();
     }
 
     fn given_in((role, _): &AssignedSubtopology, epoch: i32) -> i32 {
@@ -225,5 +252,9 @@ impl Kind for Streams {
 
     fn rebalance_timeout_ms(member: &StreamsGroupMemberMetadataValue) -> i32 {
         member.rebalance_timeout_ms
+    }
+
+    fn is_static(member: &StreamsGroupMemberMetadataValue) -> bool {
+        member.instance_id.is_some()
     }
 }

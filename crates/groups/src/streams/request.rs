@@ -4,9 +4,9 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use super::topology;
-use crate::modern::{LEAVING, Refused, is_blank, refuse};
+use crate::modern::{PAUSED, Refused, is_blank, refuse};
 
-/// The settings of streams groups, with the defaults of Kafka 4.3.1.
+/// The settings of streams groups, with the defaults of Kafka 4.4.0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsConfig {
     /// `group.streams.max.size`.
@@ -21,6 +21,12 @@ pub struct StreamsConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `streams.num.standby.replicas`: copies of each task's state.
     pub num_standby_replicas: i32,
+    /// `streams.task.offset.interval.ms`: how often members say how far they are with the state of their tasks.
+    pub task_offset_interval_ms: i32,
+    /// `streams.acceptable.recovery.lag`: members say so at once when a warm-up task is no further behind than this.
+    pub acceptable_recovery_lag: i64,
+    /// `streams.rack.aware.assignment.tags`: members that lack one of these tags are told so.
+    pub rack_aware_assignment_tags: Vec<String>,
 }
 
 impl Default for StreamsConfig {
@@ -32,6 +38,9 @@ impl Default for StreamsConfig {
             assignment_interval_ms: 1_000,
             initial_rebalance_delay_ms: 3_000,
             num_standby_replicas: 0,
+            task_offset_interval_ms: 60_000,
+            acceptable_recovery_lag: 10_000,
+            rack_aware_assignment_tags: Vec::new(),
         }
     }
 }
@@ -39,48 +48,49 @@ impl Default for StreamsConfig {
 /// Whether a heartbeat can be one, whatever its group is.
 ///
 /// # Errors
-/// It cannot, or it asks for what Kafka 4.3.1 does not serve either: static members, offsets of tasks, warm-up tasks, regular
-/// expressions.
+/// It cannot, or it asks for what Kafka 4.4.0 does not serve either: regular expressions for topics.
 pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
     let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
-    let parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
-    let unsupported = [
-        (request.instance_id.is_some(), "Static membership is not yet supported."),
-        (request.task_offsets.is_some(), "TaskOffsets are not supported yet."),
-        (request.task_end_offsets.is_some(), "TaskEndOffsets are not supported yet."),
-        (request.warmup_tasks.iter().any(|it| !it.is_empty()), "WarmupTasks are not supported yet."),
+    let mut parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
+    let wrong = [
         (
-            parts.into_iter().any(|part| !part.source_topic_regex.is_empty()),
+            parts.any(|part| !part.source_topic_regex.is_empty()),
             "Regular expressions for source topics are not supported yet.",
         ),
         (request.member_id.trim().is_empty(), "MemberId can't be empty."),
         (request.group_id.trim().is_empty(), "GroupId can't be empty."),
+        (is_blank(request.instance_id.as_ref()), "InstanceId can't be empty."),
         (is_blank(request.rack_id.as_ref()), "RackId can't be empty."),
     ];
-    if let Some((_, message)) = unsupported.into_iter().find(|(is_so, _)| *is_so) {
+    if let Some((_, message)) = wrong.into_iter().find(|(is_so, _)| *is_so) {
         return invalid(message);
     }
     let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-    if request.member_epoch < LEAVING {
-        return invalid("MemberEpoch is invalid.");
-    }
-    if request.member_epoch != 0 {
-        if tasks.iter().any(|it| it.is_some()) && tasks.iter().any(|it| it.is_none()) {
-            return invalid("If one task-type is non-null, all must be non-null.");
+    match request.member_epoch {
+        0 => {
+            if request.rebalance_timeout_ms == -1 {
+                return invalid("RebalanceTimeoutMs must be provided in first request.");
+            }
+            if !tasks.iter().all(|it| it.as_ref().is_some_and(Vec::is_empty)) {
+                return invalid("Tasks must be empty when (re-)joining.");
+            }
+            return match &request.topology {
+                Some(topology) => topology::check(topology),
+                None => invalid("Topology must be non-null when (re-)joining."),
+            };
         }
-        return match request.topology {
-            Some(_) => invalid("Topology can only be provided when (re-)joining."),
-            None => Ok(()),
-        };
+        PAUSED if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
+        PAUSED.. => {}
+        epoch => {
+            let message = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
+            return invalid(&message);
+        }
     }
-    if request.rebalance_timeout_ms == -1 {
-        return invalid("RebalanceTimeoutMs must be provided in first request.");
+    if tasks.iter().any(|it| it.is_some()) && tasks.iter().any(|it| it.is_none()) {
+        return invalid("If one task-type is non-null, all must be non-null.");
     }
-    if !tasks.iter().all(|it| it.as_ref().is_some_and(Vec::is_empty)) {
-        return invalid("Tasks must be empty when (re-)joining.");
-    }
-    match &request.topology {
-        Some(topology) => topology::check(topology),
-        None => invalid("Topology must be non-null when (re-)joining."),
+    match request.topology {
+        Some(_) => invalid("Topology can only be provided when (re-)joining."),
+        None => Ok(()),
     }
 }

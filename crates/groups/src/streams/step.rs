@@ -10,19 +10,23 @@ use ottla_protocol::coordinator_records::streams_group_metadata_value::{
 };
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds};
+use ottla_records::mutant;
 
 use super::StreamsGroup;
 use super::assignor::{Part, Worker, assign};
 use super::internal_topics::configure;
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
+use super::offsets::Progress;
 use super::request::StreamsConfig;
+use super::roles;
 use super::topology::{is_same, stored};
 use crate::modern::{
-    Aim, Change, GroupMetadata, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected, refuse,
+    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected, refuse,
 };
 
 impl Taken<'_, Streams> {
-    /// Stores what a member says of itself. Whether that is something else than before.
+    /// Stores what a member says of itself. Whether the group has to be assigned anew for that; a static member that is back changes
+    /// nothing for the others.
     pub(super) fn describe_member(
         &mut self,
         sender: Sender<'_>,
@@ -34,6 +38,9 @@ impl Taken<'_, Streams> {
             rack_id: None,
             ..Default::default()
         });
+        if request.instance_id.is_some() {
+            member.instance_id.clone_from(&request.instance_id);
+        }
         if request.rack_id.is_some() {
             member.rack_id.clone_from(&request.rack_id);
         }
@@ -46,8 +53,10 @@ impl Taken<'_, Streams> {
         if let Some(process) = &request.process_id {
             member.process_id.clone_from(process);
         }
-        if let Some(endpoint) = &request.user_endpoint {
-            member.user_endpoint = Some(Endpoint { host: endpoint.host.clone(), port: endpoint.port });
+        if request.user_endpoint.is_some() || request.member_epoch == 0 {
+            let endpoint = request.user_endpoint.as_ref();
+            member.user_endpoint =
+                endpoint.map(|endpoint| Endpoint { host: endpoint.host.clone(), port: endpoint.port });
         }
         if let Some(tags) = &request.client_tags {
             // The last one counts where a key comes twice.
@@ -60,8 +69,15 @@ impl Taken<'_, Streams> {
         if old == Some(&member) {
             return false;
         }
+        let works_elsewhere = |old: &StreamsGroupMemberMetadataValue| {
+            old.topology_epoch != member.topology_epoch
+                || old.rack_id != member.rack_id
+                || old.client_tags != member.client_tags
+                || old.process_id != member.process_id
+        };
+        let is_new = request.instance_id.is_none() || old.is_none_or(works_elsewhere);
         self.write(Change::Member(request.member_id.clone(), Some(member)));
-        true
+        is_new
     }
 
     /// The first member brings the topology; the others have the same, or an older one.
@@ -100,14 +116,14 @@ impl Taken<'_, Streams> {
             group.doubts_topics = false;
         }
         let is_ready = group.own.configured.as_ref().is_some_and(|it| it.obstacle.is_none());
-        let standbys = LastAssignmentConfig {
-            key: "num.standby.replicas".to_owned(),
-            value: config.num_standby_replicas.to_string(),
-        };
+        let standbys = ("num.standby.replicas", config.num_standby_replicas.to_string());
+        let tags = ("rack.aware.assignment.tags", config.rack_aware_assignment_tags.join(","));
+        let noted = |(key, value): (&str, String)| LastAssignmentConfig { key: key.to_owned(), value };
+        let settings = [standbys, tags].into_iter().filter(|(_, value)| !value.is_empty());
         let metadata = StreamsGroupMetadataValue {
             metadata_hash,
             validated_topology_epoch: if is_ready { topology.epoch } else { -1 },
-            last_assignment_configs: Some(vec![standbys]),
+            last_assignment_configs: Some(settings.map(noted).collect()),
             ..group.metadata.clone()
         };
         if is_new || metadata != group.metadata {
@@ -119,7 +135,7 @@ impl Taken<'_, Streams> {
 
     /// Computes new targets. Nobody has anything to do while topics are missing.
     pub(super) fn assign_tasks(&mut self, wall_ms: i64, copies: i32) {
-        let (group, nothing) = (&*self.group, Tasks::new());
+        let (group, nothing, silent) = (&*self.group, Held::new(), Progress::default());
         let configured = group.own.configured.as_ref().filter(|it| it.obstacle.is_none());
         let topology = group.own.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut parts: Vec<Part<'_>> = topology
@@ -135,7 +151,8 @@ impl Taken<'_, Streams> {
             .iter()
             .map(|(id, member)| Worker {
                 process: &member.process_id,
-                target: group.targets.get(id).unwrap_or(&nothing),
+                has: group.currents.get(id).map_or(&nothing, |current| &current.assigned),
+                offsets: &group.own.progress.get(id).unwrap_or(&silent).offsets,
             })
             .collect();
         let targets = assign(&workers, &parts, usize::try_from(copies).unwrap_or(0));
@@ -152,7 +169,9 @@ impl Taken<'_, Streams> {
         let group = &self.group;
         let target = group.targets.get(id).filter(|_| has_target).cloned().unwrap_or_default();
         let aim = Aim { epoch: group.target_epoch(), target: &target, wants_anew: None, owned };
-        self.reconcile(id, &aim, |group, place, partition| group.is_free_for(id, place, partition))
+        let current = group.currents.get(id).cloned().unwrap_or_default();
+        let next = roles::next(&aim, &current, |place, partition| group.is_free_for(id, place, partition))?;
+        Ok(self.put_current(id, next))
     }
 }
 
@@ -163,12 +182,14 @@ impl StreamsGroup {
         let own = process(member);
         let roles = [TaskRole::Active, TaskRole::Standby, TaskRole::Warmup].map(|role| (role, part.clone()));
         let others = self.currents.iter().filter(|(id, _)| *id != member);
+        let counted = if mutant::is("revoked-task-is-free") { 1 } else { 2 };
         !others.into_iter().any(|(id, current)| {
             let has = |place: &AssignedSubtopology| {
-                let held = [&current.assigned, &current.revoking];
-                held.into_iter().any(|held| held.get(place).is_some_and(|it| it.contains_key(&partition)))
+                let held = [&current.assigned, &current.revoking].into_iter().take(counted);
+                held.flat_map(|held| held.get(place)).any(|held| held.contains_key(&partition))
             };
-            (*role == TaskRole::Active && has(&roles[0])) || (process(id) == own && roles.iter().any(&has))
+            let is_beside = process(id) == own && !mutant::is("task-twice-in-process");
+            (*role == TaskRole::Active && has(&roles[0])) || (is_beside && roles.iter().any(&has))
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Members on one group, as Kafka Streams behaves; every step is also read from the log, and taken back once.
 
+mod kept;
 mod random;
 mod records;
 
@@ -93,6 +94,36 @@ impl Stage {
         }
     }
 
+    /// A heartbeat of a member that has done all that it was told.
+    fn obeying(&self, member: &str) -> StreamsGroupHeartbeatRequest {
+        let current = &self.group.currents[member];
+        let in_role = |role| {
+            let of_role = current.assigned.iter().filter(|((of, _), _)| *of == role);
+            let ids = of_role.map(|((_, part), has)| TaskIds {
+                subtopology_id: part.clone(),
+                partitions: has.keys().copied().collect(),
+            });
+            Some(ids.collect())
+        };
+        StreamsGroupHeartbeatRequest {
+            active_tasks: in_role(TaskRole::Active),
+            standby_tasks: in_role(TaskRole::Standby),
+            ..owning(member, current.epoch, &[])
+        }
+    }
+
+    /// Until everybody has what it is to have.
+    fn settle(&mut self, members: &[&str]) {
+        for _ in 0..4 {
+            self.now_ms += 1_000;
+            for member in members {
+                self.beat(&self.obeying(member));
+            }
+        }
+        assert_eq!(self.group.state(), "Stable");
+        self.written.clear();
+    }
+
     fn written(&mut self) -> String {
         std::mem::take(&mut self.written).join(" ")
     }
@@ -180,7 +211,7 @@ fn owning(member: &str, epoch: i32, tasks: &[(&str, &[i32])]) -> StreamsGroupHea
     }
 }
 
-/// What Apache Kafka 4.3.1 wrote.
+/// What Apache Kafka 4.4.0 wrote.
 #[test]
 fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
     let mut stage = Stage::new();
@@ -202,7 +233,7 @@ fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
     assert_eq!(stage.beat(&heartbeat("m1", 1)), "3 0:0,1,2 1:0,1,2 []");
     assert_eq!((stage.written(), stage.group.state()), ("22+".into(), "Stable"));
     assert_eq!(stage.beat(&heartbeat("m1", -1)), "-1 - []");
-    assert_eq!((stage.written(), stage.group.state()), ("22- 21- 19- 17+".into(), "Empty"));
+    assert_eq!((stage.written(), stage.group.state()), ("22- 21- 19- 17+ 20+".into(), "Empty"));
     let gone: Vec<u8> = stage.group.tombstones().iter().map(|it| it.record("g").key[1]).collect();
     assert_eq!(gone, [20, 17, 23]);
 }
@@ -257,27 +288,7 @@ fn copies_of_state_lie_in_other_processes() {
     let neighbour = StreamsGroupHeartbeatRequest { process_id: join("m1").process_id, ..join("m2") };
     stage.beat(&neighbour);
     stage.beat(&join("m3"));
-    for _ in 0..4 {
-        stage.now_ms += 1_000;
-        for member in ["m1", "m2", "m3"] {
-            let epoch = stage.group.currents[member].epoch;
-            let owned = stage.group.currents[member].assigned.clone();
-            let in_role = |role| {
-                let of_role = owned.iter().filter(|((of, _), _)| *of == role);
-                let ids = of_role.map(|((_, part), has)| TaskIds {
-                    subtopology_id: part.clone(),
-                    partitions: has.keys().copied().collect(),
-                });
-                Some(ids.collect())
-            };
-            stage.beat(&StreamsGroupHeartbeatRequest {
-                active_tasks: in_role(TaskRole::Active),
-                standby_tasks: in_role(TaskRole::Standby),
-                ..owning(member, epoch, &[])
-            });
-        }
-    }
-    assert_eq!(stage.group.state(), "Stable");
+    stage.settle(&["m1", "m2", "m3"]);
     let mut processes: BTreeMap<(String, i32), BTreeSet<String>> = BTreeMap::new();
     for (id, current) in &stage.group.currents {
         for ((_, part), partitions) in &current.assigned {
@@ -375,9 +386,10 @@ fn epochs_tell_who_is_behind_and_who_lost_an_answer() {
     assert_eq!(stage.beat(&heartbeat("m2", 3)), "UNKNOWN_MEMBER_ID");
     assert_eq!(stage.beat(&join("m1")), "3 0:0,1,2 1:0,1,2 []");
     stage.config.max_size = 1;
-    assert_eq!(stage.beat(&join("m1")), "GROUP_MAX_SIZE_REACHED", "as in Kafka");
+    assert_eq!(stage.beat(&join("m2")), "GROUP_MAX_SIZE_REACHED");
+    assert_eq!(stage.beat(&join("m1")), "3 0:0,1,2 1:0,1,2 []", "who is there has room");
     for wrong in [
-        StreamsGroupHeartbeatRequest { instance_id: Some("i".into()), ..join("m") },
+        StreamsGroupHeartbeatRequest { instance_id: Some(" ".into()), ..join("m") },
         StreamsGroupHeartbeatRequest { topology: None, ..join("m") },
         StreamsGroupHeartbeatRequest { active_tasks: None, ..join("m") },
         StreamsGroupHeartbeatRequest { topology: Some(counting()), ..heartbeat("m", 3) },

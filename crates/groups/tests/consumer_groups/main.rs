@@ -7,7 +7,7 @@ mod stage;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
-use stage::{Stage, heartbeat, join};
+use stage::{Stage, heartbeat, join, owning};
 
 #[test]
 fn a_coordinator_that_takes_over_knows_what_the_one_before_knew() {
@@ -99,4 +99,72 @@ fn a_group_changes_its_protocol_while_members_are_in_it() {
     assert_eq!(stage.join_classic(&member).generation_id, 3);
     assert_eq!(stage.sync_classic(&member, 3, &all), (0, vec![0, 1, 2, 3]));
     assert_eq!(stage.next().dump(), stage.shard.dump());
+}
+
+#[test]
+fn a_member_whose_connection_ended_is_missed_sooner() {
+    let has = |stage: &Stage, member: &str| stage.shard.dump()[0].contains(&format!("\"{member}\""));
+    let mut stage = Stage::new();
+    stage.beat(join("m", &["t"]));
+    let first_ms = stage.now_ms;
+    stage.pass(4_000);
+    assert_eq!(stage.beat(heartbeat("m", 2)), "2 None");
+    stage.shard.member_disconnected(stage.now_ms, "g", "m", first_ms);
+    stage.pass(44_999);
+    assert!(has(&stage, "m"), "it was heard since, by another connection");
+
+    assert_eq!(stage.beat(heartbeat("m", 2)), "2 None");
+    stage.beat(ConsumerGroupHeartbeatRequest { instance_id: Some("i".into()), ..join("static", &["t"]) });
+    let last_ms = stage.now_ms;
+    stage.pass(1_000);
+    for member in ["m", "static", "nobody"] {
+        stage.shard.member_disconnected(stage.now_ms, "g", member, last_ms);
+    }
+    stage.pass(17_999);
+    assert!(has(&stage, "m") && has(&stage, "static"));
+    stage.pass(1);
+    assert!(!has(&stage, "m") && has(&stage, "static"), "{:?}", stage.shard.dump());
+    stage.pass(25_999);
+    assert!(has(&stage, "static"), "it is expected back");
+    assert_eq!(stage.next().dump(), stage.shard.dump());
+}
+
+#[test]
+fn so_is_a_member_of_a_classic_group() {
+    let mut stage = Stage::new();
+    let member = stage.join_classic("").member_id;
+    stage.join_classic(&member);
+    stage.sync_classic(&member, 1, &[(member.clone(), vec![0])]);
+    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms);
+    stage.pass(17_000);
+    assert_eq!(stage.beat_classic(&member, 1), 0, "it is back");
+    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms);
+    stage.pass(18_000);
+    assert_eq!(stage.beat_classic(&member, 1), ErrorCode::UnknownMemberId.code());
+}
+
+#[test]
+fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
+    let mut stage = Stage::hurrying();
+    let interval = |stage: &mut Stage, request| stage.send(request).heartbeat_interval_ms;
+    assert_eq!(interval(&mut stage, join("m1", &["t"])), 1_000, "others may follow it");
+    stage.pass(300);
+    // There is an assignment each second.
+    assert_eq!(interval(&mut stage, join("m2", &["t"])), 700);
+    stage.pass(700);
+    assert_eq!(interval(&mut stage, heartbeat("m2", 2)), 500, "m1 has them still");
+    assert_eq!(interval(&mut stage, heartbeat("m1", 2)), 1_000, "it is to give some of them up");
+    assert_eq!(stage.beat(heartbeat("m2", 3)), "3 None");
+    stage.beat(owning("m1", 2, "t", &[0, 1]));
+    assert_eq!(stage.beat(heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    stage.pass(29_999);
+    assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
+    stage.pass(1);
+    assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 5_000);
+    assert_eq!(interval(&mut stage, heartbeat("m1", 3)), 5_000);
+    // One of them may be gone: the other is to hear of it soon.
+    stage.shard.member_disconnected(stage.now_ms, "g", "m1", stage.now_ms);
+    assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
+    stage.pass(18_000);
+    assert_eq!(stage.beat(heartbeat("m2", 3)), "4 Some({\"t\": [0, 1, 2, 3]})");
 }

@@ -14,7 +14,9 @@ use ottla_protocol::consumer_protocol::consumer_protocol_assignment::{
 };
 use ottla_protocol::consumer_protocol::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_protocol::error_code::ErrorCode;
-use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::messages::consumer_group_heartbeat_request::{
+    ConsumerGroupHeartbeatRequest, TopicPartitions,
+};
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
@@ -83,6 +85,13 @@ impl Stage {
         let mut shard = Shard::with(settings());
         shard.loaded(0);
         Stage { shard, log: Vec::new(), now_ms: 100_000, is_full: false, drawn: 0 }
+    }
+
+    /// One whose members are told to come back early.
+    pub(crate) fn hurrying() -> Stage {
+        let mut stage = Stage::new();
+        stage.shard.configure(Settings { early_heartbeats: true, ..settings() }, &BTreeSet::new());
+        stage
     }
 
     /// A shard that has read the same log.
@@ -257,6 +266,17 @@ pub(crate) fn join(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatReque
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     }
+}
+
+/// The heartbeat of a member that says what it reads.
+pub(crate) fn owning(
+    member: &str,
+    member_epoch: i32,
+    topic: &str,
+    partitions: &[i32],
+) -> ConsumerGroupHeartbeatRequest {
+    let owned = TopicPartitions { topic_id: id_of(topic), partitions: partitions.to_vec() };
+    ConsumerGroupHeartbeatRequest { topic_partitions: Some(vec![owned]), ..heartbeat(member, member_epoch) }
 }
 
 pub(crate) fn heartbeat(member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {

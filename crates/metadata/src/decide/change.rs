@@ -21,8 +21,6 @@ pub enum Election {
     Online,
     /// As online; if nobody is left, somebody who may miss records.
     Unclean,
-    /// Another one than the leader who has every committed record, on a disk that takes more; else as online.
-    Away,
 }
 
 /// Collects what should become of a partition and works out the record that says so.
@@ -35,6 +33,7 @@ pub struct ChangeBuilder<'a> {
     min_isr: usize,
     elr_enabled: bool,
     election: Election,
+    leaves: bool,
     isr: Vec<i32>,
     replicas: Vec<i32>,
     removing: Vec<i32>,
@@ -66,6 +65,7 @@ impl<'a> ChangeBuilder<'a> {
             min_isr: view.min_isr(topic),
             elr_enabled: image.features.elr_enabled(),
             election: Election::Online,
+            leaves: false,
             isr: partition.isr.to_vec(),
             replicas: partition.replicas.to_vec(),
             removing: partition.removing().to_vec(),
@@ -91,6 +91,12 @@ impl<'a> ChangeBuilder<'a> {
     /// Sets the kind of election.
     pub fn election(mut self, election: Election) -> Self {
         self.election = election;
+        self
+    }
+
+    /// Another one than the leader is elected who has every committed record, on a disk that takes more, if there is one.
+    pub fn leave(mut self) -> Self {
+        self.leaves = true;
         self
     }
 
@@ -171,7 +177,7 @@ impl<'a> ChangeBuilder<'a> {
         {
             return clean(leader);
         }
-        if self.election == Election::Away
+        if self.leaves
             && let Some(&other) = self.replicas.iter().find(|&&replica| {
                 replica != current && self.is_clean_leader(replica) && self.is_uncordoned(replica)
             })

@@ -62,7 +62,7 @@ impl<'a> View<'a> {
         let election = match request.election_type {
             0 => Election::Preferred,
             1 => Election::Unclean,
-            AWAY => Election::Away,
+            AWAY => Election::Online,
             unknown => {
                 let error_code = ErrorCode::InvalidRequest.code();
                 let error_message = Some(format!("Unknown election type {unknown}"));
@@ -138,7 +138,8 @@ impl<'a> View<'a> {
         let partition = partition.ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
         let needless = match election {
             Election::Unclean => partition.has_leader(),
-            Election::Away => false,
+            // The leader is to go.
+            Election::Online => false,
             _ => partition.has_preferred_leader(),
         };
         if needless {
@@ -147,7 +148,9 @@ impl<'a> View<'a> {
                 "Leader election not needed for topic partition.",
             ));
         }
-        match ChangeBuilder::new(*self, topic, index, partition).election(election).build() {
+        let change = ChangeBuilder::new(*self, topic, index, partition).election(election);
+        let change = if election == Election::Online { change.leave() } else { change };
+        match change.build() {
             Some(record) => {
                 records.push(record);
                 Ok(())

@@ -204,7 +204,7 @@ impl View<'_> {
             }
         };
         let own = self.settings.node_id;
-        if let Some(reason) = reason(format!("Local controller {own}"), self.settings.offer.range(name)) {
+        if let Some(reason) = reason(format!("Local controller {own}"), self.rules.offer().range(name)) {
             return Some(reason);
         }
         let range = |supported: &BTreeMap<String, LevelRange>| {

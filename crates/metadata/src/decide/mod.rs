@@ -163,8 +163,6 @@ pub struct Settings {
     /// `ottla.early.fencing.enable`: whether a broker's next life is let in before the session of a former one ends
     /// that is known to be over.
     pub early_fencing: bool,
-    /// `unstable.feature.versions.enable`.
-    pub offer: Offer,
 }
 
 impl Settings {
@@ -181,7 +179,6 @@ impl Settings {
             delete_topic_enable: true,
             max_elections_per_pass: 1_000,
             early_fencing: true,
-            offer: Offer::Finished,
         }
     }
 }
@@ -221,6 +218,11 @@ pub trait ConfigRules {
         node: &ConfigMap,
         cluster: &ConfigMap,
     ) -> Vec<EffectiveConfig>;
+
+    /// The features that this node offers (`unstable.feature.versions.enable`).
+    fn offer(&self) -> Offer {
+        Offer::Finished
+    }
 }
 
 /// Counts partitions that are about to be made or deleted for a requester; false where he has to wait

@@ -1,11 +1,14 @@
 //! Groups: who is in them, and how far they are behind.
 
 mod described;
+mod reset;
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hyper::StatusCode;
+use ottla_client::in_flight::InFlight;
 use ottla_client::{Cluster, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListedGroup;
@@ -17,7 +20,11 @@ use uuid::Uuid;
 
 use super::{Problem, page};
 use crate::query::Target;
-use described::{GroupPage, Partition, described};
+use described::{GroupPage, Held, Partition, described};
+pub(super) use reset::reset;
+
+/// The type of groups whose members share partitions.
+const SHARE: &str = "share";
 
 /// A page of the groups.
 #[derive(Debug, Serialize)]
@@ -64,7 +71,11 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, P
     let known = Known::of(&cluster.metadata(None).await?);
     let mut committed = BTreeMap::new();
     for (_, group) in &rows {
-        committed.insert(group.group_id.clone(), offsets(cluster, &group.group_id, &known).await?);
+        let offsets = match group.group_type == SHARE {
+            true => shared::starts(cluster, &group.group_id).await?,
+            false => offsets(cluster, &group.group_id, &known).await?,
+        };
+        committed.insert(group.group_id.clone(), offsets);
     }
     let ends = ends(cluster, committed.values().flat_map(BTreeMap::keys), &known).await?;
     let shown = rows.iter().map(|(coordinator, group)| {
@@ -89,10 +100,18 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, Prob
         return Err(Problem::not_found(format!("there is no group {name}")));
     };
     let known = Known::of(&cluster.metadata(None).await?);
-    let committed = offsets(cluster, name, &known).await?;
+    let committed = standing(cluster, &group.page, name, &known).await?;
     let owners = std::mem::take(&mut group.owners);
     let all: BTreeSet<&TopicPartition> = committed.keys().chain(owners.keys()).collect();
     let ends = ends(cluster, all.iter().copied(), &known).await?;
+    let in_flight = match group.page.is_of(SHARE) {
+        true => {
+            let led: Vec<TopicPartition> =
+                all.iter().copied().filter(|at| known.led.contains(at)).cloned().collect();
+            Some(InFlight::ask(cluster, name, &led).await?)
+        }
+        false => None,
+    };
     let partitions = all.iter().map(|at| {
         let (offset, end) = (committed.get(*at), ends.get(*at));
         Partition {
@@ -102,10 +121,30 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, Prob
             next_offset: end.copied(),
             lag: offset.and_then(|offset| lag(end, *offset)),
             member: owners.get(*at).cloned(),
+            held: in_flight.as_ref().and_then(|told| told.of_partition(at)).map(Held::from),
         }
     });
     group.page.partitions = partitions.collect();
+    if let Some(told) = in_flight {
+        for member in &mut group.page.members {
+            member.held = told.of_member(&member.id).map(Held::from);
+        }
+        group.page.notices = told.silent;
+    }
     Ok(group.page)
+}
+
+/// How far a group is, whatever its kind.
+async fn standing(
+    cluster: &Cluster,
+    page: &GroupPage,
+    name: &str,
+    known: &Known,
+) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
+    match page.is_of(SHARE) {
+        true => shared::starts(cluster, name).await,
+        false => offsets(cluster, name, known).await,
+    }
 }
 
 /// What a group is behind in a partition; nothing where the end is not known.

@@ -28,9 +28,9 @@ const MOST: i64 = 500;
 /// Partitions that are looked at together.
 const PARTITIONS: usize = 256;
 
-/// Where to begin.
+/// A place in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     /// So that the newest are seen.
     Latest,
     Earliest,
@@ -40,10 +40,10 @@ enum Origin {
 }
 
 impl Origin {
-    fn read(text: Option<&str>) -> Result<Origin, Problem> {
+    pub(super) fn read(key: &str, text: Option<&str>) -> Result<Origin, Problem> {
         let wrong = || {
             let what = "latest, earliest, an offset, or @ and milliseconds since 1970";
-            Problem::asked_wrongly(format!("from={}: it takes {what}", text.unwrap_or_default()))
+            Problem::asked_wrongly(format!("{key}={}: it takes {what}", text.unwrap_or_default()))
         };
         match text {
             None | Some("latest") => Ok(Origin::Latest),
@@ -82,7 +82,7 @@ impl Wanted {
 /// Records of a topic.
 pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<Messages, Problem> {
     let wanted = Wanted {
-        from: Origin::read(target.text("from"))?,
+        from: Origin::read("from", target.text("from"))?,
         limit: target.number("limit", 50, 1, MOST).map_err(Problem::asked_wrongly)? as usize,
         contains: target.text("contains").unwrap_or_default().as_bytes().to_vec(),
     };
@@ -267,13 +267,18 @@ mod tests {
 
     #[test]
     fn a_beginning_is_a_word_an_offset_or_a_time() {
-        assert_eq!(Origin::read(None), Ok(Origin::Latest));
-        assert_eq!(Origin::read(Some("earliest")), Ok(Origin::Earliest));
-        assert_eq!(Origin::read(Some("17")), Ok(Origin::Offset(17)));
-        assert_eq!(Origin::read(Some("@1700000000000")), Ok(Origin::Time(1_700_000_000_000)));
+        assert_eq!(Origin::read("from", None), Ok(Origin::Latest));
+        assert_eq!(Origin::read("from", Some("earliest")), Ok(Origin::Earliest));
+        assert_eq!(Origin::read("from", Some("17")), Ok(Origin::Offset(17)));
+        assert_eq!(Origin::read("from", Some("@1700000000000")), Ok(Origin::Time(1_700_000_000_000)));
         for wrong in ["-1", "@", "x", "1.5"] {
-            assert_eq!(Origin::read(Some(wrong)).expect_err(wrong).status, 400, "{wrong}");
-            assert!(Origin::read(Some(wrong)).expect_err(wrong).why.starts_with(&format!("from={wrong}: ")));
+            assert_eq!(Origin::read("from", Some(wrong)).expect_err(wrong).status, 400, "{wrong}");
+            assert!(
+                Origin::read("from", Some(wrong))
+                    .expect_err(wrong)
+                    .why
+                    .starts_with(&format!("from={wrong}: "))
+            );
         }
     }
 }

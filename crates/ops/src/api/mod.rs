@@ -66,7 +66,11 @@ const INDEX: &[(&str, &str)] = &[
     ("/api/groups?search=&offset=0&limit=50", "groups with their lag"),
     ("/api/clients?search=&offset=0&limit=50", "clients that push their metrics to this node"),
     ("/api/clients/ID", "what a client told last"),
-    ("/api/groups/NAME", "members of a group, and its lag by partition"),
+    ("/api/groups/NAME", "members of a group, its lag by partition, and what a share group has in flight"),
+    (
+        "POST /api/groups/NAME/offsets?to=earliest|latest|OFFSET|@MILLISECONDS&topic=&dry_run",
+        "moves a group without members; who asks has logged in, or is at the node's machine where nobody logs in",
+    ),
 ];
 
 /// Answers a question: `path` is what stands behind `/api/`.
@@ -89,6 +93,7 @@ pub(crate) async fn answer(
         ["clients"] => told(clients::list(&*shared.node, visitor.seen().await?.as_ref(), target)?),
         ["clients", id] => told(clients::one(&*shared.node, visitor.seen().await?.as_ref(), id)?),
         ["groups"] => told(groups::list(&reach.brokers().await?, target).await?),
+        ["groups", name, "offsets"] => told(groups::reset(&reach.brokers().await?, name, target).await?),
         ["groups", name] => told(groups::one(&reach.brokers().await?, name).await?),
         _ => Err(Problem::not_found("no such question; /api lists them")),
     }

@@ -32,11 +32,11 @@ class Unnamed extends Error {}
 
 const own = { accept: 'application/json', 'x-ottla-console': '1' };
 
-/** Asks the node. An answer that is none throws what the node says. */
-export async function ask(path, pairs = {}) {
+/** Asks the node, or with POST has it do something. An answer that is none throws what the node says. */
+export async function ask(path, pairs = {}, method = 'GET') {
   const query = new URLSearchParams(Object.entries(pairs).filter(([, value]) => value !== '' && value !== null && value !== undefined));
   const target = '/api/' + path.map(encodeURIComponent).join('/') + (query.size ? '?' + query : '');
-  const answer = await fetch(target, { headers: own });
+  const answer = await fetch(target, { method, headers: own });
   const told = await answer.json();
   if (answer.status === 401) throw new Unnamed(told.error);
   if (!answer.ok) throw new Error(told.error ?? answer.statusText);

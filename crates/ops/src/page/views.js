@@ -1,4 +1,4 @@
-// The views. Each draws one element from what it asks; none of them changes anything.
+// The views. Each draws one element from what it asks; only the page of a group changes something.
 import { ask, count, el, go, history, link, table } from '/console.js';
 import { messages } from '/records.js';
 
@@ -223,22 +223,58 @@ const groups = {
   },
 };
 
+/** What members of a share group have: how many records, for how long, and how often the most tried one was handed out. */
+const held = [
+  ['in flight', (row) => count(row.in_flight), 'number'],
+  ['held', (row) => (row.in_flight ? `${Math.round(row.held_ms / 1000)} s` : '-'), 'number'],
+  ['deliveries', (row) => (row.in_flight ? row.deliveries : '-'), 'number'],
+];
+
+/** Moves a group without members, once somebody has seen from where to where. */
+function reset(name) {
+  const said = el('span', { role: 'status' });
+  const form = el('form', {},
+    field('to', 'move to', 'earliest', { required: true, title: 'earliest, latest, an offset, or @ and milliseconds since 1970' }),
+    el('button', {}, 'reset offsets'), said);
+  form.addEventListener('submit', async (event) => {
+    event.preventDefault();
+    const pairs = Object.fromEntries(new FormData(form));
+    const move = (more) => ask(['groups', name, 'offsets'], { ...pairs, ...more }, 'POST');
+    try {
+      const { partitions, left_out: without } = await move({ dry_run: 'yes' });
+      if (without.length > 0) throw new Error(`nobody leads ${without.join(', ')}`);
+      const lines = partitions.slice(0, 20).map((row) => `${row.topic}-${row.partition}: ${row.from} to ${row.to}`);
+      const rest = partitions.length > lines.length ? [`and ${partitions.length - lines.length} more`] : [];
+      if (!confirm([`Move ${name}?`, ...lines, ...rest].join('\n'))) return;
+      said.textContent = `moved in ${(await move({})).partitions.length} partitions`;
+    } catch (error) {
+      said.textContent = error.message;
+    }
+  });
+  return form;
+}
+
 function group(told) {
   const epoch = told.epoch === null ? '' : `, epoch ${told.epoch} (assigned: ${told.assignment_epoch})`;
+  const shared = told.protocol === 'share' ? held : [];
   return el('section', {}, el('h1', {}, told.name), el('p', {}, `${told.state}, ${told.assignor || 'no assignor'}${epoch}`),
+    told.notices.map((line) => el('p', { class: 'warn' }, line)),
     el('h2', {}, 'Partitions'), table([
       ['topic', (row) => link(['topics', row.topic], row.topic)],
       ['partition', (row) => row.partition, 'number'],
       ['committed', (row) => count(row.committed), 'number'],
       ['next offset', (row) => count(row.next_offset), 'number'],
       ['lag', (row) => count(row.lag), 'number'],
+      ...shared,
       ['member', (row) => row.member ?? '-', 'mono'],
     ], told.partitions, 'Nothing was committed.'),
+    told.state === 'Empty' && told.partitions.length > 0 ? reset(told.name) : null,
     el('h2', {}, 'Members'), table([
       ['member', (row) => row.id, 'mono'],
       ['client', (row) => row.client],
       ['host', (row) => row.host, 'mono'],
       ['epoch', (row) => row.epoch ?? '-', 'number'],
+      ...shared,
       ['partitions', (row) => row.partitions.join(', '), 'mono'],
     ], told.members, 'No members.'));
 }

@@ -214,6 +214,21 @@ async fn a_node_that_asks_tells_strangers_what_it_may() {
 }
 
 #[tokio::test]
+async fn where_nobody_logs_in_only_the_machine_itself_changes_something() {
+    let shared = Shared::new(Names::new([]), Arc::new(Alone(standing())));
+    let moved = async |from: Peer, forwarded: &str| {
+        let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");
+        let request = request.header(CONSOLE, "1").header(forwarded, "10.0.0.9").body(()).expect("a request");
+        answer(&shared, &request.into_parts().0, from).await.status().as_u16()
+    };
+    let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
+    let mapped = Peer { address: "::ffff:127.0.0.1".parse().expect("an address"), ..HERE };
+    // There is no cluster to change.
+    assert_eq!((moved(HERE, "x-other").await, moved(mapped, "x-other").await), (502, 502));
+    assert_eq!((moved(other, "x-other").await, moved(HERE, "x-forwarded-for").await), (403, 403));
+}
+
+#[tokio::test]
 async fn passwords_are_guessed_slowly_and_not_for_long() {
     let shared = Shared::new(Names::new([]), Arc::new(Asking(Open { health: true, metrics: true })));
     let guess = async |from: Peer| {

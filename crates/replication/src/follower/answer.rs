@@ -104,8 +104,6 @@ pub struct Advance {
 pub enum AppendFailure {
     /// The batches are corrupt. It may be otherwise the next time.
     Corrupt,
-    /// There was no room for them: they are fetched again until there is.
-    Full,
     /// The log could not be written.
     Storage,
     /// The batches do not fit the log.
@@ -203,11 +201,17 @@ impl Follower {
         advance
     }
 
+    /// There was no room for the batches; the own log is as before. They are fetched again until there is.
+    pub fn had_no_room(&mut self, now_ms: i64) {
+        self.appending = None;
+        self.delay(now_ms);
+    }
+
     /// The append failed; the own log is as before.
     pub fn append_failed(&mut self, failure: AppendFailure, now_ms: i64) {
         self.appending = None;
         match failure {
-            AppendFailure::Corrupt | AppendFailure::Full => self.delay(now_ms),
+            AppendFailure::Corrupt => self.delay(now_ms),
             AppendFailure::Storage => self.fail(Failure::Storage),
             AppendFailure::Unexpected => self.fail(Failure::Unexpected),
         }

@@ -122,7 +122,7 @@ pub(super) fn describe(
     if asked.listener == Listener::Controller && !access.may(Operation::Alter, Resource::Cluster) {
         return Left::Nothing(DescribeClusterResponse {
             error_code: CLUSTER_DENIED,
-            error_message: sentence(CLUSTER_DENIED),
+            error_message: needs(asked, Operation::Alter),
             ..Default::default()
         });
     }

@@ -4,11 +4,13 @@ mod verifier;
 
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::ring::{self, kx_group};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion, version};
+use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig, SupportedProtocolVersion, version};
 
 use crate::certificate::Certificate;
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore};
@@ -60,11 +62,15 @@ fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>,
     Ok(if out.is_empty() { vec![&version::TLS13, &version::TLS12] } else { out })
 }
 
+/// Groups for the exchange of keys, in the order in which our clients prefer them, as OpenSSL's and Java's do. The library
+/// would begin with P-384: more work for both ends, and a second round trip with servers that expect another one.
+static GROUPS: [&dyn SupportedKxGroup; 3] = [kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+
 /// Everything that the library behind TLS can do. It is the one that a first build makes in seconds; it has no
 /// post-quantum key exchange, which every client can do without.
 #[expect(deprecated, reason = "for the lack of post-quantum key exchange alone")]
 fn whole_provider() -> CryptoProvider {
-    ring::default_provider()
+    CryptoProvider { kx_groups: GROUPS.to_vec(), ..ring::default_provider() }
 }
 
 /// The cipher suites that `ssl.cipher.suites` names, by the names that Java uses too.
@@ -119,30 +125,71 @@ fn roots(trust: &TrustStore) -> RootCertStore {
     roots
 }
 
-/// The configuration of a listener.
+/// The configurations of a listener: which one counts is for its client to say.
+///
+/// The library's servers take P-384 from everybody who knows it, and have those begin anew who came with a key for another
+/// group. Here each client gets the group that it prefers.
+#[derive(Debug, Clone)]
+pub struct Server {
+    whole: Arc<ServerConfig>,
+    /// All but P-384.
+    usual: Arc<ServerConfig>,
+}
+
+impl Server {
+    /// Reads the stores and lists that a listener has.
+    ///
+    /// # Errors
+    /// [`StoreError`], which names the key that is wrong.
+    pub fn load(get: Settings<'_>, client_auth: ClientAuth) -> Result<Server, StoreError> {
+        let provider = provider(get)?;
+        let store = KeyStore::load(get)?.ok_or_else(|| {
+            wrong("ssl.keystore.location", "a listener with TLS needs a key store with its certificate")
+        })?;
+        let key = certified(store, &provider)?;
+        let versions = versions(get)?;
+        let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
+            ClientAuth::None => WebPkiClientVerifier::no_client_auth(),
+            asked => {
+                let trust = TrustStore::load(get)?;
+                let is_required = asked == ClientAuth::Required;
+                let verifier = verifier::Clients::new(&trust, is_required, &provider)
+                    .map_err(|error| wrong("ssl.truststore.location", error))?;
+                Arc::new(verifier)
+            }
+        };
+        let with = |provider: Arc<CryptoProvider>| -> Result<ServerConfig, StoreError> {
+            let builder = ServerConfig::builder_with_provider(provider)
+                .with_protocol_versions(&versions)
+                .map_err(|error| wrong("ssl.cipher.suites", error))?;
+            let builder = builder.with_client_cert_verifier(verifier.clone());
+            Ok(builder.with_cert_resolver(Arc::new(Own(key.clone()))))
+        };
+        let mut usual = CryptoProvider::clone(&provider);
+        usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+        let (whole, mut usual) = (with(provider)?, with(Arc::new(usual))?);
+        // Both ask the same of clients: who has a session with one is known to the other.
+        usual.session_storage = whole.session_storage.clone();
+        Ok(Server { whole: Arc::new(whole), usual: Arc::new(usual) })
+    }
+
+    /// What counts for the client that begins like this.
+    #[must_use]
+    pub fn for_client(&self, hello: &ClientHello<'_>) -> &Arc<ServerConfig> {
+        let is_known = |group: &&NamedGroup| GROUPS.iter().any(|known| known.name() == **group);
+        match hello.named_groups().unwrap_or_default().iter().find(is_known) {
+            Some(NamedGroup::secp384r1) => &self.whole,
+            _ => &self.usual,
+        }
+    }
+}
+
+/// The configuration of a listener that has one for all clients. With [`Server`] they come in sooner.
 ///
 /// # Errors
 /// [`StoreError`], which names the key that is wrong.
 pub fn server(get: Settings<'_>, client_auth: ClientAuth) -> Result<Arc<ServerConfig>, StoreError> {
-    let provider = provider(get)?;
-    let store = KeyStore::load(get)?.ok_or_else(|| {
-        wrong("ssl.keystore.location", "a listener with TLS needs a key store with its certificate")
-    })?;
-    let key = certified(store, &provider)?;
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&versions(get)?)
-        .map_err(|error| wrong("ssl.cipher.suites", error))?;
-    let builder = match client_auth {
-        ClientAuth::None => builder.with_no_client_auth(),
-        asked => {
-            let trust = TrustStore::load(get)?;
-            let is_required = asked == ClientAuth::Required;
-            let verifier = verifier::Clients::new(&trust, is_required, &provider)
-                .map_err(|error| wrong("ssl.truststore.location", error))?;
-            builder.with_client_cert_verifier(Arc::new(verifier))
-        }
-    };
-    Ok(Arc::new(builder.with_cert_resolver(Arc::new(Own(key)))))
+    Ok(Server::load(get, client_auth)?.whole)
 }
 
 /// The configuration of a client.

@@ -2,7 +2,8 @@
 
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{ServerName, UnixTime};
-use rustls::{CertificateError, ClientConnection, Error, ServerConnection};
+use rustls::server::Acceptor;
+use rustls::{CertificateError, ClientConnection, Error, HandshakeKind, ServerConnection};
 
 use super::*;
 use crate::stores::test_settings as settings;
@@ -10,27 +11,22 @@ use crate::stores::test_settings as settings;
 const JAVA: &str = "keystore.location=$java.p12 keystore.password=store-secret";
 const TRUST: &str = "truststore.location=$trust.jks endpoint.identification.algorithm=https";
 
-/// Shakes hands; gives the name that the server knows the client by.
-fn shake(
-    (on_server, asks): (&str, ClientAuth),
-    on_client: &str,
+/// Shakes hands as a broker does.
+fn meet(
+    listener: &Server,
+    client: &Arc<ClientConfig>,
     host: &'static str,
-) -> Result<Option<String>, String> {
-    let server = server(&settings(on_server), asks).map_err(|error| error.to_string())?;
-    let client = client(&settings(on_client)).map_err(|error| error.to_string())?;
-    let mut server = ServerConnection::new(server).unwrap();
-    let mut client = ClientConnection::new(client, ServerName::try_from(host).unwrap()).unwrap();
+) -> Result<ServerConnection, String> {
     let said = |who: &str, error: Error| format!("{who}: {error}");
+    let mut client = ClientConnection::new(client.clone(), ServerName::try_from(host).unwrap()).unwrap();
+    let mut bytes = Vec::new();
+    client.write_tls(&mut bytes).unwrap();
+    let mut acceptor = Acceptor::default();
+    acceptor.read_tls(&mut &bytes[..]).unwrap();
+    let Ok(Some(accepted)) = acceptor.accept() else { panic!("no whole hello") };
+    let config = listener.for_client(&accepted.client_hello()).clone();
+    let mut server = accepted.into_connection(config).map_err(|(error, _)| said("server", error))?;
     for _ in 0..4 {
-        let mut bytes = Vec::new();
-        while client.wants_write() {
-            client.write_tls(&mut bytes).unwrap();
-        }
-        let mut from = &bytes[..];
-        while !from.is_empty() {
-            server.read_tls(&mut from).unwrap();
-            server.process_new_packets().map_err(|error| said("server", error))?;
-        }
         let mut bytes = Vec::new();
         while server.wants_write() {
             server.write_tls(&mut bytes).unwrap();
@@ -40,8 +36,29 @@ fn shake(
             client.read_tls(&mut from).unwrap();
             client.process_new_packets().map_err(|error| said("client", error))?;
         }
+        let mut bytes = Vec::new();
+        while client.wants_write() {
+            client.write_tls(&mut bytes).unwrap();
+        }
+        let mut from = &bytes[..];
+        while !from.is_empty() {
+            server.read_tls(&mut from).unwrap();
+            server.process_new_packets().map_err(|error| said("server", error))?;
+        }
     }
     assert!(!client.is_handshaking() && !server.is_handshaking());
+    Ok(server)
+}
+
+/// Shakes hands; gives the name that the server knows the client by.
+fn shake(
+    (on_server, asks): (&str, ClientAuth),
+    on_client: &str,
+    host: &'static str,
+) -> Result<Option<String>, String> {
+    let server = Server::load(&settings(on_server), asks).map_err(|error| error.to_string())?;
+    let client = client(&settings(on_client)).map_err(|error| error.to_string())?;
+    let server = meet(&server, &client, host)?;
     Ok(server.peer_certificates().and_then(|chain| distinguished_name(&chain[0])))
 }
 
@@ -107,6 +124,41 @@ fn a_certificate_has_its_time() {
     let refused = |seconds| at(seconds).unwrap_err();
     assert_eq!(refused(1_000_000_000), CertificateError::NotValidYet.into());
     assert_eq!(refused(9_000_000_000), CertificateError::Expired.into());
+}
+
+#[test]
+fn clients_agree_on_the_group_that_they_prefer_at_once() {
+    let listener = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
+    let trust = TrustStore::load(&settings(TRUST)).unwrap();
+    let agreed = |groups: &[&'static dyn SupportedKxGroup]| {
+        let provider = CryptoProvider { kx_groups: groups.to_vec(), ..whole_provider() };
+        let verifier = verifier::Servers::new(&trust, true, &provider);
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&[&version::TLS13])
+            .unwrap()
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_no_client_auth();
+        let server = meet(&listener, &Arc::new(config), "localhost").unwrap();
+        assert_eq!(server.handshake_kind(), Some(HandshakeKind::Full), "{groups:?}: no second hello");
+        server.negotiated_key_exchange_group().unwrap().name()
+    };
+    let [x25519, p256, p384] = GROUPS;
+    assert_eq!(agreed(&[x25519, p256, p384]), NamedGroup::X25519);
+    assert_eq!(agreed(&[p256, p384, x25519]), NamedGroup::secp256r1);
+    assert_eq!(agreed(&[p384, x25519]), NamedGroup::secp384r1);
+    assert_eq!(agreed(&[p384]), NamedGroup::secp384r1);
+}
+
+#[test]
+fn who_comes_again_goes_on_with_the_session() {
+    let listener = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
+    for protocol in ["TLSv1.3", "TLSv1.2"] {
+        let client = client(&settings(&format!("{TRUST} enabled.protocols={protocol}"))).unwrap();
+        let kind = || meet(&listener, &client, "localhost").unwrap().handshake_kind();
+        assert_eq!(kind(), Some(HandshakeKind::Full), "{protocol}");
+        assert_eq!(kind(), Some(HandshakeKind::Resumed), "{protocol}");
+    }
 }
 
 #[test]

@@ -92,6 +92,8 @@ fn config(dir: &Path, port: u16, controller_port: u16, wanted: &Wanted<'_>) -> R
          offsets.topic.replication.factor=1\n\
          transaction.state.log.replication.factor=1\n\
          transaction.state.log.min.isr=1\n\
+         share.coordinator.state.topic.replication.factor=1\n\
+         share.coordinator.state.topic.min.isr=1\n\
          group.initial.rebalance.delay.ms=0\n"
     );
     let of_operations = wanted.ports.of_operations().map(|(key, value)| (key.to_owned(), value.to_owned()));

@@ -5,7 +5,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
 
 use super::window::{Fate, State};
-use super::{DeadLetterCause, Effect, Settings, SharePartition, given_up, released};
+use super::{DeadLetterCause, Effect, Settings, SharePartition, Write, given_up, released};
 use crate::state_batch::StateBatch;
 
 /// Ranges of offsets with what a member says of them: one type for all, or one for each.
@@ -72,14 +72,27 @@ impl SharePartition {
             });
         }
         if !is_stored {
-            // It was about records that are long done with, or renewed.
-            return self.effects.push_back(Effect::Reply { token, outcome: Ok(()) });
+            return self.reply_about_the_past(token, ranges);
         }
         match mutant::is("acknowledged-unstored") {
             true => self.effects.push_back(Effect::Reply { token, outcome }),
             false => self.queued.tokens.push(token),
         }
         self.write();
+    }
+
+    /// It was about records that were renewed, or that the window has behind it. Who hears that this counts must never see them again:
+    /// where they went because nobody processed them in time, that has to be stored first.
+    fn reply_about_the_past(&mut self, token: Token, ranges: &[Acknowledged]) {
+        let is_among = |write: &Write| ranges.iter().any(|range| write.archives(range.first, range.last));
+        if is_among(&self.queued) {
+            self.queued.tokens.push(token);
+            self.write();
+        } else if let Some(writing) = self.writing.as_mut().filter(|writing| is_among(writing)) {
+            writing.tokens.push(token);
+        } else {
+            self.effects.push_back(Effect::Reply { token, outcome: Ok(()) });
+        }
     }
 
     /// `member` is gone: what it has is for others.

@@ -43,7 +43,9 @@ impl SharePartition {
             if let State::Archiving(_) = run.state {
                 run.state = State::Archived;
                 let (state, delivery_count) = (DeliveryState::Archived.id(), run.delivery_count);
-                self.queued.batches.push(StateBatch { first, last: run.last, state, delivery_count });
+                let batch = StateBatch { first, last: run.last, state, delivery_count };
+                self.queued.batches.push(batch);
+                self.queued.archived.push(batch);
                 is_news = true;
             }
         }

@@ -101,7 +101,17 @@ struct Write {
     batches: Vec<StateBatch>,
     /// Ranges that members have acknowledged, or that are on their way to a dead-letter queue.
     settles: Vec<(i64, i64)>,
+    /// Of `batches` those with records that are done with, although no member has said so: nobody processed them in time, or a
+    /// dead-letter queue has them.
+    archived: Vec<StateBatch>,
     tokens: Vec<Token>,
+}
+
+impl Write {
+    /// Whether it archives records of this range.
+    fn archives(&self, first: i64, last: i64) -> bool {
+        self.archived.iter().any(|batch| batch.first <= last && first <= batch.last)
+    }
 }
 
 /// A partition as one group reads it.
@@ -221,7 +231,7 @@ impl SharePartition {
 
     /// Sends off what has come up, unless a write is on its way.
     fn write(&mut self) {
-        if self.writing.is_some() || self.queued.batches.is_empty() {
+        if self.writing.is_some() || (self.queued.batches.is_empty() && self.queued.tokens.is_empty()) {
             return;
         }
         let mut write = std::mem::take(&mut self.queued);
@@ -236,6 +246,12 @@ impl SharePartition {
     /// The write that was on its way is stored, or it is not, for this reason.
     pub fn written(&mut self, now_ms: i64, outcome: Result<(), ErrorCode>, settings: &Settings) {
         let write = self.writing.take().expect("SHARE-1 a write has one outcome");
+        let has_news = outcome.is_ok() || !self.queued.batches.is_empty() || !self.queued.tokens.is_empty();
+        if outcome.is_err() {
+            // Nobody gets them any more: the next write takes that along.
+            self.queued.batches.extend(&write.archived);
+            self.queued.archived.extend(write.archived);
+        }
         let mut late = Vec::new();
         for (from, to) in write.settles {
             for (first, run) in self.window.range_mut(from, to) {
@@ -257,19 +273,25 @@ impl SharePartition {
                 }
             }
         }
+        let has_news = has_news || !late.is_empty();
         self.give_back(late);
         self.window.advance();
         for token in write.tokens {
             self.effects.push_back(Effect::Reply { token, outcome });
         }
         self.effects.push_back(Effect::Available);
-        self.write();
+        // What could not be stored is not tried again for its own sake.
+        if has_news {
+            self.write();
+        }
     }
 
     /// Has it stored that members have had these for too long.
     fn give_back(&mut self, late: Vec<StateBatch>) {
         let dead = late.iter().filter(|batch| batch.state == DeliveryState::Archiving.id());
         self.queued.settles.extend(dead.map(|batch| (batch.first, batch.last)));
+        let archived = late.iter().filter(|batch| batch.state == DeliveryState::Archived.id());
+        self.queued.archived.extend(archived);
         self.queued.batches.extend(late);
     }
 

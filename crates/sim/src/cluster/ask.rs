@@ -9,6 +9,7 @@ use ottla_protocol::messages::{
     AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
     CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, ElectLeadersRequest,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
 };
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{Fetch, OffsetQuery};
@@ -29,7 +30,7 @@ pub enum Party {
     Client(usize),
     /// A member of a consumer group.
     Member(usize),
-    /// A member of a consumer group of the new protocol.
+    /// A member of a consumer group of the new protocol, or of a streams group.
     Consumer(usize),
     /// A member of a share group.
     Sharer(usize),
@@ -83,6 +84,11 @@ pub enum Ask {
     ConsumerGroup {
         index: i32,
         request: Box<ConsumerGroupHeartbeatRequest>,
+    },
+    /// The same of streams groups.
+    StreamsGroup {
+        index: i32,
+        request: Box<StreamsGroupHeartbeatRequest>,
     },
     /// The same of share groups.
     ShareGroup {
@@ -182,6 +188,7 @@ pub enum NodeResponse {
     Transaction(Box<ottla_transactions::Response>),
     Read(Result<Read, ErrorCode>),
     ConsumerGroup(Box<ConsumerGroupHeartbeatResponse>),
+    StreamsGroup(Box<StreamsGroupHeartbeatResponse>),
     ShareGroup(Box<ShareResponse>),
     ShareState(Box<ottla_share::Response>),
     Shared(Result<Vec<Acquired>, ErrorCode>),
@@ -290,6 +297,12 @@ impl fmt::Display for Ask {
                     owned.collect::<Vec<_>>()
                 })
             }
+            Ask::StreamsGroup { index, request: it } => {
+                let (group, member, epoch) = (&it.group_id, &it.member_id, it.member_epoch);
+                let has = [&it.active_tasks, &it.standby_tasks]
+                    .map(|tasks| tasks.iter().flatten().map(|it| &it.partitions).collect::<Vec<_>>());
+                write!(f, "-{index} StreamsGroupHeartbeat {group} {member} in {epoch}, has {has:?}")
+            }
             Ask::ShareGroup { index, request } => write!(f, "-{index} {request:?}"),
             Ask::ShareState { index, of, request } => write!(f, "-{index} {of} {request:?}"),
             Ask::ShareFetch { of, member, most } => write!(f, "ShareFetch {of} by {member}, {most}"),
@@ -383,6 +396,11 @@ impl fmt::Display for NodeResponse {
                 let reads = it.assignment.iter().flat_map(|it| &it.topic_partitions).map(|it| &it.partitions);
                 let (code, epoch) = (it.error_code, it.member_epoch);
                 write!(f, "Beat {code} in {epoch}, reads {:?}", reads.collect::<Vec<_>>())
+            }
+            NodeResponse::StreamsGroup(it) => {
+                let has = [&it.active_tasks, &it.standby_tasks]
+                    .map(|tasks| tasks.iter().flatten().map(|it| &it.partitions).collect::<Vec<_>>());
+                write!(f, "Beat {} in {}, has {has:?}", it.error_code, it.member_epoch)
             }
             NodeResponse::ShareGroup(it) => write!(f, "{it:?}"),
             NodeResponse::ShareState(it) => write!(f, "{it:?}"),

@@ -1,6 +1,6 @@
-//! Members of consumer groups of the protocol in which the coordinator says who reads what (KIP-848). With each heartbeat one
-//! learns what it is to read; it gives up first what others are to have, asks where to read on, and commits. Some are static;
-//! some leave, end or pause.
+//! Members of groups in which the coordinator says who reads what: consumer groups (KIP-848) and streams groups (KIP-1071). With each
+//! heartbeat one learns what it is to read, and of what it is to have a copy; it gives up first what others are to have, asks where to
+//! read on, and commits. Some are static; some leave, end or pause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,13 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
 
 use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
 use super::members::group_name;
 use super::plan::Plan;
+use super::rules::consumers::Told;
+use super::threads;
 use super::world::{Event, TOPIC, World};
 
 /// How long an answer is waited for. Longer than any message takes: what is given up has arrived.
@@ -55,6 +57,10 @@ pub struct Consumer {
     epoch: i32,
     /// What it reads, and where it reads on, once it was told that.
     positions: BTreeMap<i32, Option<i64>>,
+    /// Of a streams group: the process that it is a thread of.
+    process: Option<String>,
+    /// Tasks that it has copies of.
+    copies: BTreeSet<i32>,
     coordinator: Known,
     /// The question on its way: its number, and whom.
     asking: Option<(u64, usize)>,
@@ -81,13 +87,25 @@ impl Consumer {
     fn give_up(&mut self) {
         self.epoch = 0;
         self.positions.clear();
+        self.copies.clear();
     }
 
-    fn heartbeat(&self, plan: &Plan, key: Key, epoch: i32, tells: bool) -> ConsumerGroupHeartbeatRequest {
+    /// To the coordinator on partition `index`.
+    fn heartbeat(&self, plan: &Plan, (index, key): (i32, Key), epoch: i32, tells: bool) -> Ask {
         let joins = epoch == 0 || (epoch > 0 && self.says_all);
+        if let Some(process) = &self.process {
+            let has = [self.positions.keys().copied().collect(), self.copies.iter().copied().collect()];
+            let request = StreamsGroupHeartbeatRequest {
+                group_id: group_name(self.group),
+                member_id: self.id.clone(),
+                instance_id: self.instance.clone(),
+                ..threads::heartbeat(plan, process, epoch, (joins || tells).then_some(has))
+            };
+            return Ask::StreamsGroup { index, request: Box::new(request) };
+        }
         let owned = TopicPartitions { topic_id: key.0, partitions: self.positions.keys().copied().collect() };
         let owned = if self.positions.is_empty() { Vec::new() } else { vec![owned] };
-        ConsumerGroupHeartbeatRequest {
+        let request = ConsumerGroupHeartbeatRequest {
             group_id: group_name(self.group),
             member_id: self.id.clone(),
             member_epoch: epoch,
@@ -96,7 +114,8 @@ impl Consumer {
             subscribed_topic_names: joins.then(|| vec![TOPIC.to_owned()]),
             topic_partitions: (joins || tells).then_some(owned),
             ..Default::default()
-        }
+        };
+        Ask::ConsumerGroup { index, request: Box::new(request) }
     }
 
     fn commit(&self, topic: Key, number: u64, by: usize) -> Request {
@@ -120,15 +139,14 @@ impl Consumer {
         })
     }
 
-    /// Takes up what a heartbeat was answered. Whether it reads something else now.
-    fn follow(&mut self, response: &ConsumerGroupHeartbeatResponse) -> bool {
-        (self.epoch, self.says_all) = (response.member_epoch, false);
-        let Some(assignment) = &response.assignment else { return false };
-        let reads = assignment.topic_partitions.iter().flat_map(|topic| topic.partitions.iter().copied());
-        let reads: BTreeSet<i32> = reads.collect();
+    /// Takes up what a heartbeat was answered. Whether it has something else now.
+    fn follow(&mut self, told: Told) -> bool {
+        (self.epoch, self.says_all) = (told.epoch, false);
+        let Some([reads, copies]) = told.has else { return false };
         let before = self.positions.len();
         self.positions.retain(|partition, _| reads.contains(partition));
-        let changes = self.positions.len() < before.max(reads.len());
+        let changes = self.positions.len() < before.max(reads.len()) || self.copies != copies;
+        self.copies = copies;
         for partition in reads {
             self.positions.entry(partition).or_insert(None);
         }
@@ -152,8 +170,13 @@ impl World {
     pub(super) fn begin_consumers(&mut self) {
         for index in 0..self.plan.consumers {
             let is_static = self.random.chance(400);
+            let group = index % self.plan.groups;
+            // Two threads have one process.
+            let process = || format!("p{group}.{}", index / self.plan.groups / 2);
             self.consumers.push(Consumer {
-                group: index % self.plan.groups,
+                group,
+                process: (group < self.plan.streams_groups).then(process),
+                copies: BTreeSet::new(),
                 instance: is_static.then(|| format!("i{index}")),
                 id: String::new(),
                 processes: 0,
@@ -209,9 +232,9 @@ impl World {
         let asks = |request| Ask::Group { index, version: VERSION, request: Box::new(request) };
         let new: Vec<u8> =
             me.positions.iter().filter(|(_, at)| at.is_none()).map(|(index, _)| *index as u8).collect();
+        let key = (index, (topic, 0));
         let ask = if me.epoch == 0 || std::mem::take(&mut me.has_to_beat) {
-            let request = Box::new(me.heartbeat(&self.plan, (topic, 0), me.epoch, true));
-            Ask::ConsumerGroup { index, request }
+            me.heartbeat(&self.plan, key, me.epoch, true)
         } else if !new.is_empty() {
             let mut group = super::seats::fetch(&group_name(me.group), new);
             (group.member_id, group.member_epoch) = (Some(me.id.clone()), me.epoch);
@@ -221,8 +244,7 @@ impl World {
             self.numbers += 1;
             asks(me.commit((topic, 0), self.numbers, consumer))
         } else {
-            let request = Box::new(me.heartbeat(&self.plan, (topic, 0), me.epoch, tells));
-            Ask::ConsumerGroup { index, request }
+            me.heartbeat(&self.plan, key, me.epoch, tells)
         };
         let number = self.send(Party::Consumer(consumer), to, ask, Purpose::Nothing);
         self.consumers[consumer].asking = Some((number, to));
@@ -242,9 +264,8 @@ impl World {
                 // A static member says that it will be back.
                 let epoch = if me.instance.is_some() { -2 } else { -1 };
                 let key = (self.topic.unwrap_or_default(), 0);
-                let request = Box::new(me.heartbeat(&self.plan, key, epoch, false));
+                let ask = me.heartbeat(&self.plan, (index, key), epoch, false);
                 if let Some(to) = me.coordinator.node {
-                    let ask = Ask::ConsumerGroup { index, request };
                     self.send(Party::Consumer(consumer), to, ask, Purpose::Nothing);
                 }
                 self.consumers[consumer].is_off = true;
@@ -272,8 +293,10 @@ impl World {
         let me = &mut self.consumers[consumer];
         let (error, changes) = match &answer {
             NodeResponse::ConsumerGroup(response) => {
-                let changes = response.error_code == 0 && me.follow(response);
-                (response.error_code, changes)
+                (response.error_code, response.error_code == 0 && me.follow(Told::from(&**response)))
+            }
+            NodeResponse::StreamsGroup(response) => {
+                (response.error_code, response.error_code == 0 && me.follow(Told::from(&**response)))
             }
             NodeResponse::Group(response) => match &**response {
                 Response::OffsetFetch(response) => {
@@ -329,21 +352,31 @@ impl World {
         self.consumer_next(consumer, after);
     }
 
-    /// 33: no two clients that are members read the same partition. Who was thrown out may not know it yet.
+    /// 33 and 49: no two clients that are members read the same partition, and no process has a task twice. Who was thrown out may not
+    /// know it yet.
     fn one_reads(&self) {
-        let mut readers = BTreeMap::new();
-        for me in &self.consumers {
+        let (mut readers, mut processes) = (BTreeMap::new(), BTreeMap::new());
+        for me in self.consumers.iter().filter(|me| !me.positions.is_empty() || !me.copies.is_empty()) {
+            if !self.rules.is_consumer(&group_name(me.group), &me.id) {
+                continue;
+            }
             for partition in me.positions.keys() {
-                let group = group_name(me.group);
-                if self.rules.is_consumer(&group, &me.id) {
-                    let other = readers.insert((group, *partition), &me.id);
-                    assert!(
-                        other.is_none(),
-                        "invariant 33 broken: {} and {other:?} read {partition} of group {}",
-                        me.id,
-                        me.group
-                    );
-                }
+                let other = readers.insert((me.group, *partition), &me.id);
+                assert!(
+                    other.is_none(),
+                    "invariant 33 broken: {} and {other:?} read {partition} of group {}",
+                    me.id,
+                    me.group
+                );
+            }
+            let Some(process) = &me.process else { continue };
+            for partition in me.positions.keys().chain(&me.copies) {
+                let other = processes.insert((process, *partition), &me.id);
+                let id = &me.id;
+                assert!(
+                    other.is_none(),
+                    "invariant 49 broken: {id} and {other:?} have {partition} in {process}"
+                );
             }
         }
     }
@@ -361,7 +394,7 @@ impl World {
         }
     }
 
-    /// 35: every member is in the newest epoch of its group, and every partition has one reader.
+    /// 35: every member is in the newest epoch of its group, and every partition has one reader, and its copies.
     pub(super) fn consumers_are_whole(&self) -> bool {
         (0..self.plan.groups).all(|group| {
             let members: Vec<&Consumer> = self.consumers.iter().filter(|it| it.group == group).collect();
@@ -373,7 +406,11 @@ impl World {
                     && it.epoch == members[0].epoch
                     && (it.positions.is_empty() || it.committed > 0)
             });
-            members.is_empty() || (reads && read == (0..self.plan.partitions).collect::<Vec<i32>>())
+            let processes: BTreeSet<&String> = members.iter().filter_map(|it| it.process.as_ref()).collect();
+            let copies = self.plan.copies.min(processes.len().saturating_sub(1));
+            let copied: usize = members.iter().map(|it| it.copies.len()).sum();
+            let all: Vec<i32> = (0..self.plan.partitions).collect();
+            members.is_empty() || (reads && read == all && copied == copies * all.len())
         })
     }
 

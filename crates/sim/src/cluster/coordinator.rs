@@ -6,11 +6,12 @@ use std::sync::Arc;
 use ottla_coordinator::{CoordinatorShard, Journal, Keeper, Moment, TransactionCheck};
 use ottla_groups::consumer::{ConsumerConfig, VisibleTopics};
 use ottla_groups::share::{ShareConfig, ShareRequest};
+use ottla_groups::streams::StreamsConfig;
 use ottla_groups::{Client, GroupResponse, Settings};
 use ottla_log::VerificationGuard;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
 use ottla_records::Decompressor;
 use ottla_share::SharePartitionKey;
 use ottla_transactions::Markers;
@@ -45,6 +46,7 @@ pub enum Asked {
     /// In a version of the protocol.
     Group(i16, ottla_groups::Request),
     ConsumerGroup(ConsumerGroupHeartbeatRequest),
+    StreamsGroup(StreamsGroupHeartbeatRequest),
     ShareGroup(ShareRequest),
     Transaction(ottla_transactions::Request),
     ShareState(SharePartitionKey, ottla_share::Request),
@@ -118,8 +120,15 @@ fn settings(plan: &Plan, image: &Image) -> Settings {
         initialize_retry_interval_ms: 4_000,
         ..ShareConfig::default()
     };
-    let streams = ottla_groups::streams::StreamsConfig::default();
-    Settings { classic, consumer, share, streams, image: Arc::new(GroupMetadata(image.clone())) }
+    let streams = StreamsConfig {
+        session_timeout_ms,
+        assignment_interval_ms: plan.delay_ms,
+        initial_rebalance_delay_ms: plan.delay_ms as i32,
+        num_standby_replicas: plan.copies as i32,
+        ..StreamsConfig::default()
+    };
+    let image = Arc::new(GroupMetadata(image.clone()));
+    Settings { classic, consumer, share, streams, early_heartbeats: true, image }
 }
 
 impl Coordinator {
@@ -207,6 +216,11 @@ impl Coordinator {
                 let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };
                 let (shard, all) = (keeper.shard_mut().at(now), VisibleTopics::default());
                 shard.consumer_group_heartbeat(now.running_ms, client, token, &request, all);
+            }
+            (Coordinator::Groups(keeper), Asked::StreamsGroup(request)) => {
+                let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };
+                let shard = keeper.shard_mut().at(now);
+                shard.streams_group_heartbeat(now.running_ms, client, token, &request);
             }
             (Coordinator::Groups(keeper), Asked::ShareGroup(request)) => {
                 let client = Client { id: name, host: "/10.0.0.1", api_version: 1 };

@@ -17,7 +17,8 @@
 //! | `coordinator`, `seats` | coordinators of groups and transactions on the partitions that a node leads |
 //! | `errands` | what nodes ask each other for transactions |
 //! | `members` | members of classic consumer groups |
-//! | `topics`, `consumers` | what groups see of topics; members of consumer groups of KIP-848 |
+//! | `topics`, `consumers` | what groups see of topics; members of consumer groups of KIP-848, and of streams groups |
+//! | `threads` | what the latter say |
 //! | `shares`, `sharers` | partitions as share groups read them; their members |
 //! | `people` | who reads and writes as access control lets him |
 //! | `compact` | nodes compact their logs |
@@ -47,6 +48,7 @@ mod seats;
 mod serve;
 mod sharers;
 mod shares;
+mod threads;
 mod topics;
 mod troubles;
 mod worker;

@@ -28,7 +28,7 @@ use super::partition::{Around, Partition, topic_config};
 use super::plan::Plan;
 use super::seats::Seat;
 use super::shares::Shares;
-use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
+use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 
 /// Wall clock at the beginning of every run.
 const EPOCH_MS: i64 = 1_700_000_000_000;
@@ -351,9 +351,9 @@ pub fn around<'a>(
     }
 }
 
-/// Whether clients or coordinators write to a topic.
+/// Whether it is a topic of brokers.
 pub fn is_ours(topic: &str) -> bool {
-    [TOPIC, OFFSETS, OUTPUT, STATES, SHARES].contains(&topic)
+    [TOPIC, OFFSETS, OUTPUT, STATES, SHARES, CHANGELOG].contains(&topic)
 }
 
 fn empty_disk() -> anyhow::Result<SimDisk> {

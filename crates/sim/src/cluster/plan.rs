@@ -134,8 +134,12 @@ pub struct Plan {
     pub transaction_version: i16,
     /// `transaction.timeout.ms`
     pub transaction_ms: i64,
-    /// Members of consumer groups (KIP-848).
+    /// Members of consumer groups (KIP-848), and of streams groups.
     pub consumers: usize,
+    /// Groups, from the first one on, that are streams groups (KIP-1071).
+    pub streams_groups: usize,
+    /// `streams.num.standby.replicas`
+    pub copies: usize,
     /// Members of share groups.
     pub sharers: usize,
     /// Partitions of `__share_group_state`.
@@ -173,6 +177,7 @@ impl Plan {
                 Kind::Transactions => 0x7a7a_7a7a_7a7a_7a7a,
                 Kind::Compaction => 0xcaca_caca_caca_caca,
                 Kind::Consumers => 0x8848_8848_8848_8848,
+                Kind::Streams => 0x1071_1071_1071_1071,
                 Kind::Shares => 0x0932_0932_0932_0932,
                 Kind::Principals => 0xac1a_ac1a_ac1a_ac1a,
                 Kind::Quorum | Kind::Cluster => 0xc1c1_c1c1_c1c1_c1c1,
@@ -194,6 +199,7 @@ impl Plan {
             Kind::Transactions => plan.add_transactions(random),
             Kind::Compaction => plan.add_compaction(random),
             Kind::Consumers => plan.add_consumers(random),
+            Kind::Streams => plan.add_streams(random),
             Kind::Shares => plan.add_shares(random),
             Kind::Principals => plan.add_people(random),
         }
@@ -244,6 +250,13 @@ impl Plan {
         self.add_groups(random);
         self.consumers = std::mem::take(&mut self.members);
         self.partitions = 2 + random.index(3) as i32;
+    }
+
+    /// Beside one there may be another, or a consumer group.
+    fn add_streams(&mut self, random: &mut Random) {
+        self.add_consumers(random);
+        self.streams_groups = 1 + random.index(2);
+        self.copies = random.index(3);
     }
 
     /// Each partition has a client that writes; members are done with what they read, or not.
@@ -334,6 +347,8 @@ impl Plan {
             transaction_version: 0,
             transaction_ms: 0,
             consumers: 0,
+            streams_groups: 0,
+            copies: 0,
             sharers: 0,
             share_partitions: 0,
             lock_ms: 0,

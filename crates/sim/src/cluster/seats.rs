@@ -8,11 +8,13 @@ use ottla_coordinator::Moment;
 use ottla_groups::share::ShareResponse;
 use ottla_groups::{GroupResponse, Request};
 use ottla_metadata::Delta;
+use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
-use super::ask::{Key, NodeResponse, Party, Purpose, Route};
+use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
 use super::coordinator::{Asked, Coordinator, PartitionJournal, Said};
 use super::members::READ;
+use super::rules::consumers::Told;
 use super::world::{Event, TOPIC, World};
 
 /// Bytes of a log that are read at once.
@@ -235,6 +237,13 @@ impl World {
                         GroupResponse::ConsumerGroupHeartbeat(it) => {
                             NodeResponse::ConsumerGroup(Box::new(it))
                         }
+                        GroupResponse::StreamsGroupHeartbeat(it, missing) => {
+                            if !missing.is_empty() {
+                                let request = CreateTopicsRequest { topics: missing, ..Default::default() };
+                                self.administer(Ask::CreateTopics(request));
+                            }
+                            NodeResponse::StreamsGroup(Box::new(it))
+                        }
                         GroupResponse::Share(response) => NodeResponse::ShareGroup(Box::new(response)),
                         other => panic!("SIM: nobody here asks for {other:?}"),
                     };
@@ -252,8 +261,11 @@ impl World {
                     let epoch = seat.coordinator.leader_epoch();
                     self.rules.coordinator_answers(seat.key, epoch, request, response);
                 }
-                (Asked::ConsumerGroup(request), NodeResponse::ConsumerGroup(response)) => {
-                    self.rules.consumer_told(seat.key, request, response);
+                (Asked::ConsumerGroup(request), NodeResponse::ConsumerGroup(it)) if it.error_code == 0 => {
+                    self.rules.consumer_told(seat.key, &request.group_id, &Told::from(&**it));
+                }
+                (Asked::StreamsGroup(request), NodeResponse::StreamsGroup(it)) if it.error_code == 0 => {
+                    self.rules.consumer_told(seat.key, &request.group_id, &Told::from(&**it));
                 }
                 (Asked::ShareGroup(request), NodeResponse::ShareGroup(response)) => {
                     if let ShareResponse::Heartbeat(_, begin) = &**response {

@@ -59,6 +59,10 @@ impl World {
                 let key = self.offsets.map(|id| (id, index));
                 self.coordinate(node, route, key, Asked::ConsumerGroup(*request));
             }
+            Ask::StreamsGroup { index, request } => {
+                let key = self.offsets.map(|id| (id, index));
+                self.coordinate(node, route, key, Asked::StreamsGroup(*request));
+            }
             Ask::ShareGroup { index, request } => {
                 let key = self.offsets.map(|id| (id, index));
                 self.coordinate(node, route, key, Asked::ShareGroup(*request));

@@ -42,6 +42,8 @@ pub const OUTPUT: &str = "parcels";
 pub const STATES: &str = "__transaction_state";
 /// Where share groups' state is written.
 pub const SHARES: &str = "__share_group_state";
+/// Where the state of streams groups' tasks is written. Their coordinator has it made.
+pub const CHANGELOG: &str = "totals-changelog";
 /// How often a process looks at the clock.
 const TICK_MS: i64 = 40;
 /// How often the simulator looks at everything.

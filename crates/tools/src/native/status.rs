@@ -230,8 +230,15 @@ fn ago(at_ms: i64, now_ms: i64) -> String {
     }
 }
 
+/// What clients call themselves and their groups, on one line and without a say over the terminal.
+pub(super) fn plain(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}
+
 /// A table whose numbers stand to the right and whose words to the left.
 pub(super) fn table(out: &mut String, head: &[&str], rows: Vec<Vec<String>>) {
+    let rows: Vec<Vec<String>> =
+        rows.iter().map(|row| row.iter().map(|cell| plain(cell)).collect()).collect();
     let width = |column: usize| {
         rows.iter().map(|row| row[column].chars().count()).chain([head[column].len()]).max().unwrap_or(0)
     };

@@ -90,6 +90,45 @@ async fn described(cluster: &Cluster, name: &str) -> Result<Group, Thrown> {
     Ok(Group { described, coordinator })
 }
 
+/// A group as tools of consumer groups see it. Nothing where there is none of that name.
+pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
+    let Group { described: group, coordinator } = described(cluster, name).await.ok()?;
+    let members = group.members.into_iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let assignment: Vec<TopicPartition> = topics
+            .flat_map(|it| it.partitions.iter().map(|at| TopicPartition::new(it.topic_name.as_str(), *at)))
+            .collect();
+        server::Member {
+            id: member.member_id,
+            client: member.client_id,
+            host: member.client_host,
+            target: assignment.clone(),
+            assignment,
+            epoch: Some(member.member_epoch),
+            target_epoch: Some(group.assignment_epoch),
+            ..server::Member::default()
+        }
+    });
+    Some(server::Group {
+        members: members.collect(),
+        id: group.group_id,
+        state: group.group_state,
+        assignor: group.assignor_name,
+        coordinator,
+        epoch: Some(group.group_epoch),
+        target_epoch: Some(group.assignment_epoch),
+    })
+}
+
+/// The first record of each partition that a group is not done with, and its leader's epoch, as if it had committed them.
+pub(crate) async fn starts(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, Thrown> {
+    let offsets = offsets(cluster, name).await?.into_iter();
+    Ok(offsets.filter_map(|(at, offset)| offset.map(|it| (at, (it.start, it.leader_epoch)))).collect())
+}
+
 async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
     let mut groups = Vec::new();
     let names: BTreeSet<String> = command::names(cluster, OF, found).await?.into_iter().collect();
@@ -211,7 +250,12 @@ async fn reset_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Resul
     Ok(())
 }
 
-async fn alter(cluster: &Cluster, name: &str, targets: &BTreeMap<TopicPartition, i64>) -> Result<(), Thrown> {
+/// Has a group that has no members begin at these offsets.
+pub(crate) async fn alter(
+    cluster: &Cluster,
+    name: &str,
+    targets: &BTreeMap<TopicPartition, i64>,
+) -> Result<(), Thrown> {
     let mut topics: Vec<AlterShareGroupOffsetsRequestTopic> = Vec::new();
     for (at, offset) in targets {
         if topics.last().is_none_or(|topic| topic.topic_name != *at.topic) {

@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use super::{invalid, values};
+use super::{in_flight, invalid, values};
 use crate::metadata::topic_names;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
@@ -36,7 +36,14 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
         synonyms: request.include_synonyms,
         documentation: call.version() >= 3 && request.include_documentation,
     };
-    call.reply(&DescribeConfigsResponse { results: shown.answer(request.resources), ..Default::default() })
+    let asked: Vec<bool> = request.resources.iter().map(in_flight::is_asked).collect();
+    let mut results = shown.answer(request.resources);
+    for (result, _) in
+        results.iter_mut().zip(asked).filter(|(result, asked)| *asked && result.error_code == 0)
+    {
+        result.configs.extend(in_flight::told(call, &result.resource_name));
+    }
+    call.reply(&DescribeConfigsResponse { results, ..Default::default() })
 }
 
 /// What the answers to one request come from.

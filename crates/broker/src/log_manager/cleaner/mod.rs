@@ -181,7 +181,10 @@ impl Worker {
         tools: &mut Compactor,
     ) -> Result<Option<Compacted>, Error> {
         let limit = || self.settings.max_bytes_per_second;
-        let mut pace = |bytes| self.pace.take(bytes, &limit, &|| self.goes_on()) && partition.is_compacted();
+        let mut pace = |bytes| {
+            replicas.life().pause().wait();
+            self.pace.take(bytes, &limit, &|| self.goes_on()) && partition.is_compacted()
+        };
         partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, kind))
     }
 

@@ -137,6 +137,7 @@ impl Volumes {
         let thread = std::thread::Builder::new().name("disk-watch".into()).spawn(move || {
             let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, 0);
             loop {
+                life.pause().wait();
                 let (worst, again_ms) = volumes.look(&config.current());
                 let offline = volumes.offline();
                 if offline > std::mem::replace(&mut failed, offline) {

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use ottla_client::consumer::assigned;
+use ottla_client::in_flight::Records;
 use ottla_client::{Cluster, CoordinatorKind, TopicPartition, streams};
 use ottla_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, StreamsGroupDescribeRequest,
-    consumer_group_describe_response as consumers, describe_groups_response as classic,
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest, consumer_group_describe_response as consumers,
+    describe_groups_response as classic, share_group_describe_response as shares,
     streams_group_describe_response as tasks,
 };
 use serde::Serialize;
@@ -23,18 +25,39 @@ pub(in crate::api) struct GroupPage {
     /// Of the group, and of what its members are to read; a classic group has none.
     epoch: Option<i32>,
     assignment_epoch: Option<i32>,
-    members: Vec<Member>,
+    pub(super) members: Vec<Member>,
     pub(super) partitions: Vec<Partition>,
+    /// Leaders that do not tell what is in flight.
+    pub(super) notices: Vec<String>,
+}
+
+/// Records of a share group that were handed out and are not done with: how many, how long the oldest of them is held, and how often the
+/// one was handed out that was so most often.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(super) struct Held {
+    in_flight: i64,
+    held_ms: i64,
+    deliveries: i16,
+}
+
+impl From<Records> for Held {
+    fn from(records: Records) -> Held {
+        let Records { count, oldest_ms, most_deliveries } = records;
+        Held { in_flight: count, held_ms: oldest_ms, deliveries: most_deliveries }
+    }
 }
 
 #[derive(Debug, Serialize)]
-struct Member {
-    id: String,
+pub(super) struct Member {
+    pub(super) id: String,
     instance: Option<String>,
     client: String,
     host: String,
     epoch: Option<i32>,
     partitions: Vec<String>,
+    /// Of share groups.
+    #[serde(flatten)]
+    pub(super) held: Option<Held>,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,6 +68,21 @@ pub(super) struct Partition {
     pub(super) next_offset: Option<i64>,
     pub(super) lag: Option<i64>,
     pub(super) member: Option<String>,
+    /// Of share groups, where the leader tells.
+    #[serde(flatten)]
+    pub(super) held: Option<Held>,
+}
+
+impl GroupPage {
+    /// Whether its members speak this protocol.
+    pub(super) fn is_of(&self, protocol: &str) -> bool {
+        self.protocol == protocol
+    }
+
+    /// Whether it has no members.
+    pub(super) fn is_empty(&self) -> bool {
+        self.state == "Empty"
+    }
 }
 
 /// A group without its offsets.
@@ -71,10 +109,16 @@ pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<De
         return Ok(Some(of_consumers(group)));
     }
     let request = StreamsGroupDescribeRequest { group_ids: names(), ..Default::default() };
+    if let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
+        && let Some(group) = answer.groups.into_iter().find(|group| group.error_code == 0)
+    {
+        return Ok(Some(of_streams(group)));
+    }
+    let request = ShareGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
     let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await else {
         return Ok(None);
     };
-    Ok(answer.groups.into_iter().find(|group| group.error_code == 0).map(of_streams))
+    Ok(answer.groups.into_iter().find(|group| group.error_code == 0).map(of_shares))
 }
 
 /// Members with what they read, and whose each partition is.
@@ -100,6 +144,7 @@ fn of_classic(group: classic::DescribedGroup) -> Described {
             host: member.client_host,
             epoch: None,
             partitions: Vec::new(),
+            held: None,
         };
         (member, partitions)
     });
@@ -113,6 +158,31 @@ fn of_classic(group: classic::DescribedGroup) -> Described {
         epoch: None,
         assignment_epoch: None,
         partitions: Vec::new(),
+        notices: Vec::new(),
+    };
+    Described { page, owners }
+}
+
+/// A group whose partitions are assigned by the broker.
+fn by_broker(
+    protocol: &str,
+    name: String,
+    state: String,
+    assignor: String,
+    (epoch, assignment_epoch): (i32, i32),
+    members: impl Iterator<Item = (Member, Vec<TopicPartition>)>,
+) -> Described {
+    let (members, owners) = with_owners(members);
+    let page = GroupPage {
+        name,
+        members,
+        state,
+        protocol: protocol.to_owned(),
+        assignor,
+        epoch: Some(epoch),
+        assignment_epoch: Some(assignment_epoch),
+        partitions: Vec::new(),
+        notices: Vec::new(),
     };
     Described { page, owners }
 }
@@ -131,21 +201,12 @@ fn of_consumers(group: consumers::DescribedGroup) -> Described {
             host: member.client_host,
             epoch: Some(member.member_epoch),
             partitions: Vec::new(),
+            held: None,
         };
         (member, partitions)
     });
-    let (members, owners) = with_owners(members);
-    let page = GroupPage {
-        name: group.group_id,
-        members,
-        state: group.group_state,
-        protocol: "consumer".to_owned(),
-        assignor: group.assignor_name,
-        epoch: Some(group.group_epoch),
-        assignment_epoch: Some(group.assignment_epoch),
-        partitions: Vec::new(),
-    };
-    Described { page, owners }
+    let epochs = (group.group_epoch, group.assignment_epoch);
+    by_broker("consumer", group.group_id, group.group_state, group.assignor_name, epochs, members)
 }
 
 /// The partitions of a member of Kafka Streams are those that its active tasks read.
@@ -160,19 +221,33 @@ fn of_streams(group: tasks::DescribedGroup) -> Described {
             host: member.client_host,
             epoch: Some(member.member_epoch),
             partitions: Vec::new(),
+            held: None,
         };
         (member, read.unwrap_or_default().into_iter().collect())
     });
-    let (members, owners) = with_owners(members);
-    let page = GroupPage {
-        name: group.group_id,
-        members,
-        state: group.group_state,
-        protocol: "streams".to_owned(),
-        assignor: "sticky".to_owned(),
-        epoch: Some(group.group_epoch),
-        assignment_epoch: Some(group.assignment_epoch),
-        partitions: Vec::new(),
-    };
-    Described { page, owners }
+    let epochs = (group.group_epoch, group.assignment_epoch);
+    by_broker("streams", group.group_id, group.group_state, "sticky".to_owned(), epochs, members)
+}
+
+/// Several members may have the same partition: the last one is shown with it.
+fn of_shares(group: shares::DescribedGroup) -> Described {
+    let members = group.members.into_iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let partitions = topics.flat_map(|topic| {
+            topic.partitions.iter().map(|index| TopicPartition::new(topic.topic_name.as_str(), *index))
+        });
+        let partitions = partitions.collect();
+        let member = Member {
+            id: member.member_id,
+            instance: None,
+            client: member.client_id,
+            host: member.client_host,
+            epoch: Some(member.member_epoch),
+            partitions: Vec::new(),
+            held: None,
+        };
+        (member, partitions)
+    });
+    let epochs = (group.group_epoch, group.assignment_epoch);
+    by_broker("share", group.group_id, group.group_state, group.assignor_name, epochs, members)
 }

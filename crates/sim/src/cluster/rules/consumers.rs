@@ -1,57 +1,164 @@
-//! 33 and 34, for consumer groups of KIP-848: at any point of the log a partition has one owner, who may still have to give it
-//! up; members are told what is stored; nobody else's commit counts; and no group's epoch falls.
+//! 33, 34 and 49, for groups whose coordinator says who has what (KIP-848, KIP-1071): at any point of the log a partition has one owner,
+//! who may still have to give it up, and a process has a task once; members are told what is stored; nobody else's commit counts; and no
+//! group's epoch falls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_groups::consumer::{Change, Current, Held};
-use ottla_protocol::messages::ConsumerGroupHeartbeatResponse;
+use ottla_groups::consumer::Change;
+use ottla_groups::modern::{self, Held};
+use ottla_groups::streams::{Streams, TaskRole};
+use ottla_protocol::messages::{ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatResponse};
 
 use super::hold;
 use super::ledger::Commit;
 
-/// What a member has: its epoch, and the partitions that it was given.
-type Given = (i32, BTreeSet<i32>);
+type Partitions = BTreeSet<i32>;
 
-/// The consumer groups of a partition of `__consumer_offsets`, as its log says.
+/// What a member has: what it reads, and the tasks that it has copies of.
+pub type Has = [Partitions; 2];
+
+/// What a member was told.
+#[derive(Debug)]
+pub struct Told {
+    pub member: String,
+    pub epoch: i32,
+    pub has: Option<Has>,
+}
+
+impl From<&ConsumerGroupHeartbeatResponse> for Told {
+    fn from(response: &ConsumerGroupHeartbeatResponse) -> Told {
+        let reads = response.assignment.as_ref().map(|assignment| {
+            let topics = assignment.topic_partitions.iter();
+            topics.flat_map(|topic| topic.partitions.iter().copied()).collect()
+        });
+        Told {
+            member: response.member_id.clone().unwrap_or_default(),
+            epoch: response.member_epoch,
+            has: reads.map(|reads| [reads, Partitions::new()]),
+        }
+    }
+}
+
+impl From<&StreamsGroupHeartbeatResponse> for Told {
+    fn from(response: &StreamsGroupHeartbeatResponse) -> Told {
+        let [active, standby] = [&response.active_tasks, &response.standby_tasks].map(|tasks| {
+            let parts = tasks.as_ref()?.iter();
+            Some(parts.flat_map(|part| part.partitions.iter().copied()).collect::<Partitions>())
+        });
+        Told {
+            member: response.member_id.clone(),
+            epoch: response.member_epoch,
+            has: active.zip(standby).map(|(active, standby)| [active, standby]),
+        }
+    }
+}
+
+/// What a record says, in whichever protocol.
+#[derive(Debug)]
+pub enum News {
+    Epoch(Option<i32>),
+    /// Whether a member is a part of a process, and of which.
+    Process(String, Option<String>),
+    Has(String, Option<Stored>),
+}
+
+/// What a member has as it is stored.
+#[derive(Debug, Default)]
+pub struct Stored {
+    epoch: i32,
+    assigned: Has,
+    /// What it has still to give up.
+    revoking: Has,
+}
+
+fn partitions<P: Ord>(held: &Held<P>, is_meant: impl Fn(&P) -> bool) -> Partitions {
+    let of = held.iter().filter(|(place, _)| is_meant(place));
+    of.flat_map(|(_, partitions)| partitions.keys().copied()).collect()
+}
+
+impl News {
+    pub fn of_consumers(change: Change) -> Option<News> {
+        let has = |held: &Held| [partitions(held, |_| true), Partitions::new()];
+        match change {
+            Change::Group(value) => Some(News::Epoch(value.map(|value| value.epoch))),
+            Change::Current(member, current) => {
+                let stored = current.map(|it| Stored {
+                    epoch: it.epoch,
+                    assigned: has(&it.assigned),
+                    revoking: has(&it.revoking),
+                });
+                Some(News::Has(member, stored))
+            }
+            _ => None,
+        }
+    }
+
+    pub fn of_streams(change: modern::Change<Streams>) -> Option<News> {
+        let has = |held: &Held<(TaskRole, String)>| {
+            let active = partitions(held, |(role, _)| *role == TaskRole::Active);
+            [active, partitions(held, |(role, _)| *role != TaskRole::Active)]
+        };
+        match change {
+            modern::Change::Group(value) => Some(News::Epoch(value.map(|value| value.epoch))),
+            modern::Change::Member(member, said) => Some(News::Process(member, said.map(|it| it.process_id))),
+            modern::Change::Current(member, current) => {
+                let stored = current.map(|it| Stored {
+                    epoch: it.epoch,
+                    assigned: has(&it.assigned),
+                    revoking: has(&it.revoking),
+                });
+                Some(News::Has(member, stored))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The groups of a partition of `__consumer_offsets`, as its log says.
 #[derive(Debug, Default)]
 pub struct Consumers {
     epochs: BTreeMap<String, i32>,
+    processes: BTreeMap<(String, String), String>,
     /// What members have by now, also what they have still to give up.
-    has: BTreeMap<(String, String), BTreeSet<i32>>,
-    /// All that members were ever given.
-    given: BTreeMap<(String, String), Vec<Given>>,
-}
-
-fn partitions(held: &Held) -> BTreeSet<i32> {
-    held.values().flat_map(|partitions| partitions.keys().copied()).collect()
+    has: BTreeMap<(String, String), Has>,
+    /// All that members were ever given, and in which epoch.
+    given: BTreeMap<(String, String), Vec<(i32, Has)>>,
 }
 
 impl Consumers {
     /// A record of a group is in the log for good.
-    pub fn logged(&mut self, group: String, change: Change) {
-        match change {
-            Change::Group(Some(value)) => {
-                let before = self.epochs.insert(group.clone(), value.epoch).unwrap_or(0);
-                hold!(33, before <= value.epoch, "{group} fell from epoch {before} to {}", value.epoch);
+    pub fn logged(&mut self, group: String, news: News) {
+        match news {
+            News::Epoch(Some(epoch)) => {
+                let before = self.epochs.insert(group.clone(), epoch).unwrap_or(0);
+                hold!(33, before <= epoch, "{group} fell from epoch {before} to {epoch}");
             }
-            Change::Group(None) => drop(self.epochs.remove(&group)),
-            Change::Current(member, None) => drop(self.has.remove(&(group, member))),
-            Change::Current(member, Some(current)) => self.gets(group, member, &current),
-            _ => {}
+            News::Epoch(None) => drop(self.epochs.remove(&group)),
+            News::Process(member, Some(process)) => drop(self.processes.insert((group, member), process)),
+            News::Process(member, None) => drop(self.processes.remove(&(group, member))),
+            News::Has(member, None) => drop(self.has.remove(&(group, member))),
+            News::Has(member, Some(stored)) => self.gets(group, member, stored),
         }
     }
 
-    fn gets(&mut self, group: String, member: String, current: &Current) {
-        let assigned = partitions(&current.assigned);
-        let has: BTreeSet<i32> = assigned.union(&partitions(&current.revoking)).copied().collect();
-        for ((_, other), theirs) in
-            self.has.iter().filter(|((of, other), _)| *of == group && *other != member)
-        {
-            let both: Vec<&i32> = theirs.intersection(&has).collect();
-            hold!(33, both.is_empty(), "{member} and {other} own {both:?} of {group} in {}", current.epoch);
-        }
+    fn gets(&mut self, group: String, member: String, stored: Stored) {
+        let Stored { epoch, assigned, revoking } = stored;
+        let twice: Vec<&i32> = assigned[0].intersection(&assigned[1]).collect();
+        hold!(49, twice.is_empty(), "{member} of {group} has {twice:?} and copies of them in {epoch}");
+        let has = [0, 1].map(|at| assigned[at].union(&revoking[at]).copied().collect::<Partitions>());
         let place = (group, member);
-        self.given.entry(place.clone()).or_default().push((current.epoch, assigned));
+        let process = self.processes.get(&place);
+        for (other, theirs) in self.has.iter().filter(|(other, _)| other.0 == place.0 && **other != place) {
+            let both: Vec<&i32> = theirs[0].intersection(&has[0]).collect();
+            let (member, group) = (&place.1, &place.0);
+            hold!(33, both.is_empty(), "{member} and {} own {both:?} of {group} in {epoch}", other.1);
+            if process.is_some() && process == self.processes.get(other) {
+                let [all, others] = [&has, theirs].map(|has| &has[0] | &has[1]);
+                let both: Vec<&i32> = all.intersection(&others).collect();
+                hold!(49, both.is_empty(), "{member} and {} have {both:?} in one process", other.1);
+            }
+        }
+        self.given.entry(place.clone()).or_default().push((epoch, assigned));
         self.has.insert(place, has);
     }
 
@@ -60,21 +167,16 @@ impl Consumers {
         self.has.contains_key(&(group.to_owned(), member.to_owned()))
     }
 
-    /// A member was told its epoch, and perhaps what to read.
-    pub fn told(&self, group: &str, response: &ConsumerGroupHeartbeatResponse) {
-        let member = response.member_id.clone().unwrap_or_default();
-        let epoch = response.member_epoch;
-        if epoch < 0 {
+    /// A member was told its epoch, and perhaps what it has.
+    pub fn told(&self, group: &str, told: &Told) {
+        let Told { member, epoch, has } = told;
+        if *epoch < 0 {
             return;
         }
-        let told = response.assignment.as_ref().map(|assignment| {
-            let topics = assignment.topic_partitions.iter();
-            topics.flat_map(|topic| topic.partitions.iter().copied()).collect::<BTreeSet<i32>>()
-        });
         let given = self.given.get(&(group.to_owned(), member.clone()));
-        let is_it = |(of, given): &Given| *of == epoch && told.as_ref().is_none_or(|told| told == given);
+        let is_it = |(of, given): &(i32, Has)| of == epoch && has.as_ref().is_none_or(|told| told == given);
         let known = given.is_some_and(|given| given.iter().any(is_it));
-        hold!(33, known, "{member} of {group} is told of epoch {epoch} and {told:?}, stored is {given:?}");
+        hold!(33, known, "{member} of {group} is told of epoch {epoch} and {has:?}, stored is {given:?}");
     }
 
     /// An offset is committed: by who has the partition at this point of the log.
@@ -84,7 +186,7 @@ impl Consumers {
         }
         let whose = format!("c{}.", commit.by);
         let has = self.has.iter().any(|((group, member), has)| {
-            *group == commit.group && member.starts_with(&whose) && has.contains(&commit.partition)
+            *group == commit.group && member.starts_with(&whose) && has[0].contains(&commit.partition)
         });
         hold!(34, has, "{commit:?} is of nobody who has the partition: {:?}", self.has);
     }

@@ -35,7 +35,7 @@ impl Book {
                         self.commits.logged(commit);
                     }
                 },
-                Line::OfConsumers { group, change } => self.consumers.logged(group, change),
+                Line::OfConsumers { group, news } => self.consumers.logged(group, news),
                 Line::Ended { producer, commit } => {
                     let pending = self.pending.remove(&producer).unwrap_or_default();
                     if commit && !pending.is_empty() {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_groups::consumer::Change;
+use ottla_groups::{modern, streams};
 use ottla_log::{Log, ReadUpTo};
 use ottla_protocol::coordinator_records::group_metadata_key::GroupMetadataKey;
 use ottla_protocol::coordinator_records::group_metadata_value::GroupMetadataValue;
@@ -11,6 +12,8 @@ use ottla_protocol::coordinator_records::offset_commit_key::OffsetCommitKey;
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use ottla_protocol::wire::Message;
 use ottla_records::{BatchHeader, BatchIter, ControlRecord, Decompressor, Record};
+
+use super::consumers::News;
 
 /// A committed offset.
 #[derive(Debug, Clone)]
@@ -44,10 +47,10 @@ pub struct Generation {
 pub enum Line {
     Commit(Commit),
     Generation(Generation),
-    /// Something about a consumer group of KIP-848.
+    /// Something about a group whose coordinator says who has what.
     OfConsumers {
         group: String,
-        change: Change,
+        news: News,
     },
     /// The group, or one of its offsets, is no more.
     Gone {
@@ -150,7 +153,12 @@ fn line(key: &[u8], value: Option<&[u8]>, at: i64, producer: Option<i64>) -> Opt
         }
         3..=8 => {
             let (group, change) = Change::parse(key, value).expect("SIM: a record of ours")?;
-            Some(Line::OfConsumers { group, change })
+            Some(Line::OfConsumers { group, news: News::of_consumers(change)? })
+        }
+        17..=23 => {
+            let parsed = modern::Change::<streams::Streams>::parse(key, value);
+            let (group, change) = parsed.expect("SIM: a record of ours")?;
+            Some(Line::OfConsumers { group, news: News::of_streams(change)? })
         }
         _ => None,
     }

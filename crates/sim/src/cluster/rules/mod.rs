@@ -2,7 +2,7 @@
 //! `docs/INVARIANTS.md`.
 
 mod commits;
-mod consumers;
+pub(super) mod consumers;
 mod controllers;
 mod generations;
 mod groups;
@@ -27,7 +27,6 @@ use ottla_groups::{Request, Response};
 use ottla_metadata::image::Partition as Registered;
 use ottla_metadata::{Delta, Image};
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use uuid::Uuid;
 
 use super::ask::{Key, NodeResponse};
@@ -175,20 +174,15 @@ impl Rules {
         }
     }
 
-    /// The coordinator of a partition of `__consumer_offsets` answers a member of a consumer group.
-    pub fn consumer_told(
-        &mut self,
-        key: Key,
-        request: &ConsumerGroupHeartbeatRequest,
-        response: &ConsumerGroupHeartbeatResponse,
-    ) {
+    /// The coordinator of a partition of `__consumer_offsets` has told a member of a consumer or streams group what it has.
+    pub fn consumer_told(&mut self, key: Key, group: &str, told: &consumers::Told) {
         let lost = self.chapters.get(&key).is_some_and(Chapter::had_unclean_election);
-        if let Some(book) = self.books.get(&key).filter(|_| !lost && response.error_code == 0) {
-            book.consumers.told(&request.group_id, response);
+        if let Some(book) = self.books.get(&key).filter(|_| !lost) {
+            book.consumers.told(group, told);
         }
     }
 
-    /// Whether somebody is a member of a consumer group by what is committed. Nobody is where that may be lost.
+    /// Whether somebody is a member of a consumer or streams group by what is committed. Nobody is where that may be lost.
     pub fn is_consumer(&self, group: &str, member: &str) -> bool {
         let lost = |key| self.chapters.get(key).is_some_and(Chapter::had_unclean_election);
         self.books.iter().any(|(key, book)| book.consumers.has_member(group, member) && !lost(key))

@@ -1,16 +1,19 @@
 //! `ottla group`: groups listed, described with their lag, reset and deleted, in short words.
 
+mod answer;
 mod reset;
 mod show;
 #[cfg(test)]
 mod tests;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, exception};
+use ottla_client::in_flight::InFlight;
+use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DeleteGroupsRequest;
 
@@ -20,8 +23,8 @@ use crate::absent;
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
 use crate::runtime::Thrown;
-use crate::{stdio, streams_groups};
-use show::Described;
+use crate::{share_groups, stdio, streams_groups};
+use show::{Described, Members};
 
 /// Groups, in short words; kafka-consumer-groups has all of Kafka's.
 #[derive(Debug, Parser)]
@@ -51,12 +54,12 @@ Examples:
 enum Command {
     /// Every group with its type and state.
     List,
-    /// Where a group stands: committed offsets, ends, lag, who reads what.
+    /// Where a group stands: committed offsets, ends, lag, who reads what; of share groups what is in flight, too.
     Describe {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Members of a group and what they are given.
+    /// Members of a group and what they are given; of share groups what they have in flight, too.
     Members {
         #[arg(required = true)]
         names: Vec<String>,
@@ -137,7 +140,10 @@ async fn look(cluster: &Cluster, wanted: &Arguments, form: Form) -> Result<Strin
         Command::Members { names } => {
             let mut groups = Vec::new();
             for name in names {
-                groups.push(one(cluster, name).await?);
+                let found = one(cluster, name).await?;
+                let read = found.group.members.iter().flat_map(|member| &member.assignment).cloned();
+                let in_flight = found.in_flight(cluster, read.collect()).await?;
+                groups.push(Members { group: found.group, in_flight });
             }
             Ok(show::members(&groups, form))
         }
@@ -169,27 +175,66 @@ async fn delete(cluster: &Cluster, names: &[String], form: Form) -> ExitCode {
     deeds.end(form, &known)
 }
 
-/// A group that is there, whether of consumers or of Kafka Streams.
-async fn one(cluster: &Cluster, name: &str) -> Result<Group, String> {
+/// A group that is there.
+struct Found {
+    group: Group,
+    /// Whether its members share partitions: it has no committed offsets then, but a first record in each that it is not done with.
+    shares: bool,
+}
+
+impl Found {
+    /// How far it is in each partition.
+    async fn offsets(&self, cluster: &Cluster) -> Result<Offsets, String> {
+        let found = match self.shares {
+            true => share_groups::starts(cluster, &self.group.id).await,
+            false => server::committed(cluster, &self.group.id).await,
+        };
+        found.map_err(why)
+    }
+
+    /// What members of a share group have of these partitions.
+    async fn in_flight(
+        &self,
+        cluster: &Cluster,
+        partitions: BTreeSet<TopicPartition>,
+    ) -> Result<Option<InFlight>, String> {
+        if !self.shares {
+            return Ok(None);
+        }
+        let partitions: Vec<TopicPartition> = partitions.into_iter().collect();
+        let told = InFlight::ask(cluster, &self.group.id, &partitions).await;
+        told.map(Some).map_err(|error| error.to_string())
+    }
+}
+
+/// Offsets with the epochs of their records.
+type Offsets = BTreeMap<TopicPartition, (i64, Option<i32>)>;
+
+/// A group that is there, of whatever kind.
+async fn one(cluster: &Cluster, name: &str) -> Result<Found, String> {
     match server::describe(cluster, name).await {
-        Ok(group) if group.state != "Dead" => return Ok(group),
+        Ok(group) if group.state != "Dead" => return Ok(Found { group, shares: false }),
         Err(thrown) if thrown.class != exception::class(ErrorCode::GroupIdNotFound) => {
             return Err(format!("{name}: {}", why(thrown)));
         }
         _ => {}
     }
-    match streams_groups::as_consumers(cluster, name).await {
-        Some(group) => Ok(group),
+    if let Some(group) = streams_groups::as_consumers(cluster, name).await {
+        return Ok(Found { group, shares: false });
+    }
+    match share_groups::as_consumers(cluster, name).await {
+        Some(group) => Ok(Found { group, shares: true }),
         None => Err(absent::no_group(cluster, name).await),
     }
 }
 
 async fn describe_one(cluster: &Cluster, name: &str) -> Result<Described, String> {
-    let group = one(cluster, name).await?;
-    let committed = server::committed(cluster, name).await.map_err(why)?;
-    let all = describe::partitions_of(&group, &committed);
+    let found = one(cluster, name).await?;
+    let committed = found.offsets(cluster).await?;
+    let all = describe::partitions_of(&found.group, &committed);
+    let in_flight = found.in_flight(cluster, all.iter().copied().cloned().collect()).await?;
     let (led, gone) = describe::led(cluster, &all).await.map_err(why)?;
     let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(why)?;
-    let rows = describe::table(&group, &committed, &ends);
-    Ok(Described { group, rows, gone })
+    let rows = describe::table(&found.group, &committed, &ends);
+    Ok(Described { group: found.group, rows, gone, in_flight })
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 
 use super::super::Form;
-use super::{show, why};
-use crate::consumer_groups::server::{self, Group};
+use super::{Found, show, why};
+use crate::consumer_groups::server;
 use crate::consumer_groups::{plan, reset as kafka};
+use crate::share_groups;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
@@ -67,12 +68,12 @@ impl To {
 pub(super) async fn run(
     cluster: &Cluster,
     how: &Arguments,
-    group: Result<Group, String>,
+    found: Result<Found, String>,
     form: Form,
 ) -> Result<String, String> {
     let to = To::read(&how.to, kafka::now_ms())?;
-    match group {
-        Ok(group) if group.state != "Empty" => {
+    let (committed, shares) = match found {
+        Ok(Found { group, .. }) if group.state != "Empty" => {
             return Err(format!(
                 "{}: it is {}, with {} members; stop its consumers first",
                 group.id,
@@ -80,18 +81,21 @@ pub(super) async fn run(
                 group.members.len()
             ));
         }
+        Ok(found) => (found.offsets(cluster).await?, found.shares),
         // A group that is not there yet may be given offsets, if it is said which.
         Err(message) if how.topic.is_empty() => return Err(message),
-        _ => {}
-    }
-    let committed = server::committed(cluster, &how.name).await.map_err(why)?;
+        Err(_) => (server::committed(cluster, &how.name).await.map_err(why)?, false),
+    };
     let partitions = scope(cluster, how, committed.keys().cloned().collect()).await?;
     let known = kafka::check(cluster, &partitions).await.map_err(why)?;
     let new = offsets(cluster, to, &partitions, &committed).await?;
     let moves: Vec<(TopicPartition, Option<i64>, i64)> =
         new.iter().map(|(at, to)| (at.clone(), committed.get(at).map(|(offset, _)| *offset), *to)).collect();
     if !how.dry_run && !new.is_empty() {
-        kafka::commit(cluster, &how.name, &new, known).await.map_err(why)?;
+        match shares {
+            true => share_groups::alter(cluster, &how.name, &new).await.map_err(why)?,
+            false => kafka::commit(cluster, &how.name, &new, known).await.map_err(why)?,
+        }
     }
     Ok(show::resets(&how.name, &moves, !how.dry_run, form))
 }

@@ -1,14 +1,15 @@
-//! Groups as people and programs read them: pure.
+//! Groups as people read them, and programs by [`answer`]: pure.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ottla_client::TopicPartition;
+use ottla_client::in_flight::{InFlight, Records};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
-use serde::Serialize;
 
 use super::super::Form;
-use super::super::status::table;
-use crate::answer;
+use super::super::status::{plain, table};
+use super::answer;
 use crate::consumer_groups::layout::{OffsetRow, assignment};
 use crate::consumer_groups::server::Group;
 
@@ -18,93 +19,19 @@ pub(super) struct Described {
     pub(super) rows: Vec<OffsetRow>,
     /// Topics of which offsets are committed and that are no more.
     pub(super) gone: Vec<String>,
+    /// What members of a share group have.
+    pub(super) in_flight: Option<InFlight>,
 }
 
-/// A group in a list, for programs.
-#[derive(Serialize)]
-struct Listed<'a> {
-    group: &'a str,
-    r#type: &'a str,
-    protocol: &'a str,
-    state: &'a str,
-}
-
-/// A group described, for programs.
-#[derive(Serialize)]
-struct GroupDescription<'a> {
-    group: &'a str,
-    state: &'a str,
-    assignor: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    epoch: Option<i32>,
-    coordinator: i32,
-    members: usize,
-    lag: i64,
-    partitions: Vec<Offsets<'a>>,
-}
-
-#[derive(Serialize)]
-struct Offsets<'a> {
-    topic: &'a str,
-    partition: i32,
-    committed: Option<i64>,
-    end: Option<i64>,
-    lag: Option<i64>,
-    member: Option<&'a str>,
-    host: Option<&'a str>,
-    client: Option<&'a str>,
-}
-
-/// A group's members, for programs.
-#[derive(Serialize)]
-struct Members<'a> {
-    group: &'a str,
-    state: &'a str,
-    members: Vec<Member<'a>>,
-}
-
-#[derive(Serialize)]
-struct Member<'a> {
-    member: &'a str,
-    instance: Option<&'a str>,
-    client: &'a str,
-    host: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    epoch: Option<i32>,
-    partitions: Vec<Partition<'a>>,
-}
-
-#[derive(Serialize)]
-struct Partition<'a> {
-    topic: &'a str,
-    partition: i32,
-}
-
-/// A reset, for programs.
-#[derive(Serialize)]
-struct Reset<'a> {
-    group: &'a str,
-    done: bool,
-    partitions: Vec<Move<'a>>,
-}
-
-#[derive(Serialize)]
-struct Move<'a> {
-    topic: &'a str,
-    partition: i32,
-    from: Option<i64>,
-    to: i64,
+/// A group with its members.
+pub(super) struct Members {
+    pub(super) group: Group,
+    pub(super) in_flight: Option<InFlight>,
 }
 
 pub(super) fn list(groups: &[ListedGroup], form: Form) -> String {
     if form == Form::Json {
-        let rows = groups.iter().map(|group| Listed {
-            group: &group.group_id,
-            r#type: &group.group_type,
-            protocol: &group.protocol_type,
-            state: &group.group_state,
-        });
-        return answer::json(&rows.collect::<Vec<_>>()) + "\n";
+        return answer::list(groups) + "\n";
     }
     if groups.is_empty() {
         return "no groups yet: a consumer with a group.id makes one\n".to_owned();
@@ -123,54 +50,78 @@ pub(super) fn list(groups: &[ListedGroup], form: Form) -> String {
     out
 }
 
-/// The sum of what is known, and in how many partitions it is not.
-fn lag(rows: &[OffsetRow]) -> (i64, usize) {
-    let known = rows.iter().filter_map(OffsetRow::lag).sum();
-    (known, rows.iter().filter(|row| row.lag().is_none()).count())
+/// The sum of what is known, in how many partitions that is not, and how many there are. Members of a share group have partitions together.
+pub(super) fn lag(rows: &[OffsetRow]) -> (i64, usize, usize) {
+    let each: BTreeMap<_, _> = rows.iter().map(|row| ((&row.topic, row.partition), row.lag())).collect();
+    let known = each.values().flatten();
+    (known.clone().sum(), each.len() - known.count(), each.len())
+}
+
+/// How long something is held.
+fn span(ms: i64) -> String {
+    match ms {
+        ..120_000 => format!("{} s", ms / 1_000),
+        _ => format!("{} min", ms / 60_000),
+    }
+}
+
+/// What members of a share group have, in three cells.
+const HELD: [&str; 3] = ["in flight", "held", "deliveries"];
+
+fn held(records: Option<Records>) -> [String; 3] {
+    match records {
+        None => ["-"; 3].map(str::to_owned),
+        Some(Records { count: 0, .. }) => ["0", "-", "-"].map(str::to_owned),
+        Some(of) => [of.count.to_string(), span(of.oldest_ms), of.most_deliveries.to_string()],
+    }
+}
+
+/// Those who do not tell what is in flight.
+fn notices(in_flight: Option<&InFlight>) -> impl Iterator<Item = &String> {
+    in_flight.into_iter().flat_map(|all| &all.silent)
 }
 
 pub(super) fn describe(all: &[Described], form: Form) -> String {
     if form == Form::Json {
-        let groups = all.iter().map(|Described { group, rows, .. }| {
-            let partitions = rows.iter().map(|row| Offsets {
-                topic: &row.topic,
-                partition: row.partition,
-                committed: row.offset,
-                end: row.end,
-                lag: row.lag(),
-                member: known(&row.member),
-                host: known(&row.host),
-                client: known(&row.client),
-            });
-            GroupDescription {
-                group: &group.id,
-                state: &group.state,
-                assignor: &group.assignor,
-                epoch: group.epoch,
-                coordinator: group.coordinator.id,
-                members: group.members.len(),
-                lag: lag(rows).0,
-                partitions: partitions.collect(),
-            }
-        });
-        return answer::json(&groups.collect::<Vec<_>>()) + "\n";
+        return answer::describe(all) + "\n";
     }
     let mut out = String::new();
-    for (n, Described { group, rows, gone }) in all.iter().enumerate() {
+    for (n, Described { group, rows, gone, in_flight }) in all.iter().enumerate() {
         if n > 0 {
             out.push('\n');
         }
-        let (behind, unknown) = lag(rows);
-        let _ = write!(out, "{}: {}, lag {behind}", heading(group), count(rows.len(), "partition"));
-        let _ = match unknown {
-            0 => writeln!(out),
-            unknown => writeln!(out, " (of {unknown} it is not known)"),
-        };
+        let (behind, unknown, partitions) = lag(rows);
+        let _ = write!(out, "{}: {}, lag {behind}", heading(group), count(partitions, "partition"));
+        if unknown > 0 {
+            let _ = write!(out, " (of {unknown} it is not known)");
+        }
+        if let Some(all) = in_flight {
+            let _ = match all.all() {
+                None => write!(out, ", in flight not known"),
+                Some(Records { count, .. }) if all.silent.is_empty() => write!(out, ", in flight {count}"),
+                Some(Records { count, .. }) => write!(out, ", in flight at least {count}"),
+            };
+        }
+        out.push('\n');
         for topic in gone {
             let _ = writeln!(out, "  {topic} is committed but no longer there");
         }
+        match in_flight.as_ref().map(InFlight::waiting) {
+            None | Some(Records { count: 0, .. }) => {}
+            // Leaders that are new do not know how often it was.
+            Some(Records { count, most_deliveries: 0, .. }) => {
+                let _ = writeln!(out, "  to be handed out again: {count}");
+            }
+            Some(Records { count, most_deliveries: most, .. }) => {
+                let _ = writeln!(out, "  to be handed out again: {count}, delivered up to {most} times");
+            }
+        }
+        for notice in notices(in_flight.as_ref()) {
+            let _ = writeln!(out, "  {notice}");
+        }
         let number = |number: Option<i64>| number.map_or("-".to_owned(), |number| number.to_string());
-        let rows: Vec<Vec<String>> = rows
+        let mut heads = vec!["topic", "partition", "committed", "end", "lag", "client", "host"];
+        let mut cells: Vec<Vec<String>> = rows
             .iter()
             .map(|row| {
                 vec![
@@ -184,8 +135,15 @@ pub(super) fn describe(all: &[Described], form: Form) -> String {
                 ]
             })
             .collect();
-        if !rows.is_empty() {
-            table(&mut out, &["topic", "partition", "committed", "end", "lag", "client", "host"], rows);
+        if let Some(all) = in_flight {
+            heads.splice(5..5, HELD);
+            for (cells, row) in cells.iter_mut().zip(rows) {
+                let at = TopicPartition::new(row.topic.as_str(), row.partition);
+                cells.splice(5..5, held(all.of_both(&at, &row.member)));
+            }
+        }
+        if !cells.is_empty() {
+            table(&mut out, &heads, cells);
         }
     }
     out
@@ -202,7 +160,7 @@ fn heading(group: &Group) -> String {
     };
     format!(
         "group {}: {}, {}{assignor}{epoch}, coordinator {}",
-        group.id,
+        plain(&group.id),
         group.state.to_lowercase(),
         count(group.members.len(), "member"),
         group.coordinator.id
@@ -213,35 +171,19 @@ fn count(n: usize, what: &str) -> String {
     if n == 1 { format!("1 {what}") } else { format!("{n} {what}s") }
 }
 
-fn known(text: &str) -> Option<&str> {
-    (text != "-").then_some(text)
-}
-
-pub(super) fn members(groups: &[Group], form: Form) -> String {
+pub(super) fn members(groups: &[Members], form: Form) -> String {
     if form == Form::Json {
-        let groups = groups.iter().map(|group| {
-            let members = group.members.iter().map(|member| {
-                let partitions = member.assignment.iter();
-                let partitions = partitions.map(|at| Partition { topic: &at.topic, partition: at.partition });
-                Member {
-                    member: &member.id,
-                    instance: member.instance.as_deref(),
-                    client: &member.client,
-                    host: &member.host,
-                    epoch: member.epoch,
-                    partitions: partitions.collect(),
-                }
-            });
-            Members { group: &group.id, state: &group.state, members: members.collect() }
-        });
-        return answer::json(&groups.collect::<Vec<_>>()) + "\n";
+        return answer::members(groups) + "\n";
     }
     let mut out = String::new();
-    for (n, group) in groups.iter().enumerate() {
+    for (n, Members { group, in_flight }) in groups.iter().enumerate() {
         if n > 0 {
             out.push('\n');
         }
         let _ = writeln!(out, "{}", heading(group));
+        for notice in notices(in_flight.as_ref()) {
+            let _ = writeln!(out, "  {notice}");
+        }
         let mut heads = vec!["member", "instance", "client", "host", "partitions"];
         let mut rows: Vec<Vec<String>> = group
             .members
@@ -262,6 +204,13 @@ pub(super) fn members(groups: &[Group], form: Form) -> String {
                 row.insert(4, member.epoch.map_or("-".to_owned(), |epoch| epoch.to_string()));
             }
         }
+        if let Some(all) = in_flight {
+            let at = heads.len() - 1;
+            heads.splice(at..at, HELD);
+            for (row, member) in rows.iter_mut().zip(&group.members) {
+                row.splice(at..at, held(all.of_member(&member.id)));
+            }
+        }
         if !rows.is_empty() {
             table(&mut out, &heads, rows);
         }
@@ -277,17 +226,11 @@ pub(super) fn resets(
     form: Form,
 ) -> String {
     if form == Form::Json {
-        let partitions = moves.iter().map(|(at, from, to)| Move {
-            topic: &at.topic,
-            partition: at.partition,
-            from: *from,
-            to: *to,
-        });
-        return answer::json(&Reset { group, done, partitions: partitions.collect() }) + "\n";
+        return answer::resets(group, moves, done) + "\n";
     }
     let mut out = String::new();
     let what = if done { "moved" } else { "would move" };
-    let _ = writeln!(out, "{what} {group} in {}", count(moves.len(), "partition"));
+    let _ = writeln!(out, "{what} {} in {}", plain(group), count(moves.len(), "partition"));
     let rows: Vec<Vec<String>> = moves
         .iter()
         .map(|(at, from, to)| {

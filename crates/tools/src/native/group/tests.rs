@@ -1,12 +1,13 @@
 //! What `ottla group` understands and shows.
 
 use clap::Parser as _;
+use ottla_client::in_flight::{Held, InFlight, Records};
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::super::Form;
 use super::reset::To;
-use super::show::{self, Described};
+use super::show::{self, Described, Members};
 use super::{Arguments, why};
 use crate::consumer_groups::layout::OffsetRow;
 use crate::consumer_groups::server::{Group, Member};
@@ -62,7 +63,7 @@ fn described() -> Described {
         ..OffsetRow::default()
     };
     let rows = vec![row(0, Some(5), Some(12), "c"), row(1, None, Some(3), "-")];
-    Described { group, rows, gone: vec!["old".into()] }
+    Described { group, rows, gone: vec!["old".into()], in_flight: None }
 }
 
 #[test]
@@ -82,10 +83,81 @@ fn a_group_is_described_with_its_lag() {
     assert_eq!(json[0]["partitions"][1]["client"], serde_json::Value::Null);
 }
 
+/// Two members read one partition together; the leader of another one is silent.
+fn shared() -> Described {
+    let mut shared = described();
+    let other = Member { id: "c-2".into(), client: "\u{1b}[2J".into(), ..shared.group.members[0].clone() };
+    shared.rows.insert(
+        1,
+        OffsetRow { member: other.id.clone(), client: other.client.clone(), ..shared.rows[0].clone() },
+    );
+    shared.group.members.push(other);
+    let at = TopicPartition::new("t", 0);
+    let held = |member: Option<&str>, count, oldest_ms, most_deliveries| Held {
+        at: at.clone(),
+        member: member.map(str::to_owned),
+        records: Records { count, oldest_ms, most_deliveries },
+    };
+    let held = vec![held(Some("c-1"), 3, 12_345, 2), held(None, 4, 0, 5)];
+    let silent = vec!["broker 3 does not tell what is in flight: why".to_owned()];
+    shared.in_flight = Some(InFlight { held, known: [at].into(), silent });
+    shared.gone.clear();
+    shared
+}
+
+#[test]
+fn a_share_group_shows_what_is_in_flight() {
+    assert_eq!(
+        show::describe(&[shared()], Form::Text),
+        "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 7 (of 1 it is not known), in flight at least 3\n\
+         \x20 to be handed out again: 4, delivered up to 5 times\n\
+         \x20 broker 3 does not tell what is in flight: why\n\
+         \x20 topic partition committed end lag in flight held deliveries client host\n\
+         \x20 t             0 5          12 7   3         12 s 2          c      10.0.0.1\n\
+         \x20 t             0 5          12 7   0         -    -          \u{fffd}[2J   10.0.0.1\n\
+         \x20 t             1 -           3 -   -         -    -          -      10.0.0.1\n"
+    );
+    let json = |text: String| serde_json::from_str::<serde_json::Value>(&text).expect("JSON");
+    let told = &json(show::describe(&[shared()], Form::Json))[0];
+    assert_eq!((&told["lag"], &told["in_flight"], &told["waiting"]), (&7.into(), &3.into(), &4.into()));
+    assert_eq!(told["notices"].as_array().map(Vec::len), Some(1));
+    assert_eq!(
+        (&told["partitions"][0]["held_ms"], &told["partitions"][0]["deliveries"]),
+        (&12_345.into(), &2.into())
+    );
+    assert!(told["partitions"][2].as_object().is_some_and(|row| row["in_flight"].is_null()));
+    let of_others = json(show::describe(&[described()], Form::Json));
+    assert!(
+        of_others[0].get("in_flight").is_none() && of_others[0]["partitions"][0].get("held_ms").is_none()
+    );
+
+    let mut untold = shared();
+    if let Some(in_flight) = &mut untold.in_flight {
+        (in_flight.held, in_flight.known) = Default::default();
+    }
+    assert!(show::describe(&[untold], Form::Text).contains(", in flight not known\n"));
+
+    let Described { group, in_flight, .. } = shared();
+    let members = [Members { group, in_flight }];
+    assert_eq!(
+        show::members(&members, Form::Text),
+        "group g: stable, 2 members, assignor range, coordinator 2\n\
+         \x20 broker 3 does not tell what is in flight: why\n\
+         \x20 member instance client host     in flight held deliveries partitions\n\
+         \x20 c-1    -        c      10.0.0.1         3 12 s 2          t:0\n\
+         \x20 c-2    -        \u{fffd}[2J   10.0.0.1         0 -    -          t:0\n"
+    );
+    let told = json(show::members(&members, Form::Json));
+    assert_eq!(
+        (&told[0]["members"][0]["in_flight"], &told[0]["members"][1]["client"]),
+        (&3.into(), &"\u{1b}[2J".into())
+    );
+}
+
 #[test]
 fn members_and_lists_are_tables() {
     assert_eq!(
-        show::members(&[described().group], Form::Text),
+        show::members(&[Members { group: described().group, in_flight: None }], Form::Text),
         "group g: stable, 1 member, assignor range, coordinator 2\n\
          \x20 member instance client host     partitions\n\
          \x20 c-1    -        c      10.0.0.1 t:0\n"
@@ -93,7 +165,7 @@ fn members_and_lists_are_tables() {
     let mut group = described().group;
     (group.epoch, group.target_epoch, group.members[0].epoch) = (Some(5), Some(4), Some(4));
     assert_eq!(
-        show::members(&[group], Form::Text),
+        show::members(&[Members { group, in_flight: None }], Form::Text),
         "group g: stable, 1 member, assignor range, epoch 5 (assigned: 4), coordinator 2\n\
          \x20 member instance client host     epoch partitions\n\
          \x20 c-1    -        c      10.0.0.1     4 t:0\n"

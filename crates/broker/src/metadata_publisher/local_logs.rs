@@ -1,0 +1,143 @@
+//! The logs of the partitions that this node has: opened, made, and put into directories.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ottla_config::TopicConfig;
+use ottla_controller::LocalRole;
+use ottla_metadata::Image;
+use ottla_metadata::delta::LocalPartition;
+use tracing::{error, warn};
+
+use crate::controller::ControllerHost;
+use crate::lifecycle::clock::wall_ms;
+use crate::movers::Movers;
+use crate::partition::{OpenError, Partition, Relocation, ReplicaManager};
+use crate::storage::dirs::place;
+use crate::storage::disk_pool::in_parallel;
+
+/// Who opens and makes logs.
+#[derive(Clone)]
+pub(crate) struct LocalLogs {
+    pub(crate) replicas: Arc<ReplicaManager>,
+    pub(crate) movers: Arc<Movers>,
+    pub(crate) controller: Arc<ControllerHost>,
+}
+
+impl LocalLogs {
+    /// Has `act` run on each partition with its role, whose log is opened or made before where it is not at hand.
+    pub(super) fn at_hand(
+        &self,
+        image: &Arc<Image>,
+        locals: Vec<(LocalPartition, LocalRole)>,
+        act: impl Fn(&Arc<Partition>, &LocalPartition, LocalRole, Arc<TopicConfig>) + Send + Sync,
+    ) {
+        let mut configs: HashMap<Arc<str>, Arc<TopicConfig>> = HashMap::new();
+        let mut fresh = Vec::new();
+        for (local, role) in locals {
+            let config = configs
+                .entry(local.topic.clone())
+                .or_insert_with(|| self.replicas.topic_config(image, &local.topic))
+                .clone();
+            match self.replicas.partitions().by_id(local.topic_id, local.index) {
+                Some(partition) => act(&partition, &local, role, config),
+                None => fresh.push((local, role, config)),
+            }
+        }
+        if fresh.is_empty() {
+            return;
+        }
+        let threads = self.replicas.config().log.recovery_threads_per_dir.max(1) as usize;
+        let mut held = self.held_by_dir();
+        let (mut planned, mut unreachable) = (vec![Vec::new(); self.replicas.dirs().len()], 0);
+        for (local, role, config) in fresh {
+            let replica = (&local.topic, local.index);
+            let assigned = local.partition.directory(self.replicas.node_id());
+            let wished =
+                self.replicas.take_wish(&local.topic, local.index).map(|dir| self.replicas.dirs()[dir].id());
+            let assigned = wished.or(assigned);
+            match place(self.replicas.dirs(), self.replicas.has_offline_dir(), replica, assigned, &held) {
+                Some(dir) => {
+                    held[dir] += 1;
+                    planned[dir].push((local, role, config, dir));
+                }
+                None => {
+                    self.replicas.partitions().set_offline(local.topic_id, local.index);
+                    unreachable += 1;
+                }
+            }
+        }
+        if unreachable > 0 {
+            warn!(
+                "Skipping creation of {unreachable} logs because there are potentially offline log directories and the logs may already exist there"
+            );
+        }
+        in_parallel(planned, threads, |(local, role, config, dir)| {
+            if let Some(partition) = self.open(&local, config.clone(), dir) {
+                act(&partition, &local, role, config);
+            }
+        });
+    }
+
+    /// Opens one partition and puts it into the table.
+    fn open(&self, local: &LocalPartition, config: Arc<TopicConfig>, dir: usize) -> Option<Arc<Partition>> {
+        let opened = Partition::open(
+            &self.replicas.dirs()[dir],
+            dir,
+            &local.topic,
+            local.topic_id,
+            local.index,
+            config,
+            self.replicas.producer_expiry_ms(),
+            wall_ms(),
+            self.replicas.brokers(),
+        );
+        match opened {
+            Ok(mut partition) => {
+                partition.count_with(self.replicas.traffic().of(local.topic_id));
+                let partition = Arc::new(partition);
+                self.replicas.partitions().insert(partition.clone());
+                // A move that an earlier process began goes on.
+                for (to, other) in self.replicas.dirs().iter().enumerate().filter(|(to, _)| *to != dir) {
+                    if let Some(name) = other.take_copy(&local.topic, local.index) {
+                        let ways = (&self.replicas, &self.controller);
+                        self.movers.begin(ways, partition.clone(), Relocation::new(to, name), true);
+                    }
+                }
+                Some(partition)
+            }
+            Err(OpenError { path, why }) => {
+                error!("cannot open {}: {why}; the partition stays offline", path.display());
+                self.replicas.partitions().set_offline(local.topic_id, local.index);
+                None
+            }
+        }
+    }
+
+    /// How many partitions each directory holds.
+    fn held_by_dir(&self) -> Vec<usize> {
+        let mut held = vec![0; self.replicas.dirs().len()];
+        for partition in self.replicas.partitions().all() {
+            held[partition.dir()] += 1;
+        }
+        held
+    }
+
+    /// Partitions on the disk that the metadata does not know are put aside, not deleted (Kafka's stray partitions).
+    pub(crate) fn put_strays_aside(&self) {
+        for dir in self.replicas.dirs() {
+            for stray in dir.strays() {
+                let (topic, index) = (stray.topic.clone(), stray.partition);
+                match dir.put_aside(&stray) {
+                    Ok(aside) => warn!(
+                        "partition {topic}-{index} in {} is not in the metadata; it was renamed to {aside}",
+                        dir.path().display()
+                    ),
+                    Err(error) => error!("cannot put stray partition {topic}-{index} aside: {error}"),
+                }
+            }
+            dir.forget_closed();
+            dir.doom_copies();
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The parts of a node: made, joined, and those of a broker started.
+
+use std::sync::{Arc, OnceLock};
+
+use ottla_config::NodeConfig;
+
+use crate::config::connections::Ways;
+use crate::config::dynamic::DynamicConfig;
+use crate::controller::isr;
+use crate::controller::producer_ids::ProducerIdManager;
+use crate::coordinator::{
+    GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
+};
+use crate::fetch::FetchSessionCache;
+use crate::lifecycle::Lifecycle;
+use crate::lifecycle::supervise;
+use crate::log_manager::housekeeping;
+use crate::metadata::cache::MetadataCache;
+use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, LocalLogs};
+use crate::metrics::Requests;
+use crate::metrics::line_budget::LineBudget;
+use crate::network::listen::Accepting;
+use crate::partition::ReplicaManager;
+use crate::quota::ClientQuotas;
+use crate::quota::connections::{self, Admission};
+use crate::security::authorizer::Authorization;
+use crate::security::tokens::DelegationTokens;
+use crate::services::Services;
+use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
+use crate::start_error::StartError;
+use crate::storage::dirs::{Dirs, Volumes};
+use crate::storage::disk_pool::DiskPool;
+use crate::telemetry::ClientTelemetry;
+
+/// Lines of the log that clients may cause at once, and the milliseconds after which there is one more.
+const LINES: (u32, i64) = (200, 1_000);
+/// Threads for what may block on a disk.
+const DISK_THREADS: usize = 2;
+
+/// The parts of a node, none of which runs yet.
+pub(super) fn services(
+    config: NodeConfig,
+    ways: Ways,
+    life: Lifecycle,
+    dirs: &Dirs,
+    sockets: &[Accepting],
+) -> Result<Services, StartError> {
+    let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
+    let disk = DiskPool::start(DISK_THREADS).map_err(StartError::Thread)?;
+    let volumes = Volumes::new(dirs, &config);
+    let dynamic = Arc::new(DynamicConfig::new(config, ways.clone()));
+    let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), life.clone(), dirs, disk);
+    let file = dynamic.file();
+    let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
+    let replicas = Arc::new(replicas);
+    let inter_broker = Arc::new(InterBrokerChannel::new(file, ways.to_brokers, metadata.clone()));
+    let share_coordinator = Arc::new(ShareCoordinator::of(file));
+    let persister = Arc::new(Persister::new(
+        dynamic.clone(),
+        metadata.clone(),
+        share_coordinator.clone(),
+        inter_broker.clone(),
+    ));
+    Ok(Services {
+        groups: Arc::new(GroupCoordinator::of(file)),
+        transactions: Arc::new(TransactionCoordinator::of(file)),
+        share: Arc::new(SharePartitionManager::new(replicas.clone(), persister.clone())),
+        share_coordinator,
+        persister,
+        internal_topics: Arc::default(),
+        inter_broker,
+        producer_ids: ProducerIdManager::default(),
+        fetch_sessions: FetchSessionCache::of_consumers(file.requests.fetch_session_slots.max(0) as usize),
+        fetchers: Arc::default(),
+        movers: Arc::default(),
+        cleaners: Arc::default(),
+        volumes: Arc::new(volumes),
+        admission: Admission::new(connections::Limits::of(file, file)),
+        quotas: Arc::new(ClientQuotas::new(file)),
+        authorization: Authorization::of(file, &lines)?,
+        tokens: DelegationTokens::of(file),
+        telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
+        secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),
+        lines,
+        requests: Requests::default(),
+        controller: OnceLock::new(),
+        replicas,
+        config: dynamic,
+        metadata,
+        life,
+    })
+}
+
+/// Who makes of the metadata what it means here.
+pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
+    BrokerMetadataPublisher {
+        config: services.config.clone(),
+        metadata: services.metadata.clone(),
+        life: services.life.clone(),
+        logs: LocalLogs {
+            replicas: services.replicas.clone(),
+            movers: services.movers.clone(),
+            controller: services.controller().clone(),
+        },
+        coordinators: Coordinators {
+            groups: services.groups.clone(),
+            transactions: services.transactions.clone(),
+            share_coordinator: services.share_coordinator.clone(),
+            share: services.share.clone(),
+            replicas: services.replicas.clone(),
+        },
+        fetchers: services.fetchers.clone(),
+        cleaners: services.cleaners.clone(),
+        admission: services.admission.clone(),
+        quotas: services.quotas.clone(),
+        telemetry: services.telemetry.clone(),
+        secured: services.secured.clone(),
+    }
+}
+
+/// What a broker does by itself while it is one of the cluster's.
+pub(super) fn run_broker(services: &Arc<Services>) {
+    let Services { groups, transactions, share_coordinator, replicas, inter_broker, life, .. } = &**services;
+    let controller = services.controller();
+    let markers = TransactionMarkerWriter {
+        transactions: transactions.clone(),
+        groups: groups.clone(),
+        replicas: replicas.clone(),
+        inter_broker: inter_broker.clone(),
+    };
+    supervise::spawn(life, "group timer", groups.clone().run_timers());
+    supervise::spawn(life, "group errands", groups.clone().run_errands(replicas.clone()));
+    supervise::spawn(life, "transaction timer", transactions.clone().run_timers());
+    supervise::spawn(life, "share state timer", share_coordinator.clone().run_timers());
+    supervise::spawn(life, "share timer", services.share.clone().run_timers());
+    let queues = share::DeadLetterQueues {
+        replicas: replicas.clone(),
+        inter_broker: inter_broker.clone(),
+        lines: services.lines.clone(),
+    };
+    supervise::spawn(life, "dead-letter writer", queues.run(services.share.clone()));
+    let cleaning = share::delete_unneeded(share_coordinator.clone(), replicas.clone());
+    supervise::spawn(life, "share state cleaner", cleaning);
+    supervise::spawn(life, "inter-broker channel", inter_broker.clone().run());
+    supervise::spawn(life, "marker writer", markers.run());
+    supervise::spawn(life, "housekeeper", housekeeping::run(replicas.clone()));
+    services.cleaners.start(replicas);
+    let beating = controller.clone();
+    supervise::spawn(life, "heartbeat task", async move { beating.live().await });
+    let asking = services.clone();
+    supervise::spawn(life, "producer id task", async move {
+        asking.producer_ids.prepare(asking.controller()).await;
+    });
+    supervise::spawn(life, "ISR task", isr::run(replicas.clone(), controller.clone()));
+    supervise::spawn(life, "ISR watch", isr::watch(replicas.clone()));
+    if let Err(error) = services.fetchers.start(replicas) {
+        life.fail(&format!("the replica fetchers cannot start: {error}"));
+    }
+}

@@ -1,0 +1,272 @@
+//! What members of share groups have. Only who leads a partition knows it, and Kafka's protocol has no word for it: leaders tell it with
+//! the group's configuration to those who ask for [`IN_FLIGHT`] by its name, a value for each member and partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::iter::Sum;
+use std::time::Duration;
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ottla_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::{Cluster, ClusterError, TopicPartition};
+
+/// By this name it is asked for. The first value is empty: it says that the broker knows the question.
+pub const IN_FLIGHT: &str = "ottla.share.in.flight";
+
+const GROUP: i8 = 32;
+/// A leader that hangs is told of within this.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Records that were handed out and are not done with.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Records {
+    /// How many.
+    pub count: i64,
+    /// How long the oldest of them is held; where that was renewed, since then.
+    pub oldest_ms: i64,
+    /// How often the one was handed out that was so most often.
+    pub most_deliveries: i16,
+}
+
+impl Sum for Records {
+    fn sum<I: Iterator<Item = Records>>(all: I) -> Records {
+        all.fold(Records::default(), |one, other| Records {
+            count: one.count.saturating_add(other.count),
+            oldest_ms: one.oldest_ms.max(other.oldest_ms),
+            most_deliveries: one.most_deliveries.max(other.most_deliveries),
+        })
+    }
+}
+
+/// Records of one partition that one member has, or that nobody has: they wait to be handed out again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Held {
+    /// The partition.
+    pub at: TopicPartition,
+    /// Who has them.
+    pub member: Option<String>,
+    /// The records.
+    pub records: Records,
+}
+
+/// As it is told. The member comes last: its id may have anything in it.
+impl fmt::Display for Held {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (TopicPartition { topic, partition, .. }, records) = (&self.at, &self.records);
+        let Records { count, oldest_ms, most_deliveries } = records;
+        write!(f, "{topic} {partition} {count} {oldest_ms} {most_deliveries}")?;
+        self.member.as_ref().map_or(Ok(()), |member| write!(f, " {member}"))
+    }
+}
+
+impl Held {
+    fn read(text: &str) -> Option<Held> {
+        let mut words = text.splitn(6, ' ');
+        let at = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
+        let records = Records {
+            count: words.next()?.parse().ok()?,
+            oldest_ms: words.next()?.parse().ok()?,
+            most_deliveries: words.next()?.parse().ok()?,
+        };
+        Some(Held { at, member: words.next().map(str::to_owned), records })
+    }
+}
+
+/// What members of one share group have.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InFlight {
+    /// What is told.
+    pub held: Vec<Held>,
+    /// The partitions whose leaders have told.
+    pub known: BTreeSet<TopicPartition>,
+    /// Who has not told, and why: a sentence each.
+    pub silent: Vec<String>,
+}
+
+impl InFlight {
+    /// Asks the leaders of these partitions.
+    ///
+    /// # Errors
+    /// Nobody says who leads them.
+    pub async fn ask(
+        cluster: &Cluster,
+        group: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<InFlight, ClusterError> {
+        let mut led: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        if !partitions.is_empty() {
+            for (at, leader) in cluster.leaders_now(partitions).await?.0 {
+                led.entry(leader).or_default().push(at);
+            }
+        }
+        let resource = DescribeConfigsResource {
+            resource_type: GROUP,
+            resource_name: group.to_owned(),
+            configuration_keys: Some(vec![IN_FLIGHT.to_owned()]),
+        };
+        let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+        let asked: JoinSet<_> = led
+            .keys()
+            .map(|leader| {
+                let (cluster, request, leader) = (cluster.clone(), request.clone(), *leader);
+                async move {
+                    let answer = match timeout(PATIENCE, cluster.node(leader, &request)).await {
+                        Ok(answer) => answer.map_err(|error| error.to_string()).and_then(told),
+                        Err(_) => Err(format!("no answer within {} s", PATIENCE.as_secs())),
+                    };
+                    (leader, answer)
+                }
+            })
+            .collect();
+        let mut answers = asked.join_all().await;
+        answers.sort_by_key(|(leader, _)| *leader);
+        let mut all = InFlight::default();
+        for (leader, answer) in answers {
+            match answer {
+                Ok(held) => {
+                    all.held.extend(held);
+                    all.known.extend(led.remove(&leader).unwrap_or_default());
+                }
+                Err(why) => {
+                    all.silent.push(format!("broker {leader} does not tell what is in flight: {why}"))
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// What some of the members have.
+    fn of(&self, is_wanted: impl Fn(&Held) -> bool) -> Records {
+        let held = self.held.iter().filter(|held| held.member.is_some() && is_wanted(held));
+        held.map(|held| held.records).sum()
+    }
+
+    /// Whether anybody who was asked has told.
+    fn is_told(&self) -> bool {
+        self.silent.is_empty() || !self.known.is_empty()
+    }
+
+    /// What all members have, as far as leaders have told; nothing where none has.
+    #[must_use]
+    pub fn all(&self) -> Option<Records> {
+        self.is_told().then(|| self.of(|_| true))
+    }
+
+    /// What a member has, as far as leaders have told; nothing where none has.
+    #[must_use]
+    pub fn of_member(&self, member: &str) -> Option<Records> {
+        self.is_told().then(|| self.of(|held| held.member.as_deref() == Some(member)))
+    }
+
+    /// What members have of a partition; nothing where its leader has not told.
+    #[must_use]
+    pub fn of_partition(&self, at: &TopicPartition) -> Option<Records> {
+        self.known.contains(at).then(|| self.of(|held| held.at == *at))
+    }
+
+    /// What a member has of a partition; nothing where its leader has not told.
+    #[must_use]
+    pub fn of_both(&self, at: &TopicPartition, member: &str) -> Option<Records> {
+        let is_wanted = |held: &Held| held.at == *at && held.member.as_deref() == Some(member);
+        self.known.contains(at).then(|| self.of(is_wanted))
+    }
+
+    /// What was given back, or was held for too long, and waits to be handed out again.
+    #[must_use]
+    pub fn waiting(&self) -> Records {
+        self.held.iter().filter(|held| held.member.is_none()).map(|held| held.records).sum()
+    }
+}
+
+/// What a leader says, or why it says nothing.
+fn told(answer: DescribeConfigsResponse) -> Result<Vec<Held>, String> {
+    let result = answer.results.into_iter().next().ok_or("an empty answer")?;
+    if let Some(code) = ErrorCode::from_i16(result.error_code).filter(|code| *code != ErrorCode::None) {
+        return Err(result.error_message.filter(|why| !why.is_empty()).unwrap_or_else(|| code.to_string()));
+    }
+    let mut values = result
+        .configs
+        .into_iter()
+        .filter(|config| config.name == IN_FLIGHT)
+        .filter_map(|config| config.value);
+    if values.next().is_none() {
+        return Err("it is a node of Apache Kafka, or of an older version".to_owned());
+    }
+    let held: Option<Vec<Held>> = values.map(|value| Held::read(&value)).collect();
+    held.ok_or_else(|| "its answer is not understood".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_protocol::messages::describe_configs_response::{
+        DescribeConfigsResourceResult, DescribeConfigsResult,
+    };
+
+    fn held(partition: i32, member: Option<&str>, count: i64, oldest_ms: i64, most_deliveries: i16) -> Held {
+        let records = Records { count, oldest_ms, most_deliveries };
+        Held { at: TopicPartition::new("t", partition), member: member.map(str::to_owned), records }
+    }
+
+    fn answer(error_code: i16, values: &[&str]) -> DescribeConfigsResponse {
+        let configs = values.iter().map(|value| DescribeConfigsResourceResult {
+            name: IN_FLIGHT.to_owned(),
+            value: Some((*value).to_owned()),
+            ..Default::default()
+        });
+        let result = DescribeConfigsResult { error_code, configs: configs.collect(), ..Default::default() };
+        DescribeConfigsResponse { results: vec![result], ..Default::default() }
+    }
+
+    #[test]
+    fn what_is_told_is_read_whatever_members_call_themselves() {
+        let all = [
+            held(0, Some("a b\n\u{1b}[2J "), 5, 1_200, 2),
+            held(1, None, 3, 0, 4),
+            held(2, Some(""), 1, 0, 1),
+        ];
+        let lines: Vec<String> = all.iter().map(ToString::to_string).collect();
+        let lines: Vec<&str> = [""].into_iter().chain(lines.iter().map(String::as_str)).collect();
+        assert_eq!(told(answer(0, &lines)), Ok(all.to_vec()));
+    }
+
+    #[test]
+    fn who_does_not_tell_is_not_one_with_nothing_in_flight() {
+        assert_eq!(told(answer(0, &[""])), Ok(Vec::new()));
+        assert!(told(answer(0, &[])).is_err_and(|why| why.contains("Apache Kafka")));
+        assert!(told(answer(30, &[])).is_err());
+        assert!(told(DescribeConfigsResponse::default()).is_err());
+        for strange in ["t", "t 0 1 2", "t x 1 2 3 m", "t 0 1 2 99999 m"] {
+            assert!(told(answer(0, &["", strange])).is_err(), "{strange}");
+        }
+    }
+
+    #[test]
+    fn sums_are_of_what_members_have() {
+        let at = |partition| TopicPartition::new("t", partition);
+        let all = InFlight {
+            held: vec![held(0, Some("a"), 5, 100, 1), held(0, Some("b"), 2, 300, 3), held(0, None, 9, 0, 4)],
+            known: BTreeSet::from([at(0), at(1)]),
+            silent: Vec::new(),
+        };
+        assert_eq!(all.all(), Some(Records { count: 7, oldest_ms: 300, most_deliveries: 3 }));
+        assert_eq!(all.of_partition(&at(0)), all.all());
+        assert_eq!((all.of_partition(&at(1)), all.of_partition(&at(2))), (Some(Records::default()), None));
+        assert_eq!(all.of_both(&at(0), "a").map(|records| records.count), Some(5));
+        assert_eq!((all.of_member("b").map(|records| records.count), all.waiting().count), (Some(2), 9));
+    }
+
+    #[test]
+    fn what_nobody_tells_is_not_nothing() {
+        let silent = vec!["broker 1 does not tell".to_owned()];
+        let nobody = InFlight { silent: silent.clone(), ..InFlight::default() };
+        assert_eq!((nobody.all(), nobody.of_member("a")), (None, None));
+        let some = InFlight { known: BTreeSet::from([TopicPartition::new("t", 0)]), ..nobody };
+        assert_eq!(some.all(), Some(Records::default()));
+        assert_eq!(InFlight::default().all(), Some(Records::default()), "there was nobody to ask");
+    }
+}

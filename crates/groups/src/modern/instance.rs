@@ -1,0 +1,76 @@
+//! Static members (KIP-345): one keeps its place while it is away, and comes back under another id.
+
+use ottla_protocol::error_code::ErrorCode;
+
+use super::change::{Change, Current, Held};
+use super::group::ModernGroup;
+use super::kind::Kind;
+use super::request::{Refused, refuse};
+use super::step::Taken;
+
+/// The epoch of a static member that has left and will be back.
+pub(crate) const PAUSED: i32 = -2;
+
+impl<K: Kind> ModernGroup<K> {
+    /// Whether `member` may join as an instance that `holder` is by now. It is the same one, or the holder is away: then that is given,
+    /// and is to be replaced.
+    pub(crate) fn check_released(
+        &self,
+        holder: &str,
+        member: &str,
+        instance: &str,
+    ) -> Result<Option<String>, Refused> {
+        if self.currents.get(holder).is_some_and(|current| current.epoch == PAUSED) {
+            return Ok(Some(holder.to_owned()));
+        }
+        if holder == member {
+            return Ok(None);
+        }
+        refuse(
+            ErrorCode::UnreleasedInstanceId,
+            format!(
+                "Static member {member} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."
+            ),
+        )
+    }
+
+    /// Checks that `member` is still the one of an instance.
+    pub(crate) fn check_holder(
+        &self,
+        holder: Option<&str>,
+        member: &str,
+        instance: &str,
+    ) -> Result<(), Refused> {
+        match holder {
+            None => refuse(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")),
+            Some(holder) if holder != member => refuse(
+                ErrorCode::FencedInstanceId,
+                format!("Static member {member} with instance id {instance} was fenced by member {holder}."),
+            ),
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+impl<K: Kind> Taken<'_, K> {
+    /// A static member is back under another id, and has what it had.
+    pub(crate) fn replace(&mut self, old: &str, new: &str) {
+        let member = self.group.members.get(old).cloned();
+        let target = self.group.targets.get(old).cloned().unwrap_or_default();
+        let current = self.group.currents.get(old).cloned().unwrap_or_default();
+        self.remove(old);
+        self.write(Change::Member(new.to_owned(), member));
+        self.write(Change::Target(new.to_owned(), Some(target)));
+        let current = Current { epoch: 0, previous_epoch: 0, ..current };
+        self.write(Change::Current(new.to_owned(), Some(current)));
+    }
+
+    /// A static member leaves, and will be back.
+    pub(crate) fn pause(&mut self, member: &str) {
+        let mut paused = self.group.currents.get(member).cloned().unwrap_or_default();
+        (paused.epoch, paused.revoking) = (PAUSED, Held::new());
+        let assigned = paused.assigned.values_mut().flat_map(|partitions| partitions.values_mut());
+        assigned.for_each(|epoch| *epoch = 0);
+        self.write(Change::Current(member.to_owned(), Some(paused)));
+    }
+}

@@ -1,0 +1,62 @@
+//! How far members are with the state of tasks, as they say: who has most of it takes a task over soonest.
+//!
+//! No record has it. After a change of the coordinator members say it anew.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::error_code::ErrorCode;
+use ottla_protocol::messages::streams_group_describe_response as describe;
+use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskOffset};
+
+use super::StreamsGroup;
+use crate::modern::{Refused, refuse};
+
+/// Offsets of tasks' changelogs, added up for each task: its subtopology and partition.
+pub(super) type TaskOffsets = BTreeMap<(String, i32), i64>;
+
+/// What one member has said.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Progress {
+    /// How far it is.
+    pub(super) offsets: TaskOffsets,
+    /// How far it could be.
+    pub(super) end_offsets: TaskOffsets,
+}
+
+impl StreamsGroup {
+    /// Notes what a member says; what it does not speak of is as before.
+    pub(super) fn note_progress(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
+        let said = [&request.task_offsets, &request.task_end_offsets];
+        let [offsets, end_offsets] = said.map(|it| it.as_deref().map(by_task).transpose());
+        let (offsets, end_offsets) = (offsets?, end_offsets?);
+        if offsets.is_some() || end_offsets.is_some() {
+            let known = self.own.progress.entry(request.member_id.clone()).or_default();
+            known.offsets = offsets.unwrap_or_else(|| std::mem::take(&mut known.offsets));
+            known.end_offsets = end_offsets.unwrap_or_else(|| std::mem::take(&mut known.end_offsets));
+        }
+        Ok(())
+    }
+}
+
+fn by_task(said: &[TaskOffset]) -> Result<TaskOffsets, Refused> {
+    let mut all = TaskOffsets::new();
+    for TaskOffset { subtopology_id, partition, offset } in said {
+        if all.insert((subtopology_id.clone(), *partition), *offset).is_some() {
+            let message = format!(
+                "Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}."
+            );
+            return refuse(ErrorCode::InvalidRequest, message);
+        }
+    }
+    Ok(all)
+}
+
+/// As StreamsGroupDescribe lists them.
+pub(super) fn listed(offsets: &TaskOffsets) -> Vec<describe::TaskOffset> {
+    let of_task = |((subtopology_id, partition), offset): (&(String, i32), &i64)| describe::TaskOffset {
+        subtopology_id: subtopology_id.clone(),
+        partition: *partition,
+        offset: *offset,
+    };
+    offsets.iter().map(of_task).collect()
+}

@@ -1,0 +1,178 @@
+//! A group that is moved to other offsets, with the rights of who asks for it.
+
+use std::collections::BTreeMap;
+
+use hyper::StatusCode;
+use ottla_client::{Cluster, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
+use serde::Serialize;
+
+use super::described::described;
+use super::{Known, SHARE, standing};
+use crate::api::messages::Origin;
+use crate::api::{Problem, extents};
+use crate::query::Target;
+
+/// What was done, or would be.
+#[derive(Debug, Serialize)]
+pub(in crate::api) struct Reset {
+    done: bool,
+    partitions: Vec<Move>,
+    /// Those that stay where they are, because nobody leads them.
+    left_out: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct Move {
+    topic: String,
+    partition: i32,
+    from: i64,
+    to: i64,
+}
+
+/// Moves a group that has no members to where `to` says, in all partitions that it has read, or those of `topic`; with `dry_run` it says
+/// what it would do.
+pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target) -> Result<Reset, Problem> {
+    let Some(to) = target.text("to") else {
+        return Err(Problem::asked_wrongly("to= says where it is moved to"));
+    };
+    let to = Origin::read("to", Some(to))?;
+    let Some(group) = described(cluster, name).await? else {
+        return Err(Problem::not_found(format!("there is no group {name}")));
+    };
+    if !group.page.is_empty() {
+        return Err(Problem::new(StatusCode::CONFLICT, format!("{name} has members: stop them first")));
+    }
+    let known = Known::of(&cluster.metadata(None).await?);
+    let mut committed = standing(cluster, &group.page, name, &known).await?;
+    let topic = target.text("topic");
+    committed.retain(|at, _| topic.is_none_or(|topic| *topic == *at.topic));
+    if committed.is_empty() {
+        let what = topic.map_or(String::new(), |topic| format!(" in {topic}"));
+        return Err(Problem::not_found(format!(
+            "{name} has no offsets{what}: ottla group reset gives it some"
+        )));
+    }
+    let led: Vec<TopicPartition> = committed.keys().filter(|at| known.led.contains(at)).cloned().collect();
+    let to = offsets(cluster, to, &led).await?;
+    let done = !target.has("dry_run");
+    if done && !to.is_empty() {
+        match group.page.is_of(SHARE) {
+            true => alter(cluster, name, &to).await?,
+            false => commit(cluster, name, &to, &known).await?,
+        }
+    }
+    let left_out = committed.keys().filter(|at| !to.contains_key(at)).map(ToString::to_string).collect();
+    let moves = to.into_iter().map(|(at, to)| Move {
+        topic: at.topic.to_string(),
+        partition: at.partition,
+        from: committed[&at],
+        to,
+    });
+    Ok(Reset { done, partitions: moves.collect(), left_out })
+}
+
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Where that is in each partition, never outside of its log; without those that cannot tell.
+async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -> Result<Offsets, Problem> {
+    let extents = extents(cluster, partitions).await?;
+    let mut found = BTreeMap::new();
+    if let Origin::Time(ms) = to {
+        let asked: Vec<_> = extents.keys().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
+        let told = cluster.list_offsets(&asked, Isolation::ReadUncommitted).await?;
+        found.extend(told.into_iter().filter_map(|(at, told)| Some((at, told.ok()?.offset))));
+    }
+    let place = |(at, (first, next)): (TopicPartition, (i64, i64))| {
+        let offset = match to {
+            Origin::Earliest => first,
+            Origin::Latest => next,
+            Origin::Offset(offset) => offset.clamp(first, next),
+            // Behind the last record there is none: then the end is meant.
+            Origin::Time(_) => found.get(&at).map(|found| if *found < 0 { next } else { *found })?,
+        };
+        Some((at, offset))
+    };
+    Ok(extents.into_iter().filter_map(place).collect())
+}
+
+/// What each topic is asked, with its partitions.
+fn by_topic<T, P>(
+    offsets: &Offsets,
+    topic: impl Fn(&str) -> T,
+    partitions: impl Fn(&mut T) -> &mut Vec<P>,
+    partition: impl Fn(i32, i64) -> P,
+) -> Vec<T> {
+    let mut topics: Vec<(&str, T)> = Vec::new();
+    for (at, offset) in offsets {
+        if topics.last().is_none_or(|(name, _)| **name != *at.topic) {
+            topics.push((&*at.topic, topic(&at.topic)));
+        }
+        if let Some((_, topic)) = topics.last_mut() {
+            partitions(topic).push(partition(at.partition, *offset));
+        }
+    }
+    topics.into_iter().map(|(_, topic)| topic).collect()
+}
+
+async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known) -> Result<(), Problem> {
+    let id = |name: &str| known.names.iter().find(|(_, known)| &***known == name).map(|(id, _)| *id);
+    let topics = by_topic(
+        offsets,
+        |name| OffsetCommitRequestTopic {
+            name: name.to_owned(),
+            topic_id: id(name).unwrap_or_default(),
+            partitions: Vec::new(),
+        },
+        |topic| &mut topic.partitions,
+        |partition_index, committed_offset| OffsetCommitRequestPartition {
+            partition_index,
+            committed_offset,
+            committed_leader_epoch: -1,
+            committed_metadata: Some(String::new()),
+        },
+    );
+    let request = OffsetCommitRequest {
+        group_id: group.to_owned(),
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    all_done(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|at| at.error_code))
+}
+
+async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), Problem> {
+    let topics = by_topic(
+        offsets,
+        |name| AlterShareGroupOffsetsRequestTopic { topic_name: name.to_owned(), partitions: Vec::new() },
+        |topic| &mut topic.partitions,
+        |partition_index, start_offset| AlterShareGroupOffsetsRequestPartition {
+            partition_index,
+            start_offset,
+        },
+    );
+    let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
+    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    let each = answer.responses.iter().flat_map(|topic| &topic.partitions).map(|at| at.error_code);
+    all_done([answer.error_code].into_iter().chain(each))
+}
+
+/// The first refusal among the answers for partitions.
+fn all_done(mut codes: impl Iterator<Item = i16>) -> Result<(), Problem> {
+    let Some(code) = codes.find(|code| *code != 0) else { return Ok(()) };
+    let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
+    let status = match code {
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed => StatusCode::FORBIDDEN,
+        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => StatusCode::CONFLICT,
+        _ => StatusCode::BAD_GATEWAY,
+    };
+    Err(Problem::new(status, format!("not every partition was moved: {code}")))
+}

@@ -1,0 +1,290 @@
+//! `ottla group` and the console's API on groups of each kind.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use ottla_client::{AcknowledgeType, CoordinatorKind, Properties, ShareConsumer};
+use ottla_local_cluster::{Cluster, Topology};
+use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, Topology as Tasks};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest,
+};
+use serde_json::Value;
+use tokio::sync::Barrier;
+
+const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+const LIMIT: Duration = Duration::from_secs(60);
+const TOPIC: &str = "orders";
+const RECORDS: usize = 30;
+
+/// Nodes whose topic has records in each partition.
+fn cluster(nodes: u16) -> Result<Cluster> {
+    let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(nodes))?;
+    cluster.start_all()?;
+    cluster.wait_ready(LIMIT)?;
+    let bootstrap = cluster.bootstrap();
+    said(&bootstrap, &["topic", "create", TOPIC, "-p", "3", "-r", "1"])?;
+    for partition in ["0", "1", "2"] {
+        let mut command = Command::new(OTTLA);
+        command.args(["produce", "-t", TOPIC, "-p", partition]).env("OTTLA_BOOTSTRAP", &bootstrap);
+        let mut child = command.stdin(std::process::Stdio::piped()).spawn()?;
+        child.stdin.take().context("a pipe")?.write_all("x\n".repeat(RECORDS / 3).as_bytes())?;
+        ensure!(child.wait()?.success(), "produce");
+    }
+    Ok(cluster)
+}
+
+/// What a command that works says.
+fn said(bootstrap: &str, words: &[&str]) -> Result<String> {
+    let output = Command::new(OTTLA).args(words).env("OTTLA_BOOTSTRAP", bootstrap).output()?;
+    ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Has a share group begin with the first records.
+fn earliest(bootstrap: &str, group: &str) -> Result<()> {
+    let group = ["--entity-type", "groups", "--entity-name", group, "--bootstrap-server", bootstrap];
+    let begin = ["--add-config", "share.auto.offset.reset=earliest"];
+    said(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat()).map(drop)
+}
+
+/// What `ottla group` tells programs of one group.
+fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
+    let text = said(bootstrap, &[&["group"], words, &["-o", "json"]].concat())?;
+    let told: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
+    Ok(if told.is_array() { told[0].clone() } else { told })
+}
+
+/// What a node's operations port tells, or does.
+fn api(cluster: &Cluster, id: i32, asked: &str) -> Result<Value> {
+    let log = cluster.node(id).log();
+    let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
+    let at = at.split('/').next().context("an address")?;
+    let mut stream = TcpStream::connect(at)?;
+    stream.set_read_timeout(Some(LIMIT))?;
+    write!(stream, "{asked} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let (_, body) = answer.split_once("\r\n\r\n").context("a body")?;
+    serde_json::from_str(body).with_context(|| answer.clone())
+}
+
+fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
+}
+
+/// Looks until what members have of a share group is this many records, handed out so often.
+fn until_in_flight(bootstrap: &str, count: u64, waiting: u64) -> Result<Value> {
+    let start = Instant::now();
+    loop {
+        let told = group(bootstrap, &["describe", "workers"])?;
+        if told["in_flight"] == count && told["waiting"] == waiting {
+            return Ok(told);
+        }
+        ensure!(start.elapsed() < LIMIT, "not {count} in flight and {waiting} waiting: {told}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn what_a_share_group_has_in_flight_is_told_by_any_node() -> Result<()> {
+    let cluster = cluster(3)?;
+    let bootstrap = cluster.bootstrap();
+    earliest(&bootstrap, "workers")?;
+    run(async {
+        let properties = Properties::new().with("group.id", "workers").with("client.id", "a client");
+        let client = ottla_client::Cluster::connect(&bootstrap, &properties).await?;
+        let mut member = ShareConsumer::new(client, &properties)?;
+        member.subscribe(&[TOPIC]);
+        let (mut held, mut count) = (Vec::new(), 0);
+        while count < RECORDS {
+            let Some(mut records) = member.poll(LIMIT).await? else { continue };
+            let release = records.for_each(|_, _| {
+                count += 1;
+                Ok::<_, ()>(AcknowledgeType::Release)
+            });
+            release?.map_err(|()| anyhow::anyhow!("no errors"))?;
+            held.push(records);
+        }
+
+        let told = until_in_flight(&bootstrap, RECORDS as u64, 0)?;
+        ensure!(told["notices"] == Value::Array(Vec::new()), "{told}");
+        let rows = told["partitions"].as_array().context("partitions")?;
+        ensure!(
+            rows.len() == 3 && rows.iter().all(|row| row["in_flight"] == 10 && row["deliveries"] == 1),
+            "{told}"
+        );
+        let members = group(&bootstrap, &["members", "workers"])?;
+        let one = &members["members"][0];
+        ensure!(one["member"] == member.member_id() && one["in_flight"] == RECORDS, "{members}");
+        let text = said(&bootstrap, &["group", "describe", "workers"])?;
+        ensure!(text.contains(", in flight 30\n") && text.contains(" in flight held deliveries "), "{text}");
+        for id in [1, 2, 3] {
+            let page = api(&cluster, id, "GET /api/groups/workers")?;
+            let rows = page["partitions"].as_array().context("partitions")?;
+            ensure!(rows.iter().all(|row| row["in_flight"] == 10 && row["deliveries"] == 1), "{page}");
+            ensure!(
+                page["members"][0]["in_flight"] == RECORDS && page["notices"] == Value::Array(Vec::new()),
+                "{page}"
+            );
+        }
+
+        held.into_iter().for_each(|records| member.acknowledge(records));
+        member.commit().await?;
+        until_in_flight(&bootstrap, 0, RECORDS as u64)?;
+        member.close().await?;
+        Ok(())
+    })
+}
+
+/// Reads and accepts until `wanted` were read by all: partitions and offsets as they came, and how often each was handed out.
+async fn accepted(
+    bootstrap: &str,
+    all: &AtomicUsize,
+    wanted: usize,
+    begun: &Barrier,
+) -> Result<Vec<(i32, i64, i16)>> {
+    let properties = Properties::new().with("group.id", "queue").with("max.poll.records", "10");
+    let client = ottla_client::Cluster::connect(bootstrap, &properties).await?;
+    let mut member = ShareConsumer::new(client, &properties)?;
+    member.subscribe(&[TOPIC]);
+    let mut given = Vec::new();
+    while all.load(Relaxed) < wanted {
+        let Some(mut records) = member.poll(Duration::from_millis(100)).await? else { continue };
+        let before = given.len();
+        let accept = records.for_each(|record, count| {
+            given.push((record.partition, record.record.offset, count));
+            Ok::<_, ()>(AcknowledgeType::Accept)
+        });
+        accept?.map_err(|()| anyhow::anyhow!("no errors"))?;
+        if before == 0 {
+            begun.wait().await;
+        }
+        all.fetch_add(given.len() - before, Relaxed);
+        member.acknowledge(records);
+    }
+    member.close().await?;
+    Ok(given)
+}
+
+#[test]
+fn where_nothing_is_released_members_have_records_in_order_and_once() -> Result<()> {
+    let cluster = cluster(1)?;
+    let bootstrap = cluster.bootstrap();
+    earliest(&bootstrap, "queue")?;
+    let many = ["--num-records", "900", "--record-size", "50", "--throughput", "-1"];
+    let to = ["kafka-producer-perf-test", "--bootstrap-server", &bootstrap, "--topic", TOPIC];
+    said(&bootstrap, &[&to[..], &many, &["--command-property", "batch.size=300"]].concat())?;
+    let (read, wanted, begun) = (AtomicUsize::new(0), RECORDS + 900, Barrier::new(2));
+    let member = || accepted(&bootstrap, &read, wanted, &begun);
+    let (mut all, other) = run(async {
+        let both = async { tokio::try_join!(member(), member()) };
+        tokio::time::timeout(LIMIT, both).await.context("not all was read")?
+    })?;
+    for given in [&all, &other] {
+        for partition in 0..3 {
+            let offsets = given.iter().filter(|(at, ..)| *at == partition).map(|(_, offset, _)| *offset);
+            ensure!(offsets.is_sorted_by(|one, next| one < next), "{partition}: {given:?}");
+        }
+    }
+    all.extend(other);
+    ensure!(all.iter().all(|(.., count)| *count == 1), "handed out again: {all:?}");
+    all.sort_unstable();
+    all.dedup();
+    ensure!(all.len() == wanted, "{} of {wanted} records", all.len());
+    Ok(())
+}
+
+/// Makes a group of each of the newer kinds by a member that joins and leaves.
+async fn make_groups(bootstrap: &str) -> Result<()> {
+    let cluster = ottla_client::Cluster::connect(bootstrap, &Properties::new()).await?;
+    let (id, topics) = ("member-1".to_owned(), Some(vec![TOPIC.to_owned()]));
+    for member_epoch in [0, -1] {
+        let joins = member_epoch == 0;
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "consumer".to_owned(),
+            member_id: id.clone(),
+            member_epoch,
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: topics.clone().filter(|_| joins),
+            topic_partitions: joins.then(Vec::new),
+            ..Default::default()
+        };
+        cluster.coordinator(CoordinatorKind::Group, "consumer", &request).await?;
+        let request = ShareGroupHeartbeatRequest {
+            group_id: "share".to_owned(),
+            member_id: id.clone(),
+            member_epoch,
+            subscribed_topic_names: topics.clone().filter(|_| joins),
+            ..Default::default()
+        };
+        cluster.coordinator(CoordinatorKind::Group, "share", &request).await?;
+        let part = Subtopology {
+            subtopology_id: "0".to_owned(),
+            source_topics: vec![TOPIC.to_owned()],
+            ..Default::default()
+        };
+        let request = StreamsGroupHeartbeatRequest {
+            group_id: "streams".to_owned(),
+            member_id: id.clone(),
+            member_epoch,
+            rebalance_timeout_ms: 60_000,
+            topology: joins.then(|| Tasks { epoch: 0, subtopologies: vec![part] }),
+            active_tasks: joins.then(Vec::new),
+            standby_tasks: joins.then(Vec::new),
+            warmup_tasks: joins.then(Vec::new),
+            process_id: joins.then(|| "process".to_owned()),
+            ..Default::default()
+        };
+        cluster.coordinator(CoordinatorKind::Group, "streams", &request).await?;
+    }
+    Ok(())
+}
+
+#[test]
+fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
+    let cluster = cluster(1)?;
+    let bootstrap = cluster.bootstrap();
+    run(make_groups(&bootstrap))?;
+    for kind in ["classic", "consumer", "share", "streams"] {
+        let committed = || -> Result<Vec<Value>> {
+            let told = group(&bootstrap, &["describe", kind])?;
+            let rows = told["partitions"].as_array().context("partitions")?;
+            Ok(rows.iter().map(|row| row["committed"].clone()).collect())
+        };
+        let told = group(&bootstrap, &["reset", kind, "--to", "7", "-t", TOPIC])?;
+        ensure!(told["done"] == true, "{kind}: {told}");
+        ensure!(committed()? == [7, 7, 7], "{kind}: {:?}", committed()?);
+        group(&bootstrap, &["reset", kind, "--to", "-2", "--dry-run"])?;
+        ensure!(committed()? == [7, 7, 7], "{kind}: a dry run moves nothing");
+        group(&bootstrap, &["reset", kind, "--to", "-2", "-t", "orders:1"])?;
+        ensure!(committed()? == [7, 5, 7], "{kind}: {:?}", committed()?);
+        group(&bootstrap, &["reset", kind, "--to", "earliest"])?;
+        ensure!(committed()? == [0, 0, 0], "{kind}: {:?}", committed()?);
+
+        let console = |query: &str| api(&cluster, 1, &format!("POST /api/groups/{kind}/offsets?{query}"));
+        let told = console("to=4&dry_run")?;
+        ensure!(told["done"] == false && told["partitions"][2]["to"] == 4, "{kind}: {told}");
+        ensure!(committed()? == [0, 0, 0], "{kind}: a dry run moves nothing");
+        let told = console("to=4&topic=orders")?;
+        ensure!(told["done"] == true && told["left_out"] == Value::Array(Vec::new()), "{kind}: {told}");
+        ensure!(committed()? == [4, 4, 4], "{kind}: {:?}", committed()?);
+        // There is no record of a later time.
+        console("to=@9999999999999")?;
+        ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
+        for wrong in ["", "to=", "to=x", "to=earliest&topic=others"] {
+            ensure!(console(wrong)?["error"].is_string(), "{kind}: {wrong}");
+        }
+        ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
+    }
+    let listed = said(&bootstrap, &["group", "list"])?;
+    for kind in ["classic", "consumer", "share", "streams"] {
+        let row = listed.lines().find(|line| line.trim_start().starts_with(kind));
+        ensure!(row.is_some_and(|row| row.matches(kind).count() > 1), "{kind} is of another kind: {listed}");
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Groups as programs read them: one JSON value.
+
+use ottla_client::TopicPartition;
+use ottla_client::in_flight::Records;
+use ottla_protocol::messages::list_groups_response::ListedGroup;
+use serde::Serialize;
+
+use super::show::{Described, Members, lag};
+use crate::answer::json;
+
+#[derive(Serialize)]
+struct ListedAnswer<'a> {
+    group: &'a str,
+    r#type: &'a str,
+    protocol: &'a str,
+    state: &'a str,
+}
+
+#[derive(Serialize)]
+struct GroupAnswer<'a> {
+    group: &'a str,
+    state: &'a str,
+    assignor: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch: Option<i32>,
+    coordinator: i32,
+    members: usize,
+    lag: i64,
+    #[serde(flatten)]
+    share: Option<ShareAnswer<'a>>,
+    partitions: Vec<OffsetsAnswer<'a>>,
+}
+
+/// What only share groups have.
+#[derive(Serialize)]
+struct ShareAnswer<'a> {
+    in_flight: Option<i64>,
+    /// To be handed out again.
+    waiting: i64,
+    /// Leaders that do not tell.
+    notices: &'a [String],
+}
+
+#[derive(Serialize)]
+struct OffsetsAnswer<'a> {
+    topic: &'a str,
+    partition: i32,
+    committed: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+    member: Option<&'a str>,
+    host: Option<&'a str>,
+    client: Option<&'a str>,
+    #[serde(flatten)]
+    held: Option<HeldAnswer>,
+}
+
+/// What a member of a share group has; nothing of it where that is not told.
+#[derive(Serialize)]
+struct HeldAnswer {
+    in_flight: Option<i64>,
+    held_ms: Option<i64>,
+    deliveries: Option<i16>,
+}
+
+impl HeldAnswer {
+    fn of(records: Option<Records>) -> HeldAnswer {
+        HeldAnswer {
+            in_flight: records.map(|records| records.count),
+            held_ms: records.map(|records| records.oldest_ms),
+            deliveries: records.map(|records| records.most_deliveries),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct MembersAnswer<'a> {
+    group: &'a str,
+    state: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    notices: Option<&'a [String]>,
+    members: Vec<MemberAnswer<'a>>,
+}
+
+#[derive(Serialize)]
+struct MemberAnswer<'a> {
+    member: &'a str,
+    instance: Option<&'a str>,
+    client: &'a str,
+    host: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    epoch: Option<i32>,
+    #[serde(flatten)]
+    held: Option<HeldAnswer>,
+    partitions: Vec<PartitionAnswer<'a>>,
+}
+
+#[derive(Serialize)]
+struct PartitionAnswer<'a> {
+    topic: &'a str,
+    partition: i32,
+}
+
+#[derive(Serialize)]
+struct ResetAnswer<'a> {
+    group: &'a str,
+    done: bool,
+    partitions: Vec<MoveAnswer<'a>>,
+}
+
+#[derive(Serialize)]
+struct MoveAnswer<'a> {
+    topic: &'a str,
+    partition: i32,
+    from: Option<i64>,
+    to: i64,
+}
+
+pub(super) fn list(groups: &[ListedGroup]) -> String {
+    let rows = groups.iter().map(|group| ListedAnswer {
+        group: &group.group_id,
+        r#type: &group.group_type,
+        protocol: &group.protocol_type,
+        state: &group.group_state,
+    });
+    json(&rows.collect::<Vec<_>>())
+}
+
+fn known(text: &str) -> Option<&str> {
+    (text != "-").then_some(text)
+}
+
+pub(super) fn describe(all: &[Described]) -> String {
+    let groups = all.iter().map(|Described { group, rows, in_flight, .. }| {
+        let partitions = rows.iter().map(|row| OffsetsAnswer {
+            topic: &row.topic,
+            partition: row.partition,
+            committed: row.offset,
+            end: row.end,
+            lag: row.lag(),
+            member: known(&row.member),
+            host: known(&row.host),
+            client: known(&row.client),
+            held: in_flight.as_ref().map(|all| {
+                let at = TopicPartition::new(row.topic.as_str(), row.partition);
+                HeldAnswer::of(all.of_both(&at, &row.member))
+            }),
+        });
+        GroupAnswer {
+            group: &group.id,
+            state: &group.state,
+            assignor: &group.assignor,
+            epoch: group.epoch,
+            coordinator: group.coordinator.id,
+            members: group.members.len(),
+            lag: lag(rows).0,
+            share: in_flight.as_ref().map(|all| ShareAnswer {
+                in_flight: all.all().map(|records| records.count),
+                waiting: all.waiting().count,
+                notices: &all.silent,
+            }),
+            partitions: partitions.collect(),
+        }
+    });
+    json(&groups.collect::<Vec<_>>())
+}
+
+pub(super) fn members(groups: &[Members]) -> String {
+    let groups = groups.iter().map(|Members { group, in_flight }| {
+        let members = group.members.iter().map(|member| {
+            let partitions = member.assignment.iter();
+            let partitions =
+                partitions.map(|at| PartitionAnswer { topic: &at.topic, partition: at.partition });
+            MemberAnswer {
+                member: &member.id,
+                instance: member.instance.as_deref(),
+                client: &member.client,
+                host: &member.host,
+                epoch: member.epoch,
+                held: in_flight.as_ref().map(|all| HeldAnswer::of(all.of_member(&member.id))),
+                partitions: partitions.collect(),
+            }
+        });
+        MembersAnswer {
+            group: &group.id,
+            state: &group.state,
+            notices: in_flight.as_ref().map(|all| all.silent.as_slice()),
+            members: members.collect(),
+        }
+    });
+    json(&groups.collect::<Vec<_>>())
+}
+
+/// Offsets before and after a reset.
+pub(super) fn resets(group: &str, moves: &[(TopicPartition, Option<i64>, i64)], done: bool) -> String {
+    let partitions = moves.iter().map(|(at, from, to)| MoveAnswer {
+        topic: &at.topic,
+        partition: at.partition,
+        from: *from,
+        to: *to,
+    });
+    json(&ResetAnswer { group, done, partitions: partitions.collect() })
+}
