@@ -17,11 +17,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, members, deny]
+        stage: [tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, members, packages, promise, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
       - uses: actions/checkout@v4
+        with:
+          # Crates are taken from this repository by its URL, and compared with those of an earlier commit.
+          fetch-depth: ${{ (matrix.stage == 'packages' || matrix.stage == 'promise') && '0' || '1' }}
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
@@ -47,5 +50,9 @@ jobs:
         if: matrix.stage == 'deny'
         with:
           tool: cargo-deny
+      - uses: taiki-e/install-action@v2
+        if: matrix.stage == 'promise'
+        with:
+          tool: cargo-semver-checks
       # A disk that fills up takes the right to mount one; hosts of their own, the right to make namespaces.
       - run: ${{ (matrix.stage == 'it' || matrix.stage == 'docs') && 'sudo -E env "PATH=$PATH"' || '' }} cargo xtask ci ${{ matrix.stage }}

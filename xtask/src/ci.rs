@@ -11,7 +11,7 @@ use ottla_system_tests::server::System;
 use ottla_system_tests::tally::Tally;
 use ottla_system_tests::{docs, it, process};
 
-use crate::{codegen, fuzz, sim, tidy};
+use crate::{codegen, fuzz, packages, promise, sim, tidy};
 
 /// One stage.
 pub struct Stage {
@@ -91,6 +91,8 @@ pub const STAGES: &[Stage] = &[
         run: fuzz_smoke,
     },
     Stage { name: "members", needs: &[], some_will_do: false, turn: Turn::Named, run: members },
+    Stage { name: "packages", needs: &[], some_will_do: false, turn: Turn::Named, run: packages::run },
+    Stage { name: "promise", needs: &[], some_will_do: false, turn: Turn::Named, run: promise::run },
     Stage { name: "deny", needs: &[], some_will_do: false, turn: Turn::Named, run: deny },
 ];
 
@@ -125,20 +127,10 @@ fn lint() -> Result<()> {
     tally.check("cargo doc", || {
         let mut cargo = process::cargo();
         cargo.args(["doc", "--quiet", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings");
+        packages::leave_out_own(&mut cargo);
         process::stream(&mut cargo)
     });
-    tally.check("cargo package", || {
-        let mut cargo = process::cargo();
-        cargo.args(["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]);
-        process::stream(cargo.args([
-            "--exclude",
-            "ottla-sim",
-            "--exclude",
-            "ottla-system-tests",
-            "--exclude",
-            "xtask",
-        ]))
-    });
+    tally.check("cargo package", packages::pack);
     tally.close()
 }
 
@@ -147,7 +139,8 @@ fn unit() -> Result<()> {
     let mut tally = Tally::new("unit");
     tests(&mut tally, &["--workspace", "--no-fail-fast"])?;
     // Programs that embed a log may leave the codecs out.
-    tests(&mut tally, &["--package", "ottla-records", "--no-default-features", "--lib", "absent"])?;
+    let two = ["--package", "ottla-records", "--package", "ottla-log"];
+    tests(&mut tally, &[&two[..], &["--no-default-features", "--lib", "left_out"]].concat())?;
     tally.close()
 }
 

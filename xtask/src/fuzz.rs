@@ -7,6 +7,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -58,8 +59,21 @@ pub fn run(words: &[&str]) -> Result<()> {
     ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
     let programs = build()?;
     let mut tally = Tally::new("fuzz");
-    for (target, longest) in chosen {
-        tally.check(target, || fuzz(&programs.join(target), target, longest, seconds));
+    // A target keeps one processor busy.
+    let width = thread::available_parallelism().map_or(1, usize::from);
+    for some in chosen.chunks(width) {
+        let outcomes: Vec<Result<()>> = thread::scope(|scope| {
+            let run = |&(target, longest): &(&'static str, usize)| {
+                let program = programs.join(target);
+                scope.spawn(move || fuzz(&program, target, longest, seconds))
+            };
+            let threads: Vec<_> = some.iter().map(run).collect();
+            threads
+                .into_iter()
+                .map(|thread| thread.join().expect("a run of a target panics nowhere"))
+                .collect()
+        });
+        some.iter().zip(outcomes).for_each(|((target, _), outcome)| tally.note(target, outcome));
     }
     tally.close()
 }

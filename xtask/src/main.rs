@@ -7,6 +7,8 @@ mod ci;
 mod codegen;
 mod dist;
 mod fuzz;
+mod packages;
+mod promise;
 mod sim;
 mod test;
 mod tidy;
@@ -20,7 +22,8 @@ const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   test [--all]             everything this machine can test; with --all a missing program is a failure
-  ci STAGE                 one stage of it: tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, deny
+  ci STAGE                 one stage of it: tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, members,
+                           packages, promise, deny
   tidy                     the project's rules: arrows, file heads, lengths, no stubs, no leaks
   codegen [--check]        the protocol crate's messages from its schema
   compat JUDGE             wire, clients, disk, config, librdkafka, mixed, tools: judges that nobody here wrote, beside Apache Kafka

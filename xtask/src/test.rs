@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Mutex;
 use std::thread;
 use std::time::Instant;
 
@@ -17,15 +18,25 @@ use ottla_system_tests::tally;
 pub fn run(all: bool) -> Result<()> {
     let start = Instant::now();
     let own_program = std::env::current_exe().context("this program has no path")?;
-    let mut run = Run { start, lacking: BTreeSet::new(), broken: Vec::new() };
+    let mut run = Run::new(start);
     run.stages(Turn::First, |stage| (stage.run)());
-    let mut beside = Run { start, lacking: BTreeSet::new(), broken: Vec::new() };
+    let mut beside = Run::new(start);
+    let waiting = Mutex::new(STAGES.iter().filter(|stage| stage.turn == Turn::Beside));
+    let take = |run: &mut Run| {
+        let next = || waiting.lock().expect("nobody panics with it").next();
+        while let Some(stage) = next() {
+            run.stage(stage, |stage| in_its_own_process(&own_program, stage));
+        }
+    };
     thread::scope(|scope| {
-        scope.spawn(|| beside.stages(Turn::Beside, |stage| in_its_own_process(&own_program, stage)));
+        scope.spawn(|| take(&mut beside));
         run.stages(Turn::Judge, |stage| (stage.run)());
+        // What has not begun by now goes beside what has.
+        take(&mut run);
     });
     run.lacking.extend(beside.lacking);
     run.broken.extend(beside.broken);
+    println!("\nseconds: {}; beside them {}", run.seconds.join(", "), beside.seconds.join(", "));
     run.close(all)
 }
 
@@ -34,23 +45,34 @@ struct Run {
     start: Instant,
     lacking: BTreeSet<Need>,
     broken: Vec<&'static str>,
+    /// How long each took.
+    seconds: Vec<String>,
 }
 
 impl Run {
+    fn new(start: Instant) -> Run {
+        Run { start, lacking: BTreeSet::new(), broken: Vec::new(), seconds: Vec::new() }
+    }
+
     fn stages(&mut self, turn: Turn, judge: impl Fn(&Stage) -> Result<()>) {
-        for stage in STAGES.iter().filter(|stage| stage.turn == turn) {
-            let missing = machine::lacking(stage.needs);
-            if stage.can_run(&missing) {
-                println!("\n=== {} ({:.0} s)", stage.name, self.start.elapsed().as_secs_f64());
-                if let Err(error) = judge(stage) {
-                    println!("{}: {error:#}", stage.name);
-                    self.broken.push(stage.name);
-                }
-            } else {
-                println!("\n=== {}: left out", stage.name);
+        STAGES.iter().filter(|stage| stage.turn == turn).for_each(|stage| self.stage(stage, &judge));
+    }
+
+    fn stage(&mut self, stage: &Stage, judge: impl Fn(&Stage) -> Result<()>) {
+        let missing = machine::lacking(stage.needs);
+        if stage.can_run(&missing) {
+            let began = self.start.elapsed();
+            println!("\n=== {} ({:.0} s)", stage.name, began.as_secs_f64());
+            if let Err(error) = judge(stage) {
+                println!("{}: {error:#}", stage.name);
+                self.broken.push(stage.name);
             }
-            self.lacking.extend(missing);
+            let took = self.start.elapsed() - began;
+            self.seconds.push(format!("{} {:.0}", stage.name, took.as_secs_f64()));
+        } else {
+            println!("\n=== {}: left out", stage.name);
         }
+        self.lacking.extend(missing);
     }
 
     fn close(self, all: bool) -> Result<()> {

@@ -85,7 +85,7 @@ impl Java {
 
 /// A tool of Apache Kafka's release; what it says on standard output.
 pub fn tool(name: &str, arguments: &[&str]) -> Result<String> {
-    let mut tool = peers::tool(&peers::install()?, name)?;
+    let mut tool = peers::quick_tool(&peers::install()?, name)?;
     process::checked(tool.args(arguments), TOOL)
 }
 

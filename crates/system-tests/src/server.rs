@@ -43,7 +43,7 @@ impl System {
     /// One of its programs, ready for its arguments: `kafka-storage`, `kafka-server-start`.
     pub fn program(self, name: &str) -> Result<Command> {
         match self {
-            System::Apache => peers::tool(&peers::install()?, name),
+            System::Apache => peers::quick_tool(&peers::install()?, name),
             System::Ottla => {
                 let mut command = Command::new(binary());
                 command.arg(name);
@@ -105,6 +105,8 @@ pub struct Site {
     /// A dynamic quorum, formatted with `--standalone`, in place of `controller.quorum.voters`.
     pub dynamic: bool,
     pub settings: Vec<(String, String)>,
+    /// What a JVM gets.
+    jvm: &'static [&'static str],
 }
 
 impl Site {
@@ -116,7 +118,13 @@ impl Site {
         }
         fs::create_dir_all(&dir)?;
         let [port, controller_port] = free_ports()?;
-        Ok(Site { dir, port, controller_port, dynamic: false, settings: Vec::new() })
+        Ok(Site { dir, port, controller_port, dynamic: false, settings: Vec::new(), jvm: HEAP_OF_SERVER })
+    }
+
+    /// For nodes that live shortly and whose speed nobody measures: of Apache Kafka's only what is needed is compiled, and not well.
+    pub fn brief(mut self) -> Site {
+        self.jvm = &["-Xmx512m", "-XX:TieredStopAtLevel=1"];
+        self
     }
 
     /// The same site with one more line in its configuration.
@@ -224,7 +232,7 @@ pub struct Server {
 impl Server {
     /// Formats the site when it is new, starts the node and waits until it serves.
     pub fn start(system: System, site: &Site) -> Result<Server> {
-        Server::start_within(system, site, Duration::from_secs(60))
+        Server::start_within(system, site, Duration::from_secs(180))
     }
 
     /// As [`Server::start`]; an error when it does not serve within `limit`.
@@ -233,7 +241,7 @@ impl Server {
         let log = File::options().create(true).append(true).open(site.dir.join("server.log"))?;
         let mut command = match system {
             System::Apache => {
-                let mut command = peers::java(&peers::install()?, HEAP_OF_SERVER, "INFO");
+                let mut command = peers::java(&peers::install()?, site.jvm, "INFO");
                 command.arg("kafka.Kafka");
                 command
             }

@@ -39,14 +39,15 @@ pub struct WordCount {
 }
 
 impl WordCount {
-    /// Two members at work; [`TOPICS`] are there. A transaction that is open for longer than `patience` is aborted, and the member
-    /// that has it ends.
+    /// Two members at work, of the usual release and of 4.4; [`TOPICS`] are there. A transaction that is open for longer than `patience`
+    /// is aborted, and the member that has it ends.
     pub fn start(dir: &Path, bootstrap: &str, patience: Duration) -> Result<WordCount> {
         let patience = patience.as_millis().to_string();
-        let java = Java::with(peers::streams_jars()?, "groups", "Streams")?;
+        let of = |jars| Java::with(jars, "groups", "Streams");
+        let releases = [of(peers::streams_jars()?)?, of(peers::streams_jars_of("4.4.0")?)?];
         let producer = Librdkafka::produce(dir, bootstrap, TOPICS[0], "p")?;
         let mut members = Vec::new();
-        for name in ["member-1", "member-2"] {
+        for (java, name) in releases.iter().zip(["member-1", "member-2"]) {
             let state = dir.join(name).display().to_string();
             members.push(Program::start(dir, name, java.command(bootstrap, &["count", &state, &patience]))?);
         }

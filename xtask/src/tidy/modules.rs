@@ -31,11 +31,12 @@ const BROKER: &[Module] = &[
     ("share", &["config", "coordinator", "lifecycle", "metadata", "metrics", "partition", "reply"]),
     ("telemetry", &["metrics"]),
     ("services", PARTS),
-    ("observe", &["controller", "lifecycle", "metrics", "partition", "security", "services"]),
+    ("observe", &["controller", "lifecycle", "metrics", "partition", "security", "services", "share"]),
     (
         "request",
         &[
             "controller",
+            "coordinator",
             "fetch",
             "lifecycle",
             "metadata",
@@ -72,6 +73,7 @@ const BROKER: &[Module] = &[
         "network",
         &[
             "controller",
+            "coordinator",
             "dispatch",
             "fetch",
             "lifecycle",
@@ -86,7 +88,7 @@ const BROKER: &[Module] = &[
             "telemetry",
         ],
     ),
-    ("metadata_publisher", &["lifecycle", "metadata", "partition", "quota", "services", "share", "storage"]),
+    ("metadata_publisher", PARTS),
     ("node", ALL_BUT_NODE),
 ];
 

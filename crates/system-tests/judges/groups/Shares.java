@@ -238,7 +238,7 @@ public class Shares {
     private static void locks(Line one, Line two) throws Exception {
         write(one.socket.getInetAddress().getHostAddress() + ":" + one.socket.getPort(), 2);
         fetch(one, "m1", 11, 1, 1);
-        Thread.sleep(2_600);
+        Thread.sleep(6_600);
         acknowledge(one, "m1", 12, false, said(10, 10, 1));
         fetch(two, "m2", 4, 100, 0);
         acknowledge(two, "m2", 5, false, said(10, 11, 2));

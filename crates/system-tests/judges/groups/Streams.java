@@ -9,6 +9,7 @@
 
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
@@ -81,6 +82,7 @@ public class Streams {
         refused();
         members();
         offsets();
+        instances();
         copies();
         end();
     }
@@ -112,17 +114,40 @@ public class Streams {
 
     /** A heartbeat under construction. */
     private static final class Beat {
+        /** What members were told last of their tasks. */
+        private static final Map<String, StreamsGroupHeartbeatResponseData> TOLD = new HashMap<>();
+        private static final Map<String, Integer> EPOCHS = new HashMap<>();
         private final StreamsGroupHeartbeatRequestData data = new StreamsGroupHeartbeatRequestData();
+        private int version;
 
         Beat(String group, String member, int epoch) {
             data.setGroupId(group).setMemberId(member).setMemberEpoch(epoch).setEndpointInformationEpoch(0);
         }
 
         static Beat join(String member) {
+            // Where two processes have as much to do, the order of Java's hash table decides: short ids lie there as they are numbered.
             Beat beat = new Beat("g", member, 0).owning().of(counting());
-            beat.data.setRebalanceTimeoutMs(60_000).setProcessId("process-of-" + member).setClientTags(List.of())
+            beat.data.setRebalanceTimeoutMs(60_000).setProcessId(member).setClientTags(List.of())
                 .setEndpointInformationEpoch(-1);
             return beat;
+        }
+
+        /** The next one of a member that is there. */
+        static Beat next(String member) {
+            return new Beat("g", member, EPOCHS.get(member));
+        }
+
+        /** It has done what it was told. */
+        Beat obeying() {
+            var told = TOLD.get(data.memberId());
+            data.setActiveTasks(owned(told.activeTasks())).setStandbyTasks(owned(told.standbyTasks()));
+            data.setWarmupTasks(owned(told.warmupTasks()));
+            return this;
+        }
+
+        private static List<TaskIds> owned(List<StreamsGroupHeartbeatResponseData.TaskIds> tasks) {
+            return tasks.stream().map(it -> new TaskIds().setSubtopologyId(it.subtopologyId())
+                .setPartitions(it.partitions())).toList();
         }
 
         Beat of(Topology topology) {
@@ -148,13 +173,31 @@ public class Streams {
             return this;
         }
 
+        Beat in(String process) {
+            data.setProcessId(process);
+            return this;
+        }
+
+        /** How far it is with the state of a task, and how far it could be. */
+        Beat at(int partition, long offset, long end) {
+            data.setTaskOffsets(List.of(new TaskOffset().setSubtopologyId("1").setPartition(partition).setOffset(offset)));
+            data.setTaskEndOffsets(List.of(new TaskOffset().setSubtopologyId("1").setPartition(partition).setOffset(end)));
+            return this;
+        }
+
+        /** As clients of 4.4 say it. */
+        Beat newer() {
+            version = 1;
+            return this;
+        }
+
         Beat stopping() {
             data.setShutdownApplication(true);
             return this;
         }
 
         StreamsGroupHeartbeatResponseData ask() throws Exception {
-            StreamsGroupHeartbeatResponse response = line.ask(new StreamsGroupHeartbeatRequest(data, (short) 0));
+            StreamsGroupHeartbeatResponse response = line.ask(new StreamsGroupHeartbeatRequest(data, (short) version));
             return response.data();
         }
 
@@ -162,10 +205,13 @@ public class Streams {
         int send() throws Exception {
             var said = ask();
             String shown = said.errorCode() != 0 ? "error " + said.errorCode() : said.memberEpoch() + " " + said.heartbeatIntervalMs()
+                + " " + said.taskOffsetIntervalMs() + " " + said.acceptableRecoveryLag()
                 + " status " + said.status().stream().map(StreamsGroupHeartbeatResponseData.Status::statusCode).toList()
                 + " active " + tasks(said.activeTasks()) + " standby " + tasks(said.standbyTasks()) + " warm-up "
                 + tasks(said.warmupTasks()) + " endpoints " + said.endpointInformationEpoch() + " " + endpoints(said);
             System.out.println("heartbeat " + data.groupId() + " " + data.memberId() + " " + data.memberEpoch() + " -> " + shown);
+            if (said.errorCode() == 0) EPOCHS.put(data.memberId(), said.memberEpoch());
+            if (said.activeTasks() != null) TOLD.put(data.memberId(), said);
             return said.memberEpoch();
         }
     }
@@ -188,7 +234,7 @@ public class Streams {
         new Beat("g", "m", -1).send();
         new Beat("g", "m", -2).send();
         new Beat("g", "m", -3).send();
-        Beat.join("m").like("i").send();
+        Beat.join("m").like(" ").send();
         Beat.join(" ").send();
         Beat.join("m").of(null).send();
         Beat.join("m").owning("0:1").send();
@@ -261,26 +307,62 @@ public class Streams {
         commit("", -1, 9, "in", 0);
     }
 
-    private static void copies() throws Exception {
-        var op = new AlterConfigOp(new ConfigEntry("streams.num.standby.replicas", "1"), AlterConfigOp.OpType.SET);
+    /** Every member gives up what it is to give up, and has what it is to have. */
+    private static void settle(String... members) throws Exception {
+        pause();
+        for (int i = 0; i < 2; i++) {
+            for (String member : members) {
+                Beat.next(member).send();
+                Beat.next(member).obeying().send();
+            }
+        }
+    }
+
+    /** A static member comes back under another id while the others stay as they are; then it leaves for good. */
+    private static void instances() throws Exception {
+        pause();
+        Beat.join("m4").like("i").send();
+        settle("m1", "m2", "m4");
+        Beat.join("m5").like("i").send();
+        Beat.next("m4").like("other").send();
+        new Beat("g", "m5", 7).like("i").send();
+        new Beat("g", "m4", -2).like("i").send();
+        new Beat("g", "m4", 7).like("i").send();
+        Beat.join("m5").like("i").in("m4").send();
+        Beat.next("m1").send();
+        Beat.next("m5").like("i").obeying().send();
+        new Beat("g", "m4", 7).like("i").send();
+        new Beat("g", "m5", -1).like("i").send();
+        settle("m1", "m2");
+    }
+
+    private static void set(String key, String value) throws Exception {
+        var op = new AlterConfigOp(new ConfigEntry(key, value), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, "g"), List.of(op))).all().get();
         Thread.sleep(300);
-        pause();
-        new Beat("g", "m1", 6).send();
-        new Beat("g", "m2", 6).send();
-        new Beat("g", "m2", 7).stopping().send();
-        new Beat("g", "m1", 7).send();
+    }
+
+    private static void copies() throws Exception {
+        set("streams.num.standby.replicas", "1");
+        settle("m1", "m2");
+        set("streams.rack.aware.assignment.tags", "zone,cluster");
+        settle("m1", "m2");
+        Beat.next("m1").newer().at(0, 5, 7).send();
+        Beat.next("m2").stopping().send();
+        Beat.next("m1").newer().send();
         StreamsGroupDescribeResponse described = line.ask(new StreamsGroupDescribeRequest.Builder(
             new StreamsGroupDescribeRequestData().setGroupIds(List.of("g", "nothing"))).build((short) 0));
         for (var group : described.data().groups()) {
             group.members().sort((one, other) -> one.memberId().compareTo(other.memberId()));
             System.out.println("describe " + group);
         }
+        // Who is left has the state of all tasks, and takes them over at once.
+        new Beat("g", "m2", -1).send();
+        settle("m1");
     }
 
     private static void end() throws Exception {
         delete("g");
-        new Beat("g", "m2", -1).send();
         new Beat("g", "m1", -1).send();
         delete("g");
         delete("nothing");

@@ -27,7 +27,7 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     killed(system, load, figures)
 }
 
-fn three(system: System, name: &str) -> Result<Nodes> {
+pub fn three(system: System, name: &str) -> Result<Nodes> {
     Nodes::make(system, name, Shape::Combined(3), Voters::Static)
 }
 
@@ -60,12 +60,7 @@ fn under_load(system: System, load: &Load, figures: &mut Figures) -> Result<()> 
     nodes.start_all()?;
     nodes.ready()?;
     thread::sleep(Duration::from_secs(5));
-    let target = Target {
-        bootstrap: nodes.bootstrap(),
-        pids: nodes.all.iter().filter_map(|node| node.pid()).collect(),
-        copies: COPIES as usize,
-        client: None,
-    };
+    let target = target(&nodes);
     figures.put("three nodes: RSS idle", "MiB", target.resident_mib()?);
     let mut plain = Figures::quiet();
     load.warm(&target)?;
@@ -81,6 +76,15 @@ fn under_load(system: System, load: &Load, figures: &mut Figures) -> Result<()> 
     }
     figures.put("three nodes: RSS after the load", "MiB", target.resident_mib()?);
     nodes.no_panic()
+}
+
+pub fn target(nodes: &Nodes) -> Target {
+    Target {
+        bootstrap: nodes.bootstrap(),
+        pids: nodes.all.iter().filter_map(|node| node.pid()).collect(),
+        copies: COPIES as usize,
+        client: None,
+    }
 }
 
 /// kill -9 of the leader of everything the Java producer writes, then of the active controller.

@@ -167,28 +167,6 @@ impl Load {
         Ok(())
     }
 
-    /// `kafka-share-consumer-perf-test`: a queue's members, each of whom acknowledges what it was given.
-    pub fn share(&self, target: &Target, topic: &str, records: u64, figures: &mut Figures) -> Result<()> {
-        let group = format!("shared-{topic}");
-        let earliest = ["--alter", "--entity-type", "groups", "--entity-name", &group, "--add-config"];
-        self.tool(target, "kafka-configs", &[&earliest[..], &["share.auto.offset.reset=earliest"]].concat())?;
-        let before = target.cpu_seconds()?;
-        let count = records.to_string();
-        let text = self.tool(
-            target,
-            "kafka-share-consumer-perf-test",
-            &["--topic", topic, "--group", &group, "--num-records", &count, "--timeout", "60000"],
-        )?;
-        let spent = target.cpu_seconds()? - before;
-        let row: Vec<&str> = text.lines().last().context("no row")?.split(',').map(str::trim).collect();
-        ensure!(row.len() > 5, "kafka-share-consumer-perf-test says: {text}");
-        let read: u64 = row[5].parse()?;
-        ensure!(read >= records, "{read} records of {records} were read");
-        figures.put("share group: rate", "records/s", row[4].parse()?);
-        figures.put("share group: broker CPU", "s per million", spent / records as f64 * 1e6);
-        Ok(())
-    }
-
     /// `kafka-e2e-latency`: one record at a time, from the producer through the node to the consumer.
     pub fn latency(&self, target: &Target, figures: &mut Figures) -> Result<()> {
         let topic = self.topic(target, 1)?;

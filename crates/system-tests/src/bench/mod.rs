@@ -6,10 +6,12 @@ mod cache;
 mod cluster;
 mod compaction;
 mod floor;
+mod groups;
 mod load;
 mod report;
 mod scale;
 mod security;
+mod share;
 mod still;
 mod tables;
 mod tools;
@@ -25,15 +27,26 @@ use report::{Figures, Report};
 pub use floor::serve as serve_floor;
 
 const USAGE: &str = "\
-usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|tools|scale] [--against apache|ottla] [--write]
+usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--write]
 
   --quick      a tenth of the records and partitions: shows that it runs, not what is true
   --only PART  one part of it
   --write      puts the figures into the tables of docs/RESULTS.md
 ";
 
-const PARTS: [&str; 10] =
-    ["start", "load", "floor", "partitions", "cluster", "compaction", "security", "share", "tools", "scale"];
+const PARTS: [&str; 11] = [
+    "start",
+    "load",
+    "floor",
+    "partitions",
+    "cluster",
+    "compaction",
+    "security",
+    "share",
+    "groups",
+    "tools",
+    "scale",
+];
 
 /// How much of everything.
 #[derive(Clone, Copy)]
@@ -74,10 +87,11 @@ pub fn run(words: &[&str]) -> Result<()> {
         bail!("lacking: {}", need.how());
     }
     let jars = peers::install()?;
-    if systems.contains(&System::Ottla) {
+    let wanted = |part: &str| only.is_none_or(|only| only == part);
+    // Share groups are read by members of ours on either side.
+    if systems.contains(&System::Ottla) || wanted("share") {
         server::build()?;
     }
-    let wanted = |part: &str| only.is_none_or(|only| only == part);
     let load = Load::new(jars, scale)?;
     let mut report = Report::default();
     let both = systems.len() == 2;
@@ -104,7 +118,10 @@ pub fn run(words: &[&str]) -> Result<()> {
             security::measure(system, &load, &mut figures)?;
         }
         if wanted("share") {
-            shared(system, &load, &mut figures)?;
+            share::measure(system, &load, &mut figures)?;
+        }
+        if wanted("groups") {
+            groups::measure(system, scale, &mut figures)?;
         }
         // Long: only where it is asked for.
         if only == Some("scale") {
@@ -125,21 +142,6 @@ pub fn run(words: &[&str]) -> Result<()> {
         tables::write(&report)?;
     }
     report.save(scale)
-}
-
-/// One topic, read by a share group.
-fn shared(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
-    let site = Site::fresh(&format!("bench-share-{system:?}").to_lowercase())?
-        .with("share.coordinator.state.topic.replication.factor", "1")
-        .with("share.coordinator.state.topic.min.isr", "1");
-    let server = Server::start(system, &site)?;
-    let target = Target::one(&server);
-    let mut nowhere = Figures::quiet();
-    let warm = load.produce(&target, 100, load.scale.warm / 3, "1", &mut nowhere)?;
-    load.share(&target, &warm, load.scale.warm / 3, &mut nowhere)?;
-    let topic = load.produce(&target, 100, load.scale.records / 3, "1", &mut nowhere)?;
-    load.share(&target, &topic, load.scale.records / 3, figures)?;
-    server.stop().map(drop)
 }
 
 /// Everything under load, on one node that stays up for all of it.

@@ -54,6 +54,8 @@ enum Goal {
 
 /// (beginning and end of the figure's name, goal)
 const GOALS: &[(&str, &str, Goal)] = &[
+    ("three nodes: share group: ", "rate", Goal::AtLeast(3.0)),
+    ("three nodes: share group: ", "CPU", Goal::AtMost(0.25)),
     ("three nodes: produce ", "CPU", Goal::AtMost(0.125)),
     ("three nodes: produce ", "rate", Goal::AtLeast(3.0)),
     ("three nodes: rdkafka_performance ", "CPU", Goal::AtMost(0.125)),
@@ -72,6 +74,9 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("TLS: ", "broker CPU", Goal::AtMost(0.25)),
     ("TLS: ", "new connections", Goal::AtLeast(5.0)),
     ("SCRAM", "logins", Goal::AtLeast(5.0)),
+    ("classic group: ", " record", Goal::AtMost(0.5)),
+    ("consumer group: ", " record", Goal::AtMost(0.5)),
+    ("share group: ", " record", Goal::AtMost(0.5)),
     ("share group: ", "rate", Goal::AtLeast(3.0)),
     ("share group: ", "CPU", Goal::AtMost(0.25)),
     ("kafka-con", "rate", Goal::AtLeast(2.0)),

@@ -13,10 +13,10 @@ const HEAD: &str = "| Figure | Apache Kafka | Ottla | Ratio |\n| --- | --- | ---
 fn table(figure: &str) -> &'static str {
     match figure {
         f if f.contains(" partitions on three nodes: ") => "scale",
+        f if f.contains(" group: ") => "groups",
         f if f.starts_with("three nodes: ") => "cluster",
         f if f.starts_with("compaction: ") => "compaction",
         f if f.starts_with("TLS") || f.starts_with("SCRAM") => "security",
-        f if f.starts_with("share group: ") => "groups",
         f if f.starts_with("kafka-") => "tools",
         _ => "node",
     }

@@ -14,6 +14,8 @@ use crate::process;
 
 pub const NAME: &str = "kcat";
 
+/// How long it may take for anything, beside other clients on a busy machine.
+const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS: usize = 200;
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
@@ -103,7 +105,7 @@ impl Kcat {
     }
 
     fn say(&self, arguments: &[&str]) -> Result<String> {
-        process::checked(self.command().args(arguments), Duration::from_secs(30))
+        process::checked(self.command().args(arguments), LIMIT)
     }
 
     /// Sends `lines`, one record each.
@@ -218,7 +220,7 @@ impl Kcat {
         self.produce("group", &["d".to_owned(), "e".to_owned()], &["-p", "1"])?;
         let start = Instant::now();
         while one.lines()? + two.lines()? < 5 {
-            ensure!(start.elapsed() < Duration::from_secs(20), "5 records within 20 s");
+            ensure!(start.elapsed() < LIMIT, "5 records within {} s", LIMIT.as_secs());
             thread::sleep(Duration::from_millis(20));
         }
         ensure!(two.lines()? == 2, "the second reads its partition, not {}", two.lines()?);
@@ -292,8 +294,8 @@ impl Member {
     fn until(&self, what: &str, enough: impl Fn(&[u32]) -> bool) -> Result<()> {
         let start = Instant::now();
         while !enough(&self.owned()?) {
-            if start.elapsed() > Duration::from_secs(20) {
-                bail!("{what} within 20 s; it says: {}", tail(&self.err));
+            if start.elapsed() > LIMIT {
+                bail!("{what} within {} s; it says: {}", LIMIT.as_secs(), tail(&self.err));
             }
             thread::sleep(Duration::from_millis(20));
         }
@@ -306,8 +308,8 @@ impl Member {
 
     fn leave(mut self) -> Result<()> {
         process::signal(self.child.id(), "TERM");
-        let ended = process::wait(&mut self.child, Duration::from_secs(20))?;
-        ensure!(ended.is_some(), "kcat is still there 20 s after SIGTERM");
+        let ended = process::wait(&mut self.child, LIMIT)?;
+        ensure!(ended.is_some(), "kcat is still there {} s after SIGTERM", LIMIT.as_secs());
         Ok(())
     }
 }

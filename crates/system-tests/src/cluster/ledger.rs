@@ -27,6 +27,9 @@ const PATIENCE: Duration = Duration::from_secs(180);
 const ANSWER: Duration = Duration::from_secs(3);
 /// How long a writer that was asked to end still tries the record at hand.
 const STOPPING: Duration = Duration::from_secs(10);
+/// How long everything that was acknowledged may take to be shown: who leads since a moment ago shows the last records when its
+/// followers have confirmed them. What is lost stays lost.
+const SHOWN: Duration = Duration::from_secs(20);
 /// Between two records of one writer: a full speed race would hide nothing, but fill the disk.
 const PACE: Duration = Duration::from_millis(2);
 /// NOT_ENOUGH_REPLICAS_AFTER_APPEND and its like, and leaders that moved: the same record again.
@@ -117,6 +120,16 @@ impl Ledger {
                 book.with_context(|| format!("the writer of partition {partition}"))?,
             );
         }
+        let start = Instant::now();
+        loop {
+            match self.read_back(nodes, &books) {
+                Err(_) if start.elapsed() < SHOWN => thread::sleep(Duration::from_millis(200)),
+                verdict => return verdict,
+            }
+        }
+    }
+
+    fn read_back(&self, nodes: &Nodes, books: &BTreeMap<i32, Book>) -> Result<Verdict> {
         let kcat = Need::Kcat.find().with_context(|| format!("lacking: {}", Need::Kcat.how()))?;
         let mut command = Command::new(kcat);
         command.args(["-b", &nodes.bootstrap(), "-C", "-e", "-q", "-o", "beginning", "-t", &self.topic]);
@@ -130,7 +143,7 @@ impl Ledger {
             read.entry(partition).or_default().push((offset, words.collect::<Vec<_>>().join(" ")));
         }
         let mut verdict = Verdict { records: 0, silence: Duration::ZERO };
-        for (partition, book) in &books {
+        for (partition, book) in books {
             judge(*partition, book, read.get(partition).map_or(&[][..], Vec::as_slice))?;
             verdict.records += book.offsets.len();
             verdict.silence = verdict.silence.max(book.silence);

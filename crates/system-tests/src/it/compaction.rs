@@ -14,6 +14,7 @@ use super::{LIMIT, no_panic};
 use crate::frame::{self, Bytes};
 use crate::machine::Need;
 use crate::process;
+use crate::programs::until;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
@@ -127,14 +128,20 @@ fn both(system: System, site: &Site) -> Result<()> {
 
 /// Offsets are written to segments of 100 MiB, which would be full after a week of this.
 fn commits(site: &Site) -> Result<()> {
-    wire::coordinator(site.port, "steady")?;
+    until("a coordinator", LIMIT, || wire::coordinator(site.port, "steady").map(|_| true))?;
     let mut stream = frame::connect(site.port, LIMIT)?;
-    for offset in 0..25_000 {
+    let mut commit = |offset: i64| -> Result<bool> {
         // Version 2: group, generation, member, retention, topics (name, partitions (index, offset, metadata)).
         let body = Bytes::new().string("steady").i32(-1).string("").i64(-1).i32(1).string(TABLE);
         let body = body.i32(1).i32(0).i64(offset).string("what a program notes");
         let answer = frame::ask(&mut stream, &frame::request(OFFSET_COMMIT, 2, 24, false, body), 24)?;
         ensure!(answer.ends_with(&[0, 0]), "OffsetCommit {offset}: {answer:?}");
+        Ok(true)
+    };
+    // The coordinator may still read its topic.
+    until("a commit that is taken", LIMIT, || commit(0))?;
+    for offset in 1..25_000 {
+        commit(offset)?;
     }
     let dir = site.data().join("__consumer_offsets-0");
     let started = Instant::now();
@@ -177,6 +184,7 @@ fn corrupt(site: &Site, server: &mut Server) -> Result<()> {
         ensure!(started.elapsed() < LIMIT, "doctor says:\n{said}");
         std::thread::sleep(Duration::from_millis(100));
     }
+    let started = Instant::now();
     write(site, "whole", "none", &filler(4))?;
     while records(site, "whole")?.len() > 2 * SEGMENT_BYTES as usize / 1_000 {
         ensure!(started.elapsed() < LIMIT, "the other log is not compacted");

@@ -77,7 +77,7 @@ fn console(system: System) -> Result<()> {
         "--consumer-property",
         "group.protocol=consumer",
     ];
-    let mut consumer = peers::tool(&peers::install()?, "kafka-console-consumer")?;
+    let mut consumer = peers::quick_tool(&peers::install()?, "kafka-console-consumer")?;
     let mut consumer = Program::start(&site.dir, "console-consumer", {
         consumer.args(words);
         consumer
@@ -87,6 +87,12 @@ fn console(system: System) -> Result<()> {
         // It also says that an option of its own is an old one.
         let read: BTreeSet<u32> = consumer.said().lines().filter_map(|line| line.parse().ok()).collect();
         Ok(read.len() == 300)
+    })?;
+    // What it was assigned it may read before it has told so.
+    programs::until("stable", LIMIT, || {
+        let mut state = System::Ottla.program("kafka-consumer-groups")?;
+        state.args(["--bootstrap-server", &bootstrap, "--describe", "--state", "--group", GROUP]);
+        Ok(process::checked(&mut state, LIMIT)?.contains("Stable"))
     })?;
     let mut shown = Vec::new();
     for what in

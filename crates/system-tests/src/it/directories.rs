@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
 use super::cluster::wire;
-use super::{Background, batch, config, good, no_panic, refused, scratch, script};
+use super::{Background, LIMIT, batch, config, good, no_panic, refused, scratch, script};
 use crate::machine;
 use crate::process;
+use crate::programs::until;
 use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
 
@@ -82,21 +83,24 @@ impl JbodNode {
     }
 
     fn until_all_lead(&self) -> Result<()> {
-        let start = Instant::now();
-        while !wire::view(self.port)?.partitions.values().all(|p| p.leader == 1) {
-            ensure!(start.elapsed() < Duration::from_secs(20), "all have a leader again");
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(())
+        self.until_led(|_, _| 1)
+    }
+
+    /// Until each partition has its leader, or none (-1).
+    fn until_led(&self, leader: impl Fn(&str, i32) -> i32) -> Result<()> {
+        until("led as it should be", LIMIT, || {
+            for ((topic, partition), known) in wire::view(self.port)?.partitions {
+                let right = known.leader == leader(&topic, partition);
+                ensure!(right, "{topic}-{partition} is led by {}", known.leader);
+            }
+            Ok(true)
+        })
     }
 
     /// Whether exactly the partitions that lie in `gone` are not served, and none of them was made anew elsewhere. The
     /// others take a record at `offset`.
     fn serves_without(&self, gone: &str, spread: &BTreeMap<i32, &str>, offset: i64) -> Result<()> {
-        for ((topic, partition), known) in wire::view(self.port)?.partitions {
-            let leader = if topic == TOPIC && spread[&partition] == gone { -1 } else { 1 };
-            ensure!(known.leader == leader, "{topic}-{partition} is led by {}", known.leader);
-        }
+        self.until_led(|topic, partition| if topic == TOPIC && spread[&partition] == gone { -1 } else { 1 })?;
         for (partition, answer) in self.produce()? {
             match spread[&partition] == gone {
                 true => ensure!(answer.0 == STORAGE_ERROR, "partition {partition}: {answer:?}"),
@@ -164,6 +168,17 @@ fn lost() -> Result<()> {
     refused(script("kafka-server-start.sh").arg(&place.file), &[&said])
 }
 
+/// Whether a partition of `topic` is on its way into a directory: its copy there has records.
+pub(super) fn is_growing(dir: &Path, topic: &str) -> bool {
+    let is_copy = |name: &str| name.starts_with(&format!("{topic}-")) && name.ends_with("-future");
+    let copies = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut copies = copies.filter(|entry| is_copy(&entry.file_name().to_string_lossy()));
+    let has_records = |file: fs::DirEntry| {
+        file.path().extension().is_some_and(|it| it == "log") && file.metadata().is_ok_and(|it| it.len() > 0)
+    };
+    copies.any(|copy| fs::read_dir(copy.path()).into_iter().flatten().flatten().any(has_records))
+}
+
 /// The node is killed in the middle of the move, and goes on with it by itself.
 fn moved() -> Result<()> {
     let place = JbodNode::make("directories-moved", &[])?;
@@ -188,7 +203,7 @@ fn moved() -> Result<()> {
         good(&mut command)
     };
     reassign(&["--execute", "--replica-alter-log-dirs-throttle", "1000000"])?;
-    std::thread::sleep(Duration::from_secs(2));
+    until("on its way", LIMIT, || Ok(is_growing(&place.dir.join(to), TOPIC)))?;
     let told = reassign(&["--verify", "--preserve-throttles"])?;
     ensure!(told.contains("is still in progress"), "{told}");
     // SIGKILL.
@@ -208,15 +223,16 @@ fn moved() -> Result<()> {
         "1",
     ]);
     good(unthrottled.args(["--delete-config", "replica.alter.log.dirs.io.max.bytes.per.second"]))?;
-    let start = Instant::now();
-    while place.dir.join(from).join(format!("{TOPIC}-0")).is_dir() {
-        ensure!(start.elapsed() < Duration::from_secs(30), "it lies in {to} after 30 s");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    ensure!(place.spread()[&0] == to, "it lies in {:?}", place.spread()[&0]);
+    until("in its new directory, and nowhere else", LIMIT, || {
+        let lies = |name: &str| place.dir.join(name).join(format!("{TOPIC}-0")).is_dir();
+        Ok(lies(to) && !lies(from))
+    })?;
     ensure!(batch::produce(place.port, TOPIC, &big)? == (0, 21), "a record behind the others");
-    let told = reassign(&["--verify"])?;
-    ensure!(told.contains("completed successfully"), "{told}");
+    until("told to be there", LIMIT, || {
+        let told = reassign(&["--verify"])?;
+        ensure!(told.contains("completed successfully"), "{told}");
+        Ok(true)
+    })?;
     no_panic(&node.end("TERM")?)?;
     let node = place.start("third", &[])?;
     ensure!(batch::end_offset(place.port, TOPIC)? == 22 && place.spread()[&0] == to, "it is where it was");

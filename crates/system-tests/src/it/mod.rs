@@ -47,8 +47,8 @@ use crate::tally::Tally;
 
 pub use seeds::relay;
 
-/// How long one of our commands may take.
-const LIMIT: Duration = Duration::from_secs(20);
+/// How long one of our commands may take, or what follows from it, on a machine that builds something beside.
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// What single checks need beside cargo; the rest of the judge does without.
 pub const NEEDS: &[Need] =
@@ -104,12 +104,6 @@ const CLUSTERS: &[OfNodes] = &[
     OfNodes { name: "quotas", run: quotas::run, always: true, needs: quotas::NEEDS },
     OfNodes { name: "logins", run: logins::run, always: true, needs: logins::NEEDS },
     OfNodes {
-        name: "compaction-registry",
-        run: compacted::registry,
-        always: true,
-        needs: compacted::REGISTRY_NEEDS,
-    },
-    OfNodes {
         name: "consumer-groups",
         run: consumer_groups::run,
         always: true,
@@ -140,6 +134,7 @@ const CLUSTERS: &[OfNodes] = &[
         needs: cluster::transactions::NEEDS,
     },
     on_demand("cases", cases::run, cases::NEEDS),
+    on_demand("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
     on_demand("cluster-history", cluster::history::run, &[]),
     on_demand("cluster-networks", cluster::networks::run, cluster::networks::NEEDS),
     on_demand("cluster-standalone", cluster::standalone::run, cluster::standalone::NEEDS),

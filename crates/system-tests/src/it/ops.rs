@@ -11,12 +11,11 @@ use serde_json::Value;
 use super::batch::{self, Batch, record};
 use super::batches::of_zeros;
 use super::cluster::nodes::{Nodes, Shape, Voters};
-use super::grpc;
+use super::{LIMIT, grpc};
 use crate::server::{Server, Site, System, resident_mib};
 use crate::tally::Tally;
 use crate::{frame, machine, process};
 
-const LIMIT: Duration = Duration::from_secs(20);
 /// What must be shown as it is, and never become a part of the page.
 const MARKUP: &str = "<script>alert(1)</script>";
 
@@ -215,7 +214,7 @@ fn drawn(port: u16) -> Result<()> {
             "--virtual-time-budget=8000",
             "--dump-dom",
         ]);
-        process::checked(command.arg(format!("http://localhost:{port}/#/topics/letters/{place}")), LIMIT * 3)
+        process::checked(command.arg(format!("http://localhost:{port}/#/topics/letters/{place}")), LIMIT * 2)
     };
     let page = look("messages")?;
     ensure!(
@@ -322,19 +321,24 @@ fn waiting() -> Result<()> {
     ensure!(overview["error"].as_str().is_some_and(|error| error.contains("Waiting for")), "{overview}");
     nodes.start(2)?;
     nodes.ready()?;
-    while get(port, "/readyz")?.status != 200 {
-        ensure!(start.elapsed() < LIMIT * 2, "never ready: {}", get(port, "/readyz")?.body);
+    let start = Instant::now();
+    loop {
+        let answer = get(port, "/readyz")?;
+        if answer.status == 200 && !answer.body.contains("Waiting") {
+            break;
+        }
+        ensure!(start.elapsed() < LIMIT, "never ready, or it waits still: {}", answer.body);
         std::thread::sleep(Duration::from_millis(20));
     }
-    ensure!(!get(port, "/readyz")?.body.contains("Waiting"), "it waits for nothing any more");
     nodes.kill(2)?;
+    let start = Instant::now();
     loop {
         let answer = get(port, "/readyz")?;
         ensure!(answer.status == 200, "a broker serves what it leads: {}", answer.body);
         if answer.body.contains(&format!("note: {waits}")) {
             break;
         }
-        ensure!(start.elapsed() < LIMIT * 2, "the lost quorum is not told: {}", answer.body);
+        ensure!(start.elapsed() < LIMIT, "the lost quorum is not told: {}", answer.body);
         std::thread::sleep(Duration::from_millis(20));
     }
     let overview = get(port, "/api/overview")?.json()?;

@@ -24,6 +24,8 @@ const RECORDS: usize = 4_000;
 const RECORD_BYTES: usize = 1_000;
 /// Bytes a second.
 const RATE: usize = 250_000;
+/// As long as the quota makes all records take.
+const WANTED_SECONDS: f64 = (RECORDS * RECORD_BYTES) as f64 / RATE as f64;
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
 pub fn run(tally: &mut Tally, system: System) {
@@ -84,8 +86,8 @@ fn limits(tally: &mut Tally, system: System) -> Result<()> {
     tally.check(&format!("{name}: without the quotas nobody is held back"), || {
         node.alter(&USER, "--delete-config", "producer_byte_rate")?;
         node.alter(&client("kcat"), "--delete-config", "producer_byte_rate")?;
-        let seconds = node.kcat_produces("kcat")?;
-        ensure!(seconds < 2.0, "it took {seconds:.1} s");
+        let (seconds, held_back) = (node.kcat_produces("kcat")?, WANTED_SECONDS);
+        ensure!(seconds < held_back / 4.0, "it took {seconds:.1} s, with the quota {held_back:.1} s");
         Ok(())
     });
     tally.check(&format!("{name}: who has made too many partitions waits"), || node.mutations());
@@ -120,7 +122,7 @@ impl Limited {
 
     /// All records take as long as the quota says, within some tenths: ten seconds' worth passes at once, and is waited for.
     fn holds(&self, client: &str, seconds: f64) -> Result<()> {
-        let wanted = (RECORDS * RECORD_BYTES) as f64 / RATE as f64;
+        let wanted = WANTED_SECONDS;
         println!("   {}, {client}: {seconds:.1} s, {wanted:.1} wanted", self.system.name());
         ensure!(
             (wanted * 0.65..wanted * 1.35).contains(&seconds),

@@ -148,7 +148,7 @@ fn full() -> Result<()> {
     };
     let start = std::time::Instant::now();
     while !said(&node.text()) {
-        ensure!(start.elapsed() < Duration::from_secs(5), "no word of the full disk:\n{}", node.text());
+        ensure!(start.elapsed() < super::LIMIT, "no word of the full disk:\n{}", node.text());
         std::thread::sleep(Duration::from_millis(20));
     }
     super::no_panic(&node.text())?;

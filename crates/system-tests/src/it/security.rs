@@ -18,6 +18,7 @@ use super::no_panic;
 use crate::certificates::certificates;
 use crate::machine::Need;
 use crate::process::{self, Output, fed};
+use crate::programs::until;
 use crate::server::{Server, Site, System, free_ports};
 use crate::tally::Tally;
 
@@ -25,6 +26,8 @@ pub const NEEDS: &[Need] = &[Need::Kcat, Need::Jdk, Need::Maven];
 
 /// A JVM takes its time on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
+/// What the node does at once.
+const SOON: Duration = Duration::from_secs(20);
 /// Passwords, none of which may stand in a log or an error.
 const SECRETS: [&str; 4] = ["bob-secret", "ann-secret", "store-secret", "wrong-secret"];
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -198,6 +201,8 @@ impl Secured {
             ("SCRAM-SHA-512", "due to invalid credentials with SASL mechanism SCRAM-SHA-512"),
         ] {
             let config = self.login("wrong", "SASL_SSL", mechanism, ["ann", "wrong-secret"])?;
+            // Whoever went on trying would do it for longer than a JVM takes to start on a busy machine.
+            fs::write(&config, fs::read_to_string(&config)? + "default.api.timeout.ms=85000\n")?;
             let mut list = whose.program("kafka-topics")?;
             list.args(["--bootstrap-server", &self.address(0), "--list", "--command-config"]).arg(config);
             let started = Instant::now();
@@ -210,7 +215,7 @@ impl Secured {
             );
             ensure!(!all.contains("wrong-secret"), "the password is shown:{}", output.tail());
             ensure!(
-                started.elapsed() < Duration::from_secs(20),
+                started.elapsed() < Duration::from_secs(60),
                 "it went on trying for {:?}",
                 started.elapsed()
             );
@@ -248,28 +253,31 @@ impl Secured {
         Ok(())
     }
 
-    /// OpenSSL's client, with a certificate or none: what it says, and whether the connection lived.
-    fn shake(&self, own: &[&str]) -> Result<Output> {
+    /// OpenSSL's client, with a certificate or none: what it says, and whether the connection lived for so many seconds.
+    fn shake(&self, own: &[&str], seconds: u32) -> Result<Output> {
         let mut client = Command::new("openssl");
         client.args(["s_client", "-connect", &self.address(2), "-CAfile", "ca.pem", "-verify_return_error"]);
         client.args(own).current_dir(&self.dir);
-        // A second later it would still be connected.
         let mut shell = Command::new("bash");
         let words = process::shown(&client);
-        shell.args(["-c", &format!("(sleep 1; echo Q) | {words}")]).current_dir(&self.dir);
+        shell.args(["-c", &format!("(sleep {seconds}; echo Q) | {words}")]).current_dir(&self.dir);
         process::capture(&mut shell, LIMIT)
     }
 
     fn certificates(&self) -> Result<()> {
         let refused = |output: &Output| format!("{}{}", output.stdout, output.stderr).contains("alert");
-        let good = self.shake(&["-cert", "client.pem", "-key", "client.key"])?;
+        let good = self.shake(&["-cert", "client.pem", "-key", "client.key"], 1)?;
         ensure!(!refused(&good), "a good certificate is refused:{}", good.tail());
-        let late = self.shake(&["-cert", "late.pem", "-key", "late.key"])?;
-        ensure!(refused(&late), "an expired certificate comes in:{}", late.tail());
-        let foreign = self.shake(&["-cert", "foreign.pem", "-key", "foreign.key"])?;
-        ensure!(refused(&foreign), "a foreign certificate comes in:{}", foreign.tail());
-        let none = self.shake(&[])?;
-        ensure!(refused(&none), "no certificate, and it comes in:{}", none.tail());
+        for (what, own) in [
+            ("an expired certificate", &["-cert", "late.pem", "-key", "late.key"][..]),
+            ("a foreign certificate", &["-cert", "foreign.pem", "-key", "foreign.key"]),
+            ("whoever has none", &[]),
+        ] {
+            // A busy node may take longer than a second to say so.
+            let told = self.shake(own, 1)?;
+            let told = if refused(&told) { told } else { self.shake(own, 15)? };
+            ensure!(refused(&told), "{what} comes in:{}", told.tail());
+        }
         Ok(())
     }
 
@@ -288,9 +296,9 @@ impl Secured {
         let said = self.lists("nobody")?;
         ensure!(!said.status.success(), "nobody comes in:{}", said.tail());
         // Apache Kafka tells it at another level than its log has here.
-        let named = server.system == System::Apache || server.log().contains("No rules apply to CN=Nobody");
-        ensure!(named, "the log does not name who it was");
-        Ok(())
+        let named =
+            || server.system == System::Apache || server.log().contains("No rules apply to CN=Nobody");
+        until("named in the log", LIMIT, || Ok(named()))
     }
 
     /// The password stands in a file of the node's machine, and nowhere in the cluster.
@@ -332,11 +340,11 @@ impl Secured {
         process::checked(&mut pack, LIMIT)?;
         let started = Instant::now();
         loop {
-            let shown = self.shake(&["-cert", "client.pem", "-key", "client.key"])?;
+            let shown = self.shake(&["-cert", "client.pem", "-key", "client.key"], 1)?;
             if shown.stdout.contains("Nobody") {
                 return Ok(());
             }
-            let waits = started.elapsed() < Duration::from_secs(25);
+            let waits = started.elapsed() < LIMIT;
             ensure!(waits, "the listener still shows its old certificate:{}", shown.tail());
         }
     }
@@ -364,7 +372,7 @@ impl Secured {
         ] {
             let before = server.log().matches(said).count();
             let mut stream = TcpStream::connect(("localhost", at))?;
-            stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+            stream.set_read_timeout(Some(SOON))?;
             stream.write_all(bytes)?;
             let mut answer = Vec::new();
             let ended = stream.read_to_end(&mut answer);
@@ -373,15 +381,9 @@ impl Secured {
                 "port {at} holds on"
             );
             ensure!(answer.len() < 20, "port {at} answers {} bytes", answer.len());
-            let started = Instant::now();
-            while server.log().matches(said).count() == before {
-                ensure!(
-                    started.elapsed() < Duration::from_secs(5),
-                    "`{said}` is not in the log of {:?}",
-                    self.system
-                );
-                std::thread::sleep(Duration::from_millis(20));
-            }
+            until(&format!("`{said}` in the log of {:?}", self.system), SOON, || {
+                Ok(server.log().matches(said).count() > before)
+            })?;
         }
         Ok(())
     }

@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
-use super::transcript::Script;
+use super::transcript::{self, Script};
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
 use crate::machine::Need;
@@ -24,16 +25,25 @@ pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 const TOPIC: &str = "orders";
 const GROUP: &str = "workers";
 const PARTITIONS: i32 = 3;
+/// As the share coordinators write down what became of a record.
+const ACKNOWLEDGED: i64 = 2;
+const ARCHIVING: i64 = 3;
+const ARCHIVED: i64 = 4;
 const LIMIT: Duration = Duration::from_secs(180);
 /// Members hold records for this time, and are missed after it.
 const SHORT: [(&str, &str); 6] = [
     ("group.share.min.record.lock.duration.ms", "1000"),
-    ("group.share.record.lock.duration.ms", "2000"),
+    ("group.share.record.lock.duration.ms", "6000"),
     ("group.share.min.session.timeout.ms", "4000"),
     ("group.share.session.timeout.ms", "4000"),
     ("group.share.min.heartbeat.interval.ms", "500"),
     ("group.share.heartbeat.interval.ms", "500"),
 ];
+
+/// On a busy machine a member may have a record for seconds before it can say anything of it. What it has for too long others
+/// get, too, and what comes back so often is given up: neither is to happen where nodes are killed.
+const PATIENT: [(&str, &str); 2] =
+    [("group.share.record.lock.duration.ms", "20000"), ("group.share.delivery.count.limit", "10")];
 
 const SCRIPT: Script = Script {
     class: "Shares",
@@ -151,9 +161,9 @@ fn earliest(bootstrap: &str, group: &str) -> Result<()> {
 
 fn kills(system: System) -> Result<()> {
     let java = Java::of("groups", "Shares")?;
-    let shape = Shape::Combined(3);
+    let (shape, settings) = (Shape::Combined(3), [&SHORT[..], &PATIENT].concat());
     let mut nodes =
-        Nodes::of_kinds(&[system], HEAP_OF_SERVER, "share-groups-kills", shape, Voters::Static, &SHORT)?;
+        Nodes::of_kinds(&[system], HEAP_OF_SERVER, "share-groups-kills", shape, Voters::Static, &settings)?;
     nodes.start_all()?;
     nodes.ready()?;
     let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
@@ -186,12 +196,25 @@ fn kills(system: System) -> Result<()> {
     producer.works()?;
     producer.end()?;
     let written = programs::read_all(&bootstrap, TOPIC)?;
-    let places: BTreeSet<(i32, i64)> = written.values().flatten().copied().collect();
+    let places: BTreeSet<Place> = written.values().flatten().copied().collect();
     programs::until("done with everything", LIMIT, || {
-        let done: BTreeSet<(i32, i64)> =
-            members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
-        let lacking = places.difference(&done).count();
-        ensure!(lacking == 0, "{lacking} of {} records were acknowledged by nobody", places.len());
+        let done: BTreeSet<Place> = members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
+        let unheard = &places - &done;
+        if unheard.is_empty() {
+            return Ok(true);
+        }
+        // Whoever is killed, or loses its node, may not learn what counts all the same.
+        let stored = Stored::read(&dir)?;
+        let lacking = &unheard - &stored.acknowledged;
+        let mut reasons: BTreeMap<String, usize> = BTreeMap::new();
+        lacking.iter().for_each(|place| *reasons.entry(stored.why(place)).or_default() += 1);
+        ensure!(
+            lacking.is_empty(),
+            "{} of {} records were acknowledged by nobody, the first one is {:?}: {reasons:?}",
+            lacking.len(),
+            places.len(),
+            lacking.first()
+        );
         Ok(true)
     })?;
     for member in &mut members {
@@ -199,7 +222,7 @@ fn kills(system: System) -> Result<()> {
             program.end(false)?;
         }
     }
-    let mut ended: BTreeMap<(i32, i64), i64> = BTreeMap::new();
+    let mut ended: BTreeMap<Place, i64> = BTreeMap::new();
     for (place, at) in members.iter().flat_map(Member::acknowledged) {
         ensure!(ended.insert(place, at).is_none(), "{place:?} was acknowledged twice");
     }
@@ -212,6 +235,70 @@ fn kills(system: System) -> Result<()> {
     }
     println!("      {} records, {again} handed out again; nodes {killed:?} were killed", places.len());
     nodes.no_panic()
+}
+
+/// A partition and an offset.
+type Place = (i32, i64);
+
+/// What the share coordinators have written down of the group's records.
+#[derive(Debug, Default, PartialEq)]
+struct Stored {
+    acknowledged: BTreeSet<Place>,
+    /// Nobody gets them any more; how often they were handed out.
+    given_up: BTreeMap<Place, i64>,
+    /// Where the group goes on in each partition.
+    starts: BTreeMap<i32, i64>,
+}
+
+impl Stored {
+    /// Reads the logs of all nodes.
+    fn read(dir: &Path) -> Result<Stored> {
+        let mut logs = Vec::new();
+        for node in fs::read_dir(dir)?.flatten() {
+            for partition in fs::read_dir(node.path().join("data")).into_iter().flatten().flatten() {
+                if partition.file_name().to_string_lossy().starts_with("__share_group_state-") {
+                    logs.push(partition.path().join("00000000000000000000.log").display().to_string());
+                }
+            }
+        }
+        let words = ["--share-group-state-decoder", "--files", &logs.join(",")];
+        Stored::of(&programs::tool("kafka-dump-log", &words)?)
+    }
+
+    /// Of what `kafka-dump-log` says.
+    fn of(dumped: &str) -> Result<Stored> {
+        let mut stored = Stored::default();
+        for (key, payload) in dumped.lines().filter_map(transcript::record) {
+            let (key, payload): (Value, Value) = (serde_json::from_str(key)?, serde_json::from_str(payload)?);
+            let partition = key["data"]["partition"].as_i64().context("a partition")? as i32;
+            let number = |of: &Value, name: &str| of[name].as_i64().unwrap_or(-1);
+            let start = stored.starts.entry(partition).or_insert(-1);
+            *start = number(&payload["data"], "startOffset").max(*start);
+            for batch in payload["data"]["stateBatches"].as_array().into_iter().flatten() {
+                let offsets = number(batch, "firstOffset")..=number(batch, "lastOffset");
+                let places = offsets.map(|offset| (partition, offset));
+                match number(batch, "deliveryState") {
+                    ACKNOWLEDGED => stored.acknowledged.extend(places),
+                    ARCHIVING | ARCHIVED => {
+                        let deliveries = number(batch, "deliveryCount");
+                        stored.given_up.extend(places.map(|place| (place, deliveries)));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(stored)
+    }
+
+    /// Why nobody is done with a record that is not acknowledged.
+    fn why(&self, place: &Place) -> String {
+        let start = self.starts.get(&place.0).copied().unwrap_or(-1);
+        match self.given_up.get(place) {
+            Some(deliveries) => format!("given up after {deliveries} deliveries"),
+            None if place.1 < start => "lost: the group has passed them over".to_owned(),
+            None => "waiting for a member".to_owned(),
+        }
+    }
 }
 
 struct Member {
@@ -229,19 +316,19 @@ impl Member {
     }
 
     /// The places of records that it was given, when, and how often they had been handed out by then.
-    fn given(&self) -> Vec<((i32, i64), i64, i64)> {
+    fn given(&self) -> Vec<(Place, i64, i64)> {
         self.lines("G").into_iter().map(|it| ((it[1] as i32, it[2]), it[0], it[3])).collect()
     }
 
     /// The places of records whose acknowledgement counts, and since when.
-    fn acknowledged(&self) -> Vec<((i32, i64), i64)> {
+    fn acknowledged(&self) -> Vec<(Place, i64)> {
         self.lines("A").into_iter().map(|it| ((it[1] as i32, it[2]), it[0])).collect()
     }
 }
 
 /// The living members are done with records of every partition that they were not done with before.
 fn go_on(members: &mut [Member]) -> Result<()> {
-    let before: BTreeSet<(i32, i64)> = members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
+    let before: BTreeSet<Place> = members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
     programs::until("done with more of each partition", LIMIT, || {
         for program in members.iter_mut().filter_map(|member| member.program.as_mut()) {
             program.works()?;
@@ -251,4 +338,30 @@ fn go_on(members: &mut [Member]) -> Result<()> {
         ensure!(partitions.len() == PARTITIONS as usize, "only of {partitions:?}");
         Ok(true)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_was_lost_is_told_from_who_was_given_up() {
+        let line = |start: i64, batches: &str| {
+            let key = r#"{"type":"1","data":{"groupId":"g","topicId":"t","partition":2}}"#;
+            let payload =
+                format!(r#"{{"version":"0","data":{{"startOffset":{start},"stateBatches":[{batches}]}}}}"#);
+            format!("| offset: 3 key: {key} payload: {payload}\n")
+        };
+        let batch = |first: i64, last: i64, state: i64| {
+            format!(
+                r#"{{"firstOffset":{first},"lastOffset":{last},"deliveryState":{state},"deliveryCount":5}}"#
+            )
+        };
+        let dumped = line(0, &batch(0, 1, 2)) + &line(4, &batch(4, 5, 4)) + &line(0, &batch(6, 6, 0));
+        let stored = Stored::of(&dumped).expect("a dump");
+        assert_eq!(stored.acknowledged, [(2, 0), (2, 1)].into());
+        assert!(stored.why(&(2, 3)).starts_with("lost"), "below the start, and nobody was done with it");
+        assert_eq!(stored.why(&(2, 5)), "given up after 5 deliveries");
+        assert_eq!(stored.why(&(2, 6)), "waiting for a member");
+    }
 }

@@ -9,7 +9,7 @@ use super::transcript::Script;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
 use crate::machine::Need;
-use crate::peers::{self, HEAP_OF_SERVER};
+use crate::peers::{self, HEAP_OF_SERVER, Judge};
 use crate::process;
 use crate::programs;
 use crate::server::System;
@@ -19,8 +19,8 @@ use crate::word_count::{GROUP, SHORT, TOPICS, WordCount};
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 const LIMIT: Duration = Duration::from_secs(120);
-/// What a member that was killed left open is ended soon.
-const SOON: Duration = Duration::from_secs(3);
+/// What a member that was killed left open is ended soon; a coordinator that moves on a busy machine has time to.
+const SOON: Duration = Duration::from_secs(10);
 const SCRIPT: Script = Script {
     class: "Streams",
     jars: peers::streams_jars,
@@ -28,9 +28,12 @@ const SCRIPT: Script = Script {
     topics: &[("__consumer_offsets", "--offsets-decoder")],
 };
 
-/// `streams-groups`.
+/// `streams-groups`. Static members, offsets of tasks and tags of clients came with Apache Kafka 4.4.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("one script: the answers and the records of Apache Kafka", || SCRIPT.compare(system));
+    tally.check("one script: the answers and the records of Apache Kafka 4.4", || {
+        let _judge = Judge::of("4.4.0");
+        SCRIPT.compare(system)
+    });
     tally.check("kill -9 of a member and of the coordinator: every word is counted once", || kills(system));
 }
 

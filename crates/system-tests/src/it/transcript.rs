@@ -54,8 +54,10 @@ impl Script {
     }
 
     fn start(&self, system: System, name: &str) -> Result<(Site, Server)> {
-        let site = Site::fresh(&format!("{}-{name}", self.class.to_lowercase()))?;
+        let site = Site::fresh(&format!("{}-{name}", self.class.to_lowercase()))?.brief();
         let site = self.settings.iter().fold(site, |site, (key, value)| site.with(key, *value));
+        // By itself ours tells a member that waits another interval.
+        let site = site.with("ottla.early.heartbeat.enable", "false");
         let server = Server::start(system, &site)?;
         Ok((site, server))
     }
@@ -77,7 +79,7 @@ impl Script {
         let mut records = Vec::new();
         for (topic, decoder) in self.topics {
             let log = site.data().join(format!("{topic}-0/00000000000000000000.log"));
-            let mut tool = peers::tool(release, "kafka-dump-log")?;
+            let mut tool = peers::quick_tool(release, "kafka-dump-log")?;
             tool.args([decoder, "--files"]).arg(log);
             let dumped = process::checked(&mut tool, LIMIT)?;
             fs::write(site.dir.join(format!("{topic}.dump")), &dumped)?;
@@ -98,7 +100,7 @@ fn same(what: &str, theirs: &[String], ours: &[String]) -> Result<()> {
 }
 
 /// Key and value of a line of `kafka-dump-log`.
-fn record(line: &str) -> Option<(&str, &str)> {
+pub fn record(line: &str) -> Option<(&str, &str)> {
     line.strip_prefix("| offset: ")?;
     line.split_once(" key: ")?.1.split_once(" payload: ")
 }

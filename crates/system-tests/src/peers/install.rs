@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -19,7 +20,27 @@ pub fn newer() -> Option<String> {
 }
 
 fn version() -> String {
-    std::env::var("KAFKA_VERSION").unwrap_or_else(|_| VERSION.to_owned())
+    let chosen = CHOSEN.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(VERSION);
+    std::env::var("KAFKA_VERSION").unwrap_or_else(|_| chosen.to_owned())
+}
+
+/// The release that judges just now, where that is not [`VERSION`].
+static CHOSEN: Mutex<Option<&'static str>> = Mutex::new(None);
+
+/// Another release judges until it is dropped.
+pub struct Judge(());
+
+impl Judge {
+    pub fn of(version: &'static str) -> Judge {
+        *CHOSEN.lock().unwrap_or_else(PoisonError::into_inner) = Some(version);
+        Judge(())
+    }
+}
+
+impl Drop for Judge {
+    fn drop(&mut self) {
+        *CHOSEN.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
 }
 
 /// A directory of jars and the JDK that runs them.
@@ -62,7 +83,11 @@ pub fn program_jars() -> Result<Jars> {
 
 /// Kafka Streams alone, of [`VERSION`].
 pub fn streams_jars() -> Result<Jars> {
-    let version = version();
+    streams_jars_of(&version())
+}
+
+/// The same of another release.
+pub fn streams_jars_of(version: &str) -> Result<Jars> {
     fetch("streams/pom.xml", &format!("streams-{version}"), &[format!("-Dkafka.version={version}")])
 }
 

@@ -11,9 +11,10 @@ use std::process::Command;
 use anyhow::{Result, bail};
 
 pub use install::{
-    Jars, VERSION, client_jars, install, install_release, newer, program_jars, registry, streams_jars, tester,
+    Jars, Judge, VERSION, client_jars, install, install_release, newer, program_jars, registry, streams_jars,
+    streams_jars_of, tester,
 };
-pub use tool::{HEAP_OF_SERVER, class, java, tool};
+pub use tool::{HEAP_OF_SERVER, class, java, quick_tool, tool};
 
 const USAGE: &str = "\
 usage: cargo xtask peers COMMAND

@@ -68,24 +68,48 @@ pub fn class(name: &str) -> Result<&str> {
     }
 }
 
-/// A tool of the release, ready for its arguments. Its log goes to standard error from WARN on.
+/// The flags of the release's own scripts.
+const OF_THE_RELEASE: &[&str] = &[
+    "-server",
+    "-XX:+UseG1GC",
+    "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35",
+    "-XX:+ExplicitGCInvokesConcurrent",
+];
+/// A program that ends soon is not worth compiling well: it takes half the processor time.
+const QUICK: &[&str] = &["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+
+/// A tool of the release, ready for its arguments, as fast as it gets. Its log goes to standard error from WARN on.
 pub fn tool(jars: &Jars, name: &str) -> Result<Command> {
+    tool_with(OF_THE_RELEASE, jars, name)
+}
+
+/// As [`tool`], for a question or two.
+pub fn quick_tool(jars: &Jars, name: &str) -> Result<Command> {
+    tool_with(QUICK, jars, name)
+}
+
+fn tool_with(flags: &[&str], jars: &Jars, name: &str) -> Result<Command> {
     let bare = name.strip_suffix(".sh").unwrap_or(name);
     let class = class(name)?;
     let heap = if bare == "kafka-server-start" { HEAP_OF_SERVER } else { HEAP_OF_TOOL };
-    let mut command = java(jars, heap, "WARN");
+    let mut command = java_with(flags, jars, heap, "WARN");
     command.arg(class);
     Ok(command)
 }
 
 /// A JVM with the flags of the release's own scripts and every jar on its class path, ready for a class.
 pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
+    java_with(OF_THE_RELEASE, jars, heap, level)
+}
+
+fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str) -> Command {
     let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
     let mut command = Command::new(jars.java());
     command
         .args(heap)
-        .args(["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"])
-        .args(["-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true"])
+        .args(flags)
+        .arg("-Djava.awt.headless=true")
         .arg(format!("-Dpeer.log.level={level}"))
         .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
         .arg("-cp")

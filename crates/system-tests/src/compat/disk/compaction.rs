@@ -15,11 +15,13 @@ use crate::process;
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
+/// A JVM on a busy machine needs its time.
+const LIMIT: Duration = Duration::from_secs(120);
 /// Partitions of the topic `table`, one for each codec.
 const PARTITIONS: i32 = 5;
 
 pub fn run(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
-    let site = eager(Site::fresh("disk-table")?).with("log.cleaner.enable", "false");
+    let site = eager(Site::fresh("disk-table")?.brief()).with("log.cleaner.enable", "false");
     let server = Server::start(other, &site)?;
     client.steps(&server, &["table=first"])?;
     finish(server, End::Stopped)?;
@@ -69,9 +71,9 @@ fn eager(site: Site) -> Site {
 }
 
 fn copy(from: &Site, name: &str) -> Result<Site> {
-    let to = eager(Site::fresh(name)?);
+    let to = eager(Site::fresh(name)?.brief());
     let mut cp = Command::new("cp");
-    process::checked(cp.arg("-a").arg(from.data()).arg(to.data()), Duration::from_secs(30))?;
+    process::checked(cp.arg("-a").arg(from.data()).arg(to.data()), LIMIT)?;
     Ok(to)
 }
 
@@ -104,7 +106,7 @@ fn compacted(site: &Site) -> Result<()> {
         if missing.is_empty() {
             return Ok(());
         }
-        ensure!(started.elapsed() < Duration::from_secs(40), "not compacted: {missing:?} in {text:?}");
+        ensure!(started.elapsed() < LIMIT, "not compacted: {missing:?} in {text:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

@@ -9,9 +9,12 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::peers;
 use crate::process::{self, Output};
+use crate::programs;
 use crate::server::{Site, System};
 use crate::tally::Tally;
 
+/// How long a tool of Apache Kafka may take on a busy machine.
+const LIMIT: Duration = Duration::from_secs(120);
 /// Words of `kafka-dump-log` that tell of a fault in what it reads.
 const COMPLAINTS: &[&str] = &[
     "isvalid: false",
@@ -115,8 +118,7 @@ pub fn read(tally: &mut Tally, name: &str, site: &Site, left: Left) -> Result<()
     tally.check(&format!("{name}: the metadata shell opens the metadata"), || shell(&site.data()));
     tally.check(&format!("{name}: kafka-storage info finds nothing wrong"), || {
         let mut info = System::Apache.program("kafka-storage")?;
-        let text =
-            process::checked(info.args(["info", "-c"]).arg(site.properties()), Duration::from_secs(60))?;
+        let text = process::checked(info.args(["info", "-c"]).arg(site.properties()), LIMIT)?;
         ensure!(text.contains("Found metadata:") && !text.contains("Found problem"), "it says: {text}");
         Ok(())
     });
@@ -145,9 +147,9 @@ fn with_suffix(files: &[&PathBuf], suffix: &str) -> Vec<PathBuf> {
 pub fn dump_log(files: &[PathBuf], flags: &[&str]) -> Result<String> {
     ensure!(!files.is_empty(), "no files");
     let list: Vec<String> = files.iter().map(|f| f.display().to_string()).collect();
-    let mut tool = peers::tool(&peers::install()?, "kafka-dump-log")?;
+    let mut tool = peers::quick_tool(&peers::install()?, "kafka-dump-log")?;
     tool.args(["--files", &list.join(",")]).args(flags);
-    let output: Output = process::capture(&mut tool, Duration::from_secs(120))?;
+    let output: Output = process::capture(&mut tool, LIMIT)?;
     ensure!(output.status.success(), "kafka-dump-log ended with {}{}", output.status, output.tail());
     complaints(&output.stdout)?;
     complaints(&output.stderr)?;
@@ -177,18 +179,17 @@ fn shell(data: &Path) -> Result<()> {
     let mut files: Vec<PathBuf> = fs::read_dir(&dir)?.flatten().map(|e| e.path()).collect();
     files.sort();
     let log = files.iter().rfind(|f| f.to_string_lossy().ends_with(".log")).context("no metadata log")?;
-    let mut shell = peers::tool(&peers::install()?, "kafka-metadata-shell")?;
+    let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
     shell.arg("--snapshot").arg(log).args(["ls", "/image/topics/byName"]);
-    let mut text = process::checked(&mut shell, Duration::from_secs(60))?;
-    if text.trim().is_empty() {
-        // On a busy machine it may answer before it has read the file.
-        text = process::checked(&mut shell, Duration::from_secs(60))?;
-    }
-    for topic in ["none", "transactions", "tombstones", "segments"] {
-        ensure!(text.split_whitespace().any(|w| w == topic), "no topic {topic}: {text}");
-    }
-    ensure!(!text.split_whitespace().any(|w| w == "deleted"), "the deleted topic is there");
-    Ok(())
+    // On a busy machine it may answer before it has read the file.
+    programs::until("all topics in the metadata", LIMIT, || {
+        let text = process::checked(&mut shell, LIMIT)?;
+        for topic in ["none", "transactions", "tombstones", "segments"] {
+            ensure!(text.split_whitespace().any(|w| w == topic), "no topic {topic}: {text}");
+        }
+        ensure!(!text.split_whitespace().any(|w| w == "deleted"), "the deleted topic is there");
+        Ok(true)
+    })
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub fn run(other: System) -> Result<()> {
 
 /// A directory that the other formatted and filled, under Apache Kafka.
 fn begun(tally: &mut Tally, client: &Client, other: System) -> Result<()> {
-    let mut site = Site::fresh("disk-begun")?.with("offsets.topic.num.partitions", "4");
+    let mut site = Site::fresh("disk-begun")?.brief().with("offsets.topic.num.partitions", "4");
     site = site.with("transaction.state.log.num.partitions", "2");
     site.dynamic = true;
 
@@ -88,7 +88,7 @@ fn turns(
     end: End,
     dynamic: bool,
 ) -> Result<()> {
-    let mut site = Site::fresh(&format!("disk-{name}"))?.with("offsets.topic.num.partitions", "4");
+    let mut site = Site::fresh(&format!("disk-{name}"))?.brief().with("offsets.topic.num.partitions", "4");
     site = site.with("transaction.state.log.num.partitions", "2").with("log.cleaner.enable", "true");
     site.dynamic = dynamic;
 
@@ -159,12 +159,16 @@ fn no_complaint(log: &str, end: End) -> Result<()> {
         ["] ERROR ", "corrupt", "Corrupt", "Rebuilding", "Could not find offset index", "inconsistent"];
     let when_stopped = ["Recovering unflushed segment", "Attempting recovery", "not cleanly shut"];
     let stopped: &[&str] = if end == End::Stopped { &when_stopped } else { &[] };
-    let bad = |line: &&str| {
+    let bad = |(line, next): &(&str, &str)| {
         // The metadata log is looked through at every start.
         let expected = line.contains("partition=__cluster_metadata-0") && !line.contains("] ERROR ");
-        !expected && always.iter().chain(stopped).any(|word| line.contains(word))
+        // Its controller was asked by itself a moment before it led: nothing that it has read.
+        let is_early =
+            line.contains("Unexpected error handling request") && next.contains("NotControllerException");
+        !expected && !is_early && always.iter().chain(stopped).any(|word| line.contains(word))
     };
-    let found: Vec<&str> = log.lines().filter(bad).take(5).collect();
+    let next = log.lines().skip(1).chain([""]);
+    let found: Vec<&str> = log.lines().zip(next).filter(bad).map(|(line, _)| line).take(5).collect();
     ensure!(found.is_empty(), "{}", found.join("\n"));
     ensure!(log.contains("Kafka Server started"), "its log is empty");
     Ok(())
@@ -224,6 +228,17 @@ fn grown(before: &[String], after: &[String]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_controller_that_does_not_lead_yet_is_no_complaint() {
+        let asked = "[x] ERROR [ControllerApis nodeId=1] Unexpected error handling request RequestHeader()\n";
+        let log = |why: &str| {
+            format!("Kafka Server started\n{asked}java.util.concurrent.CompletionException: {why}\n\tat x\n")
+        };
+        assert!(no_complaint(&log("NotControllerException: it is node 1"), End::Stopped).is_ok());
+        assert!(no_complaint(&log("IllegalStateException"), End::Stopped).is_err());
+        assert!(no_complaint("Kafka Server started\n[x] ERROR the last line", End::Stopped).is_err());
+    }
 
     fn lines(text: &[&str]) -> Vec<String> {
         text.iter().map(|l| (*l).to_owned()).collect()

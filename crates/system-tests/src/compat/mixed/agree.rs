@@ -17,7 +17,7 @@ pub const METADATA: &str = "__cluster_metadata-0";
 /// Base offset, length, leader epoch, magic, CRC, attributes, last offset delta.
 const HEADER: usize = 27;
 /// How long logs may take to become equal.
-const SOON: Duration = Duration::from_secs(30);
+const SOON: Duration = Duration::from_secs(60);
 
 /// Base offset to the bytes of each batch of one partition on one node.
 pub type Batches = BTreeMap<i64, Vec<u8>>;
@@ -197,6 +197,8 @@ const USUAL: &[&str] = &[
     "DuplicateBrokerRegistrationException",
     "CoordinatorNotAvailableException",
     "REQUEST_TIMED_OUT",
+    // A node that stops has closed its meters, and counts the answer to its last request there.
+    "RequestMetrics$ErrorMeter.getOrCreateMeter()",
 ];
 
 /// No node panicked, and none of Apache Kafka's met what it did not expect of a peer.
@@ -266,5 +268,8 @@ mod tests {
         assert_eq!(faults(usual), Vec::<String>::new());
         assert_eq!(faults("INFO fine\nERROR Unexpected error\njava.lang.Error\n").len(), 1);
         assert_eq!(faults("java.lang.IllegalStateException: no\n").len(), 1);
+        let stops = r#"java.lang.NullPointerException: Cannot invoke "org.apache.kafka.network.metrics.RequestMetrics$ErrorMeter.getOrCreateMeter()" because"#;
+        assert_eq!(faults(stops), Vec::<String>::new());
+        assert_eq!(faults("java.lang.NullPointerException: Cannot invoke\n").len(), 1);
     }
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::programs::{self, Java, Program};
 use super::{A, O, agree, cluster, kind};
+use crate::cluster::coordinators::partition_of;
 use crate::cluster::ledger::Ledger;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::process;
@@ -20,13 +21,6 @@ pub fn run(tally: &mut Tally) {
     tally.check("a group goes on while its coordinator is killed", || classic(true));
     tally
         .check("a group of the consumer protocol keeps its offsets from Apache Kafka to ours and back", kept);
-}
-
-/// The partition of `__consumer_offsets` that a group's records lie in: Java's hash of its name.
-pub(super) fn partition_of(group: &str, partitions: i32) -> i32 {
-    let hash = group.encode_utf16().fold(0i32, |h, c| h.wrapping_mul(31).wrapping_add(i32::from(c)));
-    // Kafka's `Utils.abs`: the smallest number of all has no positive one.
-    hash.checked_abs().unwrap_or(0) % partitions
 }
 
 fn start(name: &str) -> Result<(Nodes, Ledger)> {
@@ -191,18 +185,4 @@ fn kept() -> Result<()> {
     ensure!(twice == 0, "{twice} records were given again");
     ledger.close(&nodes)?;
     agree::everything(&nodes, &[TOPIC, OFFSETS])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn groups_lie_where_java_puts_them() {
-        // "both".hashCode() is 3029889, "polygenelubricants".hashCode() is the smallest of all.
-        assert_eq!(partition_of("both", 5), 4);
-        assert_eq!(partition_of("polygenelubricants", 5), 0);
-        // Less than 0: -1068799201.
-        assert_eq!(partition_of("modern", 5), 1);
-    }
 }

@@ -9,6 +9,8 @@ use anyhow::{Context, Result, ensure};
 use super::programs::{self, Java, Librdkafka, Program, Way};
 use crate::cluster::nodes::Nodes;
 
+/// How long what was written may take to each group: its members are JVMs that start, or nodes change hands around them.
+const LIMIT: Duration = Duration::from_secs(180);
 /// What they write to and read.
 pub(super) const TOPIC: &str = "moved";
 
@@ -62,7 +64,7 @@ impl Load {
             [&one, &other].iter().flat_map(|book| tags.map(|tag| count(book, tag))).collect()
         };
         let before = seen(self);
-        programs::until("given records of both producers to both groups", Duration::from_secs(60), || {
+        programs::until("given records of both producers to both groups", LIMIT, || {
             self.java.works()?;
             self.librdkafka.works()?;
             self.java_member.works()?;
@@ -102,7 +104,7 @@ impl Load {
             let bytes = std::fs::read(load.join("member.book")).unwrap_or_default();
             programs::given(&String::from_utf8_lossy(&bytes))
         };
-        programs::until("given everything to both groups", Duration::from_secs(60), || {
+        programs::until("given everything to both groups", LIMIT, || {
             let (one, other) = (member(&self.dir), programs::given(&self.librdkafka_member.said()));
             ensure!(one.len() >= wanted, "the Java group was given {} of {wanted}", one.len());
             ensure!(other.len() >= wanted, "librdkafka's group was given {} of {wanted}", other.len());

@@ -129,7 +129,7 @@ pub(super) fn swap(nodes: &mut Nodes, id: i32, to: System, how: How) -> Result<(
 /// Until the node answers clients.
 fn serves(nodes: &Nodes, id: i32) -> Result<()> {
     let port = nodes.node(id).port.context("a broker")?;
-    programs::until("serving", Duration::from_secs(90), || {
+    programs::until("serving", Duration::from_secs(180), || {
         Ok(frame::brokers(port, Duration::from_secs(2)).is_ok())
     })
 }

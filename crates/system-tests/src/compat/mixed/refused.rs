@@ -141,7 +141,8 @@ pub fn run(tally: &mut Tally) {
 /// One node of Apache Kafka, stopped, with a topic and a snapshot.
 fn filled() -> Result<Site> {
     // The snapshots of every NoOpRecord: one is there at any time.
-    let site = Site::fresh("mixed-refused")?.with("metadata.log.max.record.bytes.between.snapshots", "1");
+    let site =
+        Site::fresh("mixed-refused")?.brief().with("metadata.log.max.record.bytes.between.snapshots", "1");
     let server = Server::start(System::Apache, &site)?;
     let code = wire::create_topic(site.port, "there", 3, 1)?;
     ensure!(code == 0, "CreateTopics: error {code}");
@@ -152,7 +153,7 @@ fn filled() -> Result<Site> {
 
 /// A directory that Apache Kafka's tool has formatted, and nobody started.
 fn formatted() -> Result<Site> {
-    let site = Site::fresh("mixed-refused-new")?;
+    let site = Site::fresh("mixed-refused-new")?.brief();
     site.format(System::Apache)?;
     Ok(site)
 }

@@ -29,9 +29,15 @@ pub fn same(nodes: &Nodes) -> Result<()> {
     let text = dump(&files)?;
     let records = text.contains("FEATURE_LEVEL_RECORD") || text.contains("NO_OP_RECORD");
     ensure!(records, "no record in the metadata");
-    let newest = newest(nodes)?;
-    images(&newest)?;
-    walked(nodes, &newest)
+    // A broker that is late with a heartbeat on a busy machine comes and goes between the snapshots of two nodes.
+    let start = Instant::now();
+    loop {
+        let newest = newest(nodes)?;
+        match images(&newest).and_then(|()| walked(nodes, &newest)) {
+            Err(_) if start.elapsed() < WRITTEN => {}
+            verdict => return verdict,
+        }
+    }
 }
 
 /// A snapshot of every node that runs, with all that is in the logs now.
@@ -109,7 +115,7 @@ fn walked(nodes: &Nodes, newest: &BTreeMap<i32, PathBuf>) -> Result<()> {
 fn paths(snapshot: &Path) -> Result<BTreeSet<String>> {
     let start = Instant::now();
     loop {
-        let mut shell = peers::tool(&peers::install()?, "kafka-metadata-shell")?;
+        let mut shell = peers::quick_tool(&peers::install()?, "kafka-metadata-shell")?;
         let text = process::checked(shell.arg("--snapshot").arg(snapshot).args(["find", "/image"]), TOOL)?;
         let paths: BTreeSet<String> = text.lines().map(str::to_owned).collect();
         // On a busy machine it may answer before it has read the file.
@@ -152,7 +158,7 @@ fn sets_in_order(payload: &str) -> String {
 
 fn dump(files: &[PathBuf]) -> Result<String> {
     let list: Vec<String> = files.iter().map(|f| f.display().to_string()).collect();
-    let mut tool = peers::tool(&peers::install()?, "kafka-dump-log")?;
+    let mut tool = peers::quick_tool(&peers::install()?, "kafka-dump-log")?;
     tool.args(["--cluster-metadata-decoder", "--files", &list.join(",")]);
     let output = process::capture(&mut tool, TOOL)?;
     ensure!(output.status.success(), "kafka-dump-log ended with {}{}", output.status, output.tail());

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::coordinator::{OFFSETS, partition_of, reassign};
+use super::coordinator::{OFFSETS, reassign};
 use super::{A, HEAP, O, QUICK, agree, kind};
+use crate::cluster::coordinators::partition_of;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
 use crate::tally::Tally;
@@ -16,13 +17,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn run(tally: &mut Tally) {
     tally.check("a streams group goes on while its coordinator moves between the kinds", moved);
+    tally.check("a streams group goes on while its coordinator is killed", killed);
 }
 
-fn moved() -> Result<()> {
+fn start(name: &str) -> Result<(Nodes, WordCount)> {
     let settings = [QUICK, &SHORT].concat();
-    let kinds = [A, O, O];
-    let mut nodes =
-        Nodes::of_kinds(&kinds, HEAP, "mixed-streams", Shape::Combined(3), Voters::Static, &settings)?;
+    let mut nodes = Nodes::of_kinds(&[A, O, O], HEAP, name, Shape::Combined(3), Voters::Static, &settings)?;
     nodes.start_all()?;
     nodes.ready()?;
     for topic in TOPICS {
@@ -32,11 +32,36 @@ fn moved() -> Result<()> {
     }
     let mut words = WordCount::start(nodes.dir(), &nodes.bootstrap(), PATIENCE)?;
     words.goes_on().context("at first")?;
+    Ok((nodes, words))
+}
+
+fn moved() -> Result<()> {
+    let (nodes, mut words) = start("mixed-streams")?;
     let partition = partition_of(GROUP, 5);
     for replicas in [[1, 2, 3], [2, 3, 1], [1, 2, 3], [3, 1, 2]] {
         reassign(&nodes, partition, &replicas)?;
         let with = kind(&nodes, replicas[0]).name();
         words.goes_on().with_context(|| format!("with the coordinator on node {}, {with}", replicas[0]))?;
+    }
+    let lines = words.end()?;
+    println!("      {lines} lines");
+    agree::everything(&nodes, &[OFFSETS])
+}
+
+/// kill -9 of the node that has the group: ours, from which Apache Kafka takes over, and then that.
+fn killed() -> Result<()> {
+    let (mut nodes, mut words) = start("mixed-streams-killed")?;
+    let partition = partition_of(GROUP, 5);
+    for replicas in [[3, 1, 2], [1, 2, 3]] {
+        reassign(&nodes, partition, &replicas)?;
+        let id = replicas[0];
+        let name = kind(&nodes, id).name();
+        words.goes_on().with_context(|| format!("with the coordinator on node {id}, {name}"))?;
+        nodes.kill(id)?;
+        words.goes_on().with_context(|| format!("after kill -9 of node {id}, {name}"))?;
+        nodes.start(id)?;
+        nodes.ready()?;
+        nodes.whole(OFFSETS)?;
     }
     let lines = words.end()?;
     println!("      {lines} lines");

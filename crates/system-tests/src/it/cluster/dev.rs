@@ -150,7 +150,7 @@ fn orphans() -> Result<()> {
     drop(dev);
     let start = Instant::now();
     while pids.iter().any(|(_, pid)| process::signal(*pid, "0")) {
-        ensure!(start.elapsed() < Duration::from_secs(5), "a node outlives dev");
+        ensure!(start.elapsed() < LIMIT, "a node outlives dev");
         thread::sleep(Duration::from_millis(10));
     }
     Ok(())

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::super::batch;
+use super::super::{batch, directories::is_growing};
 use super::mounted::Mounted;
 use super::nodes::{Nodes, Shape, Voters};
+use super::produce;
 use crate::machine::Need;
 use crate::peers::HEAP_OF_SERVER;
 use crate::process;
@@ -159,7 +160,7 @@ fn named(system: System) -> Result<()> {
             let said = reassign("--verify")?;
             Ok(said.contains("is completed") && said.contains("completed successfully"))
         })?;
-        ensure!(count(&dir, TOPIC) == 1, "it lies in {}", dir.display());
+        until("where it was told to be", SOON, || Ok(count(&dir, TOPIC) == 1))?;
         let port = nodes.node(to).port.context("a port")?;
         until("whole", SOON, || Ok(batch::end_offset(port, TOPIC)? == 20))?;
     }
@@ -190,7 +191,7 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
         until("where the move begins", SOON, || Ok(lies_away(0) != is_target))?;
     }
     to(&nodes, if is_target { &away } else { &other }, &["--replica-alter-log-dirs-throttle", "1000000"])?;
-    std::thread::sleep(Duration::from_secs(2));
+    until("on its way", SOON, || Ok(is_growing(if is_target { &away } else { &other }, TOPIC)))?;
     let gone: Vec<i32> = (0..4).filter(|partition| lies_away(*partition)).collect();
     ensure!(gone.contains(&0) != is_target, "it has not moved yet");
     fs::rename(&away, away.with_extension("away"))?;
@@ -201,9 +202,7 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
         Ok((0..).zip(&leaders).all(right))
     })?;
     for partition in 0..4 {
-        let leader = nodes.leader(TOPIC, partition)?;
-        let port = nodes.node(leader).port.context("a port")?;
-        let answer = batch::produce_to(port, TOPIC, partition, &big)?;
+        let answer = produce(&nodes, TOPIC, partition, &big)?;
         let next = if partition == 0 { 20 } else { 0 };
         ensure!(answer == (0, next), "partition {partition} goes on, with all its records: {answer:?}");
     }
@@ -253,8 +252,10 @@ fn rebalanced() -> Result<()> {
     // Killed on the way: what it has begun goes on, with its limit.
     let mut interrupted = rebalance(&["--execute", "--throttle", "5M"])?;
     let mut child = interrupted.stdout(Stdio::piped()).spawn()?;
-    std::thread::sleep(Duration::from_secs(3));
-    ensure!(child.try_wait()?.is_none(), "5 MB/s take longer than this");
+    until("on their way to the other node", SOON, || {
+        ensure!(child.try_wait()?.is_none(), "5 MB/s take longer than this");
+        Ok(count(&first(&nodes, 2), TOPIC) + count(&second(&nodes, 2), TOPIC) > 0)
+    })?;
     child.kill()?;
     child.wait()?;
     let said = process::checked(&mut rebalance(&["--execute", "--throttle", "200M"])?, SOON)?;

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,7 +12,7 @@ use super::super::batch;
 use super::ledger::Ledger;
 use super::mounted::Mounted;
 use super::nodes::{Nodes, Shape, Voters};
-use super::wire;
+use super::{produce, wire};
 use crate::machine::{self, Need};
 use crate::programs::{self, Java, Librdkafka, Program};
 use crate::server::{CLUSTER, System};
@@ -92,11 +93,16 @@ impl Clients {
         }
         let sent = self.librdkafka.end()?;
         acknowledged.extend((0..sent).map(|number| format!("librdkafka:{number}")));
-        let log = programs::read_all(&nodes.bootstrap(), CLIENTS)?;
-        for value in &acknowledged {
-            let found = log.get(value).with_context(|| format!("'{value}' was acknowledged and is lost"))?;
-            ensure!(found.len() == 1, "'{value}' lies at {found:?}");
-        }
+        // Who leads since a moment ago shows the last ones when its followers have confirmed them.
+        programs::until("read back", LIMIT, || {
+            let log = programs::read_all(&nodes.bootstrap(), CLIENTS)?;
+            for value in &acknowledged {
+                let found = log.get(value);
+                let found = found.with_context(|| format!("'{value}' was acknowledged and is lost"))?;
+                ensure!(found.len() == 1, "'{value}' lies at {found:?}");
+            }
+            Ok(true)
+        })?;
         println!("      {} records of others' producers acknowledged and read back", acknowledged.len());
         Ok(())
     }
@@ -180,8 +186,8 @@ fn all(system: System) -> Result<()> {
     let (mut nodes, ledger, disks) = cluster(system, "cluster-full-disk-3", &everybody)?;
     let mut clients = Clients::start(&nodes)?;
     fill(&nodes, &everybody, &disks)?;
-    let port = leader_port(&nodes)?;
-    let (code, _) = batch::produce(port, BALLAST, &batch::Batch::plain(1).bytes())?;
+    // A leader whose disk is full is left, if there is another one.
+    let (code, _) = produce(&nodes, BALLAST, 0, &batch::Batch::plain(1).bytes())?;
     ensure!(code == STORAGE_ERROR, "Produce to a full disk: error {code}, not {STORAGE_ERROR}");
     for id in everybody {
         nodes.kill(id)?;
@@ -244,7 +250,7 @@ fn until(what: &str, nodes: &Nodes, mut done: impl FnMut() -> Result<bool>) -> R
             let logs: String = [1, 2, 3].iter().map(|id| nodes.node(*id).tail()).collect();
             bail!("not within {} s: {what}{logs}", LIMIT.as_secs());
         }
-        std::thread::sleep(Duration::from_millis(20));
+        thread::sleep(Duration::from_millis(20));
     }
     Ok(())
 }

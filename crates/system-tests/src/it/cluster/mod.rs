@@ -16,10 +16,11 @@ pub mod tools;
 pub mod transactions;
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
+use crate::batch;
 pub(super) use crate::cluster::{ledger, nodes, wire};
 use crate::programs;
 use crate::server::System;
@@ -35,6 +36,10 @@ const PARTITIONS: i32 = 3;
 const FIRST_GROUP: Duration = Duration::from_secs(20);
 /// Records between two events.
 const SOME: usize = 300;
+/// How long a leader is looked for.
+const LED: Duration = Duration::from_secs(60);
+/// NOT_LEADER_OR_FOLLOWER: every client asks again who leads.
+const NOT_LEADER: i16 = 6;
 
 /// `cluster-topologies`: every shape of the tutorials, in any order of starts, takes records.
 pub fn topologies(tally: &mut Tally, system: System) {
@@ -203,6 +208,24 @@ fn killed(system: System, name: &str, choose: impl Fn(&Nodes) -> Result<i32>) ->
     nodes.whole(TOPIC)?;
     ledger.until_more(SOME)?;
     finish(nodes, ledger)
+}
+
+/// Sends records to whoever leads the partition; the error code and the offset. Between the question who leads and the records
+/// another one may come to lead: then it is asked again, and after nothing else.
+fn produce(nodes: &Nodes, topic: &str, partition: i32, records: &[u8]) -> Result<(i16, i64)> {
+    let start = Instant::now();
+    loop {
+        let leader = nodes.leader(topic, partition);
+        let answer = match leader {
+            Ok(id) => batch::produce_to(nodes.node(id).port.context("a port")?, topic, partition, records)?,
+            Err(why) if start.elapsed() > LED => return Err(why),
+            Err(_) => (NOT_LEADER, -1),
+        };
+        if answer.0 != NOT_LEADER || start.elapsed() > LED {
+            return Ok(answer);
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
 }
 
 fn finish(nodes: Nodes, ledger: Ledger) -> Result<()> {

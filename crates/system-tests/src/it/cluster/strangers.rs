@@ -15,6 +15,8 @@ use crate::tally::Tally;
 const TOPIC: &str = "ledger";
 const SOME: usize = 200;
 const LIMIT: Duration = Duration::from_secs(10);
+/// So many leaders are asked at most.
+const ELECTIONS: usize = 5;
 
 const VOTE: i16 = 52;
 const ALTER_PARTITION: i16 = 56;
@@ -131,10 +133,24 @@ fn snapshot(port: u16, epoch: i32, end: i64, position: i64) -> Result<i16> {
     }
 }
 
+/// Whoever leads refuses what a stranger says. Where another one has come to lead meanwhile, that one is asked.
 fn controller(nodes: &Nodes) -> Result<()> {
-    let id = nodes.controller()?;
-    let port = nodes.node(id).controller_port.context("a controller")?;
-    let (epoch, _) = super::wire::quorum_leader(port)?.context("it leads")?;
+    for _ in 0..ELECTIONS {
+        let id = nodes.controller()?;
+        let port = nodes.node(id).controller_port.context("a controller")?;
+        let leads = || Ok::<_, anyhow::Error>(super::wire::quorum_leader(port)?.map(|(epoch, _)| epoch));
+        let Some(epoch) = leads()? else { continue };
+        let faults = faults(port, id, epoch);
+        if faults.is_empty() {
+            return Ok(());
+        }
+        ensure!(leads()? != Some(epoch), "{}", faults.join("; "));
+    }
+    bail!("nobody leads for long enough to be asked")
+}
+
+/// What the controller `id`, which leads in this epoch, does not refuse as it should.
+fn faults(port: u16, id: i32, epoch: i32) -> Vec<String> {
     let mut faults = Vec::new();
     let mut expect = |what: &str, found: Result<i16>, codes: &[i16]| match found {
         Ok(code) if codes.contains(&code) => {}
@@ -171,6 +187,5 @@ fn controller(nodes: &Nodes) -> Result<()> {
     };
     expect("AlterPartition with an invented broker epoch", alter(1, 123_456_789), &[77]);
     expect("AlterPartition of a broker that nobody knows", alter(99, 1), &[77, 102]);
-    ensure!(faults.is_empty(), "{}", faults.join("; "));
-    Ok(())
+    faults
 }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::quick;
+use super::{PATIENCE, quick};
 use crate::clients::{go, node, python};
-use crate::it::{LIMIT, compaction, no_panic};
+use crate::it::{compaction, no_panic};
 use crate::machine::Need;
 use crate::peers;
 use crate::process;
@@ -63,7 +63,7 @@ fn read(
     readers: &[Reader],
 ) -> Result<()> {
     compaction::create(system, site, topic, &["cleanup.policy=compact"])?;
-    let written = process::checked(writer()?.args([&site.bootstrap(), topic]).args(words), LIMIT)?;
+    let written = process::checked(writer()?.args([&site.bootstrap(), topic]).args(words), PATIENCE)?;
     let left = compacted(site, topic, &written)?;
     let (last, _) = left.last().context("nothing is left")?;
     let end = (last + 1).to_string();
@@ -73,7 +73,7 @@ fn read(
         tally.check(
             &format!("{name} reads a compacted log: what is left, once, in order, to its end"),
             || {
-                let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), LIMIT)?;
+                let read = process::checked(program()?.args([&site.bootstrap(), topic, &end]), PATIENCE)?;
                 same(&read, &expected)
             },
         );
@@ -108,7 +108,7 @@ fn compacted<'a>(site: &Site, topic: &str, written: &'a str) -> Result<Vec<(i64,
             return Ok(left);
         }
         ensure!(
-            started.elapsed() < LIMIT,
+            started.elapsed() < PATIENCE,
             "{} records are there, {} should be left of {}",
             found.len(),
             left.len(),

@@ -4,7 +4,6 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -128,7 +127,7 @@ impl Background {
     /// SIGTERM; a JVM that ends in order says 143.
     fn end_of_java(mut self) -> Result<()> {
         crate::process::signal(self.child.id(), "TERM");
-        let status = crate::process::wait(&mut self.child, Duration::from_secs(60))?;
+        let status = crate::process::wait(&mut self.child, PATIENCE)?;
         let status = status.context("the worker does not end")?;
         ensure!(status.code() == Some(143), "the worker ended with {status}:\n{}", self.text());
         Ok(())

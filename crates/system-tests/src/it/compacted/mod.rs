@@ -22,7 +22,7 @@ pub use registry::{NEEDS as REGISTRY_NEEDS, run as registry};
 pub const PROGRAMS_NEED: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 /// A program's start, and its work: a JVM beside others on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_secs(240);
 
 /// `compaction-programs`: a day's work in a minute, and topics that stay small.
 pub fn programs(tally: &mut Tally, system: System) {

@@ -17,6 +17,39 @@ fn ask(port: u16, what: &str, headers: &[&str]) -> Result<HttpResponse> {
     send(port, &head)
 }
 
+/// A group is moved by who may do that, and by nobody else.
+fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]) -> Result<()> {
+    let mut make = System::Ottla.program("group")?;
+    make.args(["reset", "payers", "--to", "latest", "-t", "payroll", "-t", "greetings"]);
+    make.args(["-b", &format!("localhost:{port}"), "--command-config", admin]);
+    process::checked(&mut make, LIMIT)?;
+    let path = "POST /api/groups/payers/offsets?to=earliest";
+    let own = "X-Ottla-Console: 1";
+    for (more, headers, status) in [
+        ("", &[own][..], 401),
+        ("", &[boss], 403),
+        ("", &[boss, own, "Origin: http://evil.example"], 403),
+        // Alice does not learn that there is such a topic.
+        ("&topic=payroll", &[session, own], 404),
+        ("&topic=payroll", &[alice, own], 404),
+    ] {
+        let answer = ask(console, &format!("{path}{more}"), headers)?;
+        ensure!(answer.status == status, "{headers:?}: {} {}", answer.status, answer.body);
+    }
+    let standing = || ask(console, "GET /api/groups/payers", &[boss]).map(|answer| answer.body);
+    let (before, would) = (standing()?, ask(console, &format!("{path}&dry_run=yes"), &[boss, own])?);
+    ensure!(would.status == 200 && would.body.contains("\"done\":false"), "{}", would.body);
+    ensure!(
+        standing()? == before && would.body.contains("payroll"),
+        "a dry run moves nothing: {}",
+        would.body
+    );
+    let done = ask(console, path, &[session, own])?;
+    ensure!(done.status == 200 && done.body.contains("\"done\":true"), "{}", done.body);
+    ensure!(!done.body.contains("payroll") && standing()? != before, "{}", done.body);
+    Ok(())
+}
+
 pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     let line = screen.lines().find(|line| line.trim_start().starts_with("console")).context("no console")?;
     let console: u16 = line.trim().trim_end_matches('/').rsplit_once(':').context("its port")?.1.parse()?;
@@ -81,6 +114,7 @@ pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
     }
     let all = ask(console, "GET /api/topics", &[&basic("admin")?])?;
     ensure!(all.body.contains("payroll"), "{}", all.body);
+    moved(console, port, &admin, [&basic("admin")?, &alice, &session])?;
     ensure!(ask(console, "POST /logout", &[&session])?.status == 204);
     ensure!(ask(console, "GET /api/topics", &[&session])?.status == 401, "the visit is not over");
 

@@ -7,8 +7,10 @@ use anyhow::{Result, ensure};
 
 use super::{LIMIT, PLAIN, SCRAM, Secured};
 use crate::certificates::certificates;
+use crate::frame;
 use crate::it::no_panic;
 use crate::process::{self, fed};
+use crate::programs::until;
 use crate::server::{CLUSTER, Server, Site, System, free_ports};
 
 /// Controllers log in by PLAIN, brokers by SCRAM, whose user is there from the first record on.
@@ -83,6 +85,10 @@ pub(super) fn lose_one(systems: [System; 3]) -> Result<()> {
             .collect()
     });
     let mut servers = started.into_iter().collect::<Result<Vec<Server>>>()?;
+    // Apache Kafka's node answers before the controller lets it in.
+    for site in &sites {
+        until("known to all", LIMIT, || Ok(frame::brokers(site.port, LIMIT)? == 3))?;
+    }
     let node = Secured {
         system: systems[1],
         dir: sites[1].dir.clone(),

@@ -63,7 +63,8 @@ pub(super) fn costs_little(node: &Secured, server: &Server) -> Result<()> {
     let began = Instant::now();
     let config = node.login("patient", "SASL_SSL", "PLAIN", ["ann", "ann-secret"])?;
     // The strangers' handshakes come first, and each costs a signature.
-    let patience = "request.timeout.ms=60000\ndefault.api.timeout.ms=60000\n";
+    let patience = "request.timeout.ms=60000\ndefault.api.timeout.ms=60000\n\
+                    socket.connection.setup.timeout.ms=60000\nsocket.connection.setup.timeout.max.ms=60000\n";
     fs::write(&config, fs::read_to_string(&config)? + patience)?;
     let mut list = System::Ottla.program("kafka-topics")?;
     list.args(["--bootstrap-server", &node.address(0), "--list", "--command-config"]).arg(config);

@@ -16,6 +16,8 @@ const WORKERS: usize = 3;
 const WORKER_STANDS: Duration = Duration::from_secs(45);
 /// Nor a whole group.
 const GROUP_STANDS: Duration = Duration::from_secs(30);
+/// A program that starts beside eight others on a busy machine has committed nothing yet.
+const STARTS: Duration = Duration::from_secs(90);
 
 /// Makes the command of a worker, from the cluster's addresses and further words.
 pub type Maker = Box<dyn Fn(&str, &[&str]) -> Command>;
@@ -84,6 +86,7 @@ impl Pace {
     /// It has committed so many records by now; an error when it stands still for longer than `limit`.
     fn note(&mut self, committed: usize, now: Instant, limit: Duration) -> Result<()> {
         let still = now - self.since;
+        let limit = if self.committed == 0 { limit.max(STARTS) } else { limit };
         // The first records take as long as the program takes to start.
         if self.committed > 0 {
             self.longest = self.longest.max(still);

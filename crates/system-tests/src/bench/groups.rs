@@ -1,0 +1,133 @@
+//! How soon members of groups are given records: after they joined, after another member was killed, and after their coordinator was.
+//! Three nodes, a producer that writes all the time, clients and sessions as they are by themselves.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+
+use super::Scale;
+use super::report::Figures;
+use crate::cluster::coordinators::partition_of;
+use crate::cluster::nodes::{Nodes, Shape, Voters};
+use crate::cluster::wire;
+use crate::process;
+use crate::programs::{Java, Program};
+use crate::server::System;
+
+const TOPIC: &str = "paced";
+const PARTITIONS: i32 = 4;
+const PROTOCOLS: [&str; 3] = ["classic", "consumer", "share"];
+/// Partitions of `__consumer_offsets`.
+const COORDINATORS: i32 = 5;
+/// Longer than the session of a killed member, and the time in which another one takes over.
+const LIMIT: Duration = Duration::from_secs(180);
+
+/// All of it, on one cluster.
+pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()> {
+    let java = Java::of("groups", "Pace")?;
+    let mut nodes = Nodes::make(system, "bench-groups", Shape::Combined(3), Voters::Static)?;
+    nodes.start_all()?;
+    nodes.ready()?;
+    let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
+    ensure!(code == 0, "CreateTopics: error {code}");
+    nodes.whole(TOPIC)?;
+    let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
+    let start = |name: &str, words: &[&str]| Program::start(&dir, name, java.command(&bootstrap, words));
+    let mut writer = start("writer", &["write", TOPIC, &PARTITIONS.to_string()])?;
+
+    // The first ones are for a JVM to compile what is used much.
+    let rounds = if scale.latency < 1_000 { 4 } else { 16 };
+    let mut joins = java.command(&bootstrap, &["joins", TOPIC, &rounds.to_string()]);
+    let said = process::checked(&mut joins, 2 * LIMIT)?;
+    for protocol in PROTOCOLS {
+        let times = |which: &str| -> Vec<f64> {
+            let words = format!("{which} {protocol} ");
+            let micros =
+                said.lines().filter_map(|line| line.strip_prefix(&words)?.trim().parse::<f64>().ok());
+            micros.map(|micros| micros / 1000.0).collect()
+        };
+        let mut first = times("first").split_off(rounds / 2);
+        first.sort_by(f64::total_cmp);
+        let median = first.get(first.len() / 2).context("a member that joined")?;
+        figures.put(&format!("{protocol} group: from joining to the first record"), "ms", *median);
+        let second = times("second");
+        ensure!(!second.is_empty(), "nobody joined another member: {said}");
+        let mean = second.iter().sum::<f64>() / second.len() as f64;
+        figures.put(&format!("{protocol} group: joining another member, to the first record"), "ms", mean);
+    }
+
+    let groups = groups_of_one_coordinator();
+    let words = [&["members", TOPIC][..], &groups.each_ref().map(String::as_str)[..]].concat();
+    let mut survivor = start("survivor", &words)?;
+    next(&mut survivor, now_ms())?;
+    let mut victim = start("victim", &words)?;
+    while shares(&victim).len() < PROTOCOLS.len() {
+        victim.works()?;
+        thread::sleep(Duration::from_millis(200));
+    }
+    // Both have their part, and nothing is under way any more.
+    thread::sleep(Duration::from_secs(12));
+    let killed_ms = now_ms();
+    victim.kill()?;
+    for (protocol, ms) in next(&mut survivor, killed_ms)? {
+        figures.put(&format!("{protocol} group: kill -9 of a member, to the next record"), "ms", ms);
+    }
+    let coordinator = wire::coordinator(nodes.ports()[0], &groups[0])?;
+    let killed_ms = now_ms();
+    nodes.kill(coordinator)?;
+    for (protocol, ms) in next(&mut survivor, killed_ms)? {
+        figures.put(&format!("{protocol} group: kill -9 of the coordinator, to the next record"), "ms", ms);
+    }
+    writer.works()?;
+    nodes.no_panic()
+}
+
+fn now_ms() -> i64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    since.map_or(0, |since| since.as_millis() as i64)
+}
+
+/// A group of each protocol, all on one partition of `__consumer_offsets`.
+fn groups_of_one_coordinator() -> [String; 3] {
+    PROTOCOLS.map(|protocol| {
+        let mut names = (0..).map(|at| format!("{protocol}-{at}"));
+        names.find(|name| partition_of(name, COORDINATORS) == 0).expect("one of so many")
+    })
+}
+
+/// The protocols by which a member was given something.
+fn shares(member: &Program) -> Vec<&'static str> {
+    let said = member.said();
+    PROTOCOLS.into_iter().filter(|protocol| said.lines().any(|line| line.starts_with(protocol))).collect()
+}
+
+/// Until the member is given a record of each partition by each protocol that was written since `from_ms`: how long each protocol
+/// took to the last of them, ms.
+fn next(member: &mut Program, from_ms: i64) -> Result<BTreeMap<&'static str, f64>> {
+    let start = Instant::now();
+    loop {
+        member.works()?;
+        let said = member.said();
+        let mut first: BTreeMap<(&str, i64), i64> = BTreeMap::new();
+        // The last line may be under way.
+        for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
+            let (protocol, numbers) = line.split_once(' ').context("a protocol")?;
+            let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
+            let [partition, written_ms, received_ms] = numbers[..] else { continue };
+            if written_ms >= from_ms {
+                first.entry((protocol, partition)).or_insert(received_ms);
+            }
+        }
+        if first.len() == PROTOCOLS.len() * PARTITIONS as usize {
+            let last = |protocol: &str| {
+                let all = first.iter().filter(|((of, _), _)| *of == protocol);
+                all.map(|(_, received_ms)| received_ms - from_ms).max().unwrap_or_default() as f64
+            };
+            return Ok(PROTOCOLS.into_iter().map(|protocol| (protocol, last(protocol))).collect());
+        }
+        ensure!(start.elapsed() < LIMIT, "after {} s only {:?} were read", LIMIT.as_secs(), first.keys());
+        thread::sleep(Duration::from_millis(500));
+    }
+}

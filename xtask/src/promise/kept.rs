@@ -1,0 +1,126 @@
+//! What the tool complains about, and stays: item by item, with the reason.
+
+/// Complaints of one kind about a crate.
+pub struct Kept {
+    pub of: &'static str,
+    /// The tool's name for them.
+    pub lint: &'static str,
+    pub why: &'static str,
+    /// How the complaints begin.
+    pub items: &'static [&'static str],
+}
+
+impl Kept {
+    pub fn covers(&self, lint: &str, what: &str) -> bool {
+        self.items.iter().any(|item| self.is_about(item, lint, what))
+    }
+
+    pub fn is_about(&self, item: &str, lint: &str, what: &str) -> bool {
+        let is_whole = |rest: &str| rest.is_empty() || rest.starts_with([' ', ',']);
+        self.lint == lint && what.strip_prefix(item).is_some_and(is_whole)
+    }
+}
+
+const FIELD: &str = "constructible_struct_adds_field";
+const VARIANT: &str = "enum_variant_added";
+const METHOD: &str = "inherent_method_missing";
+const BY_DEREF: &str = "it is a method of ottla_coordinator::Keeper by now, to which this one dereferences";
+const OF_KAFKA: &str =
+    "Apache Kafka 4.4 has it; a message is made with `..Default::default()`, as the crate's README says";
+const NEW_IN_KAFKA: &str =
+    "Apache Kafka 4.4 has it, and an answer or a record that carries it has to have a name";
+
+pub const KEPT: &[Kept] = &[
+    Kept {
+        of: "broker",
+        lint: VARIANT,
+        why: "access control, TLS and foreign clusters have errors of their own, which a program prints",
+        items: &[
+            "variant StartError:Authorizer",
+            "variant StartError:Security",
+            "variant StartError:AnotherCluster",
+        ],
+    },
+    Kept {
+        of: "client",
+        lint: FIELD,
+        why: "View::ask makes it, of what a cluster tells",
+        items: &["field View.disks"],
+    },
+    Kept {
+        of: "config",
+        lint: FIELD,
+        why: "topics have more settings with each release of Apache Kafka; `..TopicConfig::default()` has them all",
+        items: &["field TopicConfig.max_decompressed_message_bytes", "field TopicConfig.takes_dead_letters"],
+    },
+    Kept {
+        of: "groups",
+        lint: METHOD,
+        why: BY_DEREF,
+        items: &[
+            "Keeper::leader_epoch",
+            "Keeper::lead_on",
+            "Keeper::waits",
+            "Keeper::next_deadline",
+            "Keeper::keyless",
+            "Keeper::tick",
+            "Keeper::unload",
+            "Keeper::awaits_tail",
+        ],
+    },
+    Kept {
+        of: "protocol",
+        lint: FIELD,
+        why: OF_KAFKA,
+        items: &[
+            "field ApiVersionsRequestView.cluster_id",
+            "field ApiVersionsRequestView.node_id",
+            "field DeletableGroupResult.error_message",
+            "field DescribedGroup.assignor_name",
+            "field DescribedGroup.topology_description",
+            "field DescribedGroup.topology_description_status",
+            "field StreamsGroupDescribeRequest.include_topology_description",
+            "field StreamsGroupDescribeRequestView.include_topology_description",
+            "field StreamsGroupHeartbeatResponse.acceptable_recovery_lag_legacy",
+            "field StreamsGroupHeartbeatResponse.topology_description_required",
+            "field StreamsGroupMetadataValue.failed_description_topology_epoch",
+            "field StreamsGroupMetadataValue.stored_description_topology_epoch",
+            "field TxnOffsetCommitRequestTopic.topic_id",
+            "field TxnOffsetCommitRequestTopicView.topic_id",
+            "field TxnOffsetCommitResponseTopic.topic_id",
+        ],
+    },
+    Kept {
+        of: "protocol",
+        lint: VARIANT,
+        why: NEW_IN_KAFKA,
+        items: &[
+            "variant ApiKey:StreamsGroupTopologyDescriptionUpdate",
+            "variant ApiKey:UnregisterController",
+            "variant ErrorCode:ControllerIdNotRegistered",
+            "variant ErrorCode:GroupDeletionFailed",
+            "variant ErrorCode:StreamsTopologyDescriptionUpdateFailed",
+            "variant MetadataRecord:UnregisterControllerRecord",
+        ],
+    },
+    Kept {
+        of: "records",
+        lint: VARIANT,
+        why: "only a limit that a caller sets (`max.decompressed.message.bytes`) brings it about",
+        items: &["variant RecordFault:TooLarge"],
+    },
+    Kept {
+        of: "transactions",
+        lint: METHOD,
+        why: BY_DEREF,
+        items: &[
+            "Keeper::leader_epoch",
+            "Keeper::lead_on",
+            "Keeper::waits",
+            "Keeper::next_deadline",
+            "Keeper::keyless",
+            "Keeper::tick",
+            "Keeper::loaded",
+        ],
+    },
+];
