@@ -134,6 +134,7 @@ impl Settings {
             initial_rebalance_delay_ms: own("streams.initial.rebalance.delay.ms")
                 .unwrap_or(node.initial_rebalance_delay_ms),
             num_standby_replicas: own("streams.num.standby.replicas").unwrap_or(node.num_standby_replicas),
+            num_warmup_replicas: own("streams.num.warmup.replicas").unwrap_or(node.num_warmup_replicas),
             task_offset_interval_ms: own("streams.task.offset.interval.ms")
                 .unwrap_or(node.task_offset_interval_ms),
             acceptable_recovery_lag: text("streams.acceptable.recovery.lag")

@@ -230,6 +230,11 @@ pub const MUTANTS: &[Mutant] = &[
     in_streams("task-twice-in-process", "groups: a process has a task, and a copy of its state", 200),
     in_streams("orphans-left", "groups: tasks of who is gone are given to nobody", 200),
     in_streams("copy-outlives-its-use", "groups: who is active for a task keeps its copy, too", 200),
+    in_streams(
+        "warm-up-without-end",
+        "groups: a task never moves to the member that has warmed up for it",
+        200,
+    ),
     in_shares("given-while-held", "share: records that a member has are given to the next", 200),
     in_shares("acknowledged-unstored", "share: what a member says is acknowledged before it is stored", 400),
     in_shares("deliveries-forgotten", "share: a new leader counts deliveries from 0 on", 200),

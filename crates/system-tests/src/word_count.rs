@@ -2,7 +2,7 @@
 //! word is counted exactly once.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -33,7 +33,9 @@ type Counted = ((i32, i64), usize);
 
 /// A producer of lines, and members that count their words.
 pub struct WordCount {
+    dir: PathBuf,
     bootstrap: String,
+    patience: Duration,
     producer: Librdkafka,
     members: Vec<Program>,
 }
@@ -42,16 +44,33 @@ impl WordCount {
     /// Two members at work, of the usual release and of 4.4; [`TOPICS`] are there. A transaction that is open for longer than `patience`
     /// is aborted, and the member that has it ends.
     pub fn start(dir: &Path, bootstrap: &str, patience: Duration) -> Result<WordCount> {
-        let patience = patience.as_millis().to_string();
-        let of = |jars| Java::with(jars, "groups", "Streams");
-        let releases = [of(peers::streams_jars()?)?, of(peers::streams_jars_of("4.4.0")?)?];
+        let releases = [peers::streams_jars()?, peers::streams_jars_of("4.4.0")?];
+        let releases = releases.map(|jars| Java::with(jars, "groups", "Streams"));
         let producer = Librdkafka::produce(dir, bootstrap, TOPICS[0], "p")?;
-        let mut members = Vec::new();
-        for (java, name) in releases.iter().zip(["member-1", "member-2"]) {
-            let state = dir.join(name).display().to_string();
-            members.push(Program::start(dir, name, java.command(bootstrap, &["count", &state, &patience]))?);
+        let (dir, bootstrap) = (dir.to_owned(), bootstrap.to_owned());
+        let mut words = WordCount { dir, bootstrap, patience, producer, members: Vec::new() };
+        for (java, name) in releases.into_iter().zip(["member-1", "member-2"]) {
+            words.members.push(words.member(&java?, name)?);
         }
-        Ok(WordCount { bootstrap: bootstrap.to_owned(), producer, members })
+        Ok(words)
+    }
+
+    fn member(&self, java: &Java, name: &str) -> Result<Program> {
+        let (state, patience) =
+            (self.dir.join(name).display().to_string(), self.patience.as_millis().to_string());
+        Program::start(&self.dir, name, java.command(&self.bootstrap, &["count", &state, &patience]))
+    }
+
+    /// One more member, of 4.4 and without any state: until a task has moved to it that it had a copy of. The group has no standby tasks.
+    pub fn warm_up(&mut self) -> Result<()> {
+        let java = Java::with(peers::streams_jars_of("4.4.0")?, "groups", "Streams")?;
+        let mut member = self.member(&java, "member-3")?;
+        programs::until("warmed up for a task", LIMIT, || {
+            member.works()?;
+            Ok(member.said().contains("promoted "))
+        })?;
+        self.members.push(member);
+        Ok(())
     }
 
     /// The living members count more lines than before.

@@ -167,6 +167,7 @@ fn streams(config: &NodeConfig) -> StreamsConfig {
         assignment_interval_ms: settings.long("group.streams.assignment.interval.ms"),
         initial_rebalance_delay_ms: settings.int("group.streams.initial.rebalance.delay.ms"),
         num_standby_replicas: settings.int("group.streams.num.standby.replicas"),
+        num_warmup_replicas: settings.int("group.streams.num.warmup.replicas"),
         task_offset_interval_ms: settings.int("group.streams.task.offset.interval.ms"),
         acceptable_recovery_lag: settings.long("group.streams.acceptable.recovery.lag"),
         rack_aware_assignment_tags: settings.list("group.streams.rack.aware.assignment.tags"),

@@ -38,7 +38,7 @@ keys! {
         "A member that is silent for this long leaves the group.";
     Long internal "streams.acceptable.recovery.lag" = "10000", AtLeast(0.0), Medium, ClusterWide,
         Served,
-        "Members say at once how far they are when a warm-up task is no further behind than this.";
+        "A task moves to a member whose state of it is no more offsets behind than this.";
     Int "streams.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
     String "streams.assignor.name" = null, Any, Medium, ClusterWide, NoEffect("sticky is the only one"),
@@ -52,8 +52,7 @@ keys! {
         "How long the first rebalance of the empty group waits for more members.";
     Int "streams.num.standby.replicas" = "0", AtLeast(0.0), Medium, ClusterWide, Served,
         "Standby copies of each task's state.";
-    Int internal "streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ClusterWide,
-        NoEffect("Apache Kafka 4.4 gives no warm-up tasks yet"),
+    Int internal "streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ClusterWide, Served,
         "Copies of tasks' state that may be built at a time before tasks move to them.";
     List "streams.rack.aware.assignment.tags" = "", ANY_LIST, Low, ClusterWide, Served,
         "Tags that clients are to have; as in Apache Kafka 4.4, copies of tasks are placed without them yet.";

@@ -63,7 +63,7 @@ keys! {
         "A member that is silent for this long leaves its share group.";
     Long internal "group.streams.acceptable.recovery.lag" = "10000", AtLeast(0.0), Medium, ReadOnly,
         Served,
-        "Members say at once how far they are when a warm-up task is no further behind than this.";
+        "A task moves to a member whose state of it is no more offsets behind than this.";
     Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide,
         Served,
         "Shortest time between two assignments of a streams group.";
@@ -105,8 +105,7 @@ keys! {
         "Shortest time between two reports of tasks' offsets a streams group may set.";
     Int "group.streams.num.standby.replicas" = "0", AtLeast(0.0), Medium, ReadOnly, Served,
         "Standby copies of each task's state.";
-    Int internal "group.streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ReadOnly,
-        NoEffect("Apache Kafka 4.4 gives no warm-up tasks yet"),
+    Int internal "group.streams.num.warmup.replicas" = "2", AtLeast(0.0), Medium, ReadOnly, Served,
         "Copies of tasks' state that may be built at a time before tasks move to them.";
     List "group.streams.rack.aware.assignment.tags" = "", ANY_LIST, Low, ReadOnly, Served,
         "Tags that clients are to have; as in Apache Kafka 4.4, copies of tasks are placed without them yet.";

@@ -3,14 +3,19 @@
 //!
 //! It goes by the members' order, so that the same group gets the same assignment everywhere. Racks and tags count for nothing.
 
+#[cfg(test)]
+mod tests;
+mod warmup;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, HashSet};
 
 use ottla_records::mutant;
 
 use super::kind::{AssignedSubtopology, TaskRole, Tasks};
-use super::offsets::TaskOffsets;
+use super::offsets::Progress;
 use crate::modern::Held;
+pub(super) use warmup::Warmups;
 
 /// A member, as the assignor sees it.
 #[derive(Debug, Clone, Copy)]
@@ -19,8 +24,8 @@ pub(super) struct Worker<'a> {
     pub(super) process: &'a str,
     /// What it has by now.
     pub(super) has: &'a Held<AssignedSubtopology>,
-    /// How far it says that it is with the state of tasks, whether it has them or not.
-    pub(super) offsets: &'a TaskOffsets,
+    /// How far it says that it is with the state of tasks, whether it has them or not. Clients before 4.4 never say.
+    pub(super) progress: Option<&'a Progress>,
 }
 
 /// A subtopology.
@@ -85,7 +90,12 @@ struct Dealt<'a> {
 
 /// What each member is to do, in the order of `workers`. Of each task with state there are so many copies, as far as there are
 /// processes for them.
-pub(super) fn assign(workers: &[Worker<'_>], parts: &[Part<'_>], copies: usize) -> Vec<Tasks> {
+pub(super) fn assign(
+    workers: &[Worker<'_>],
+    parts: &[Part<'_>],
+    copies: usize,
+    warmups: Warmups,
+) -> Vec<Tasks> {
     let mut ids: BTreeMap<&str, usize> = BTreeMap::new();
     let mut processes: Vec<Process> = Vec::new();
     let mut process_of = Vec::with_capacity(workers.len());
@@ -112,6 +122,7 @@ pub(super) fn assign(workers: &[Worker<'_>], parts: &[Part<'_>], copies: usize) 
     if !workers.is_empty() {
         let before = Before::of(workers, parts);
         dealt.deal_active(&before);
+        dealt.hold_back(workers, &before, warmups);
         dealt.deal_copies(&before, copies);
     }
     dealt.assigned
@@ -121,6 +132,8 @@ pub(super) fn assign(workers: &[Worker<'_>], parts: &[Part<'_>], copies: usize) 
 #[derive(Debug, Default)]
 struct Before {
     active: HashMap<Task, usize>,
+    /// Who warms up for a task.
+    warming: HashMap<Task, usize>,
     /// Who has state of a task: first those whose standby task it is, and of them first who has most of it.
     heirs: HashMap<Task, Vec<usize>>,
 }
@@ -129,7 +142,9 @@ impl Before {
     fn of(workers: &[Worker<'_>], parts: &[Part<'_>]) -> Before {
         let places: HashMap<&str, usize> = parts.iter().enumerate().map(|(at, part)| (part.id, at)).collect();
         let (mut active, mut found) = (HashMap::new(), HashMap::<Task, Vec<_>>::new());
+        let (mut warming, silent) = (HashMap::new(), Progress::default());
         for (at, worker) in workers.iter().enumerate() {
+            let offsets = &worker.progress.unwrap_or(&silent).offsets;
             let mut standbys = HashSet::new();
             for ((role, id), partitions) in worker.has {
                 let Some(part) = places.get(&**id) else { continue };
@@ -138,15 +153,15 @@ impl Before {
                     match role {
                         TaskRole::Active => drop(active.insert(task, at)),
                         TaskRole::Standby => {
-                            let offset = worker.offsets.get(&(id.clone(), *partition)).copied().unwrap_or(0);
+                            let offset = offsets.get(&(id.clone(), *partition)).copied().unwrap_or(0);
                             found.entry(task).or_default().push((false, Reverse(offset), at));
                             standbys.insert(task);
                         }
-                        TaskRole::Warmup => {}
+                        TaskRole::Warmup => drop(warming.insert(task, at)),
                     }
                 }
             }
-            for ((id, partition), offset) in worker.offsets {
+            for ((id, partition), offset) in offsets {
                 let task = places.get(&**id).map(|part| (*part, *partition));
                 if let Some(task) = task.filter(|task| !standbys.contains(task)) {
                     found.entry(task).or_default().push((true, Reverse(*offset), at));
@@ -157,15 +172,20 @@ impl Before {
             of.sort_unstable();
             (task, of.into_iter().map(|(.., at)| at).collect())
         };
-        Before { active, heirs: found.into_iter().map(ranked).collect() }
+        Before { active, warming, heirs: found.into_iter().map(ranked).collect() }
     }
 }
 
 impl Dealt<'_> {
-    fn give(&mut self, to: usize, task: Task, role: TaskRole) {
+    fn put(&mut self, to: usize, task: Task, role: TaskRole) {
         let (part, partition) = task;
         self.assigned[to].entry((role, self.parts[part].id.to_owned())).or_default().insert(partition);
         self.processes[self.process_of[to]].tasks.insert(task);
+    }
+
+    /// As [`Dealt::put`], and it counts against the member's share.
+    fn give(&mut self, to: usize, task: Task, role: TaskRole) {
+        self.put(to, task, role);
         self.counts[to] += 1;
         if role == TaskRole::Active {
             self.active.note(self.counts[to]);
@@ -208,11 +228,13 @@ impl Dealt<'_> {
         for inherits in [false, true] {
             left.retain(|(partition, part)| {
                 let task = (*part, *partition);
-                let member = match inherits {
-                    false => before.active.get(&task).copied(),
-                    true => self.idlest(before.heirs.get(&task).into_iter().flatten().copied()),
+                let has_room = |member: &usize| self.counts[*member] < self.active.each;
+                let keeps = match inherits {
+                    false => before.active.get(&task).copied().filter(has_room),
+                    true => before.warming.get(&task).copied().filter(has_room).or_else(|| {
+                        self.idlest(before.heirs.get(&task).into_iter().flatten().copied()).filter(has_room)
+                    }),
                 };
-                let keeps = member.filter(|member| self.counts[*member] < self.active.each);
                 if let Some(member) = keeps {
                     self.give(member, task, TaskRole::Active);
                 }
@@ -272,110 +294,5 @@ impl Dealt<'_> {
             break;
         }
         idle.extend(passed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const PARTS: [Part<'static>; 2] =
-        [Part { id: "0", tasks: 4, is_stateful: false }, Part { id: "1", tasks: 6, is_stateful: true }];
-
-    /// Tasks that a member has, since some epoch.
-    fn held(tasks: &Tasks) -> Held<AssignedSubtopology> {
-        let of = |partitions: &BTreeSet<i32>| partitions.iter().map(|partition| (*partition, 1)).collect();
-        tasks.iter().map(|(place, partitions)| (place.clone(), of(partitions))).collect()
-    }
-
-    fn assigned(processes: &[&str], before: &[Tasks], copies: usize) -> Vec<Tasks> {
-        assigned_by(processes, before, &[], copies)
-    }
-
-    fn assigned_by(processes: &[&str], before: &[Tasks], said: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
-        let has: Vec<_> = before.iter().map(held).collect();
-        let (nothing, silent) = (Held::new(), TaskOffsets::new());
-        let has = has.iter().chain(std::iter::repeat(&nothing));
-        let said = said.iter().chain(std::iter::repeat(&silent));
-        let workers = processes.iter().zip(has).zip(said);
-        let workers: Vec<Worker<'_>> =
-            workers.map(|((process, has), offsets)| Worker { process, has, offsets }).collect();
-        let all = assign(&workers, &PARTS, copies);
-        for (part, partition) in PARTS.iter().flat_map(|part| (0..part.tasks).map(move |at| (part, at))) {
-            let has = |role| {
-                let place = (role, part.id.to_owned());
-                let has = all.iter().zip(processes).filter(|(tasks, _)| {
-                    tasks.get(&place).is_some_and(|partitions| partitions.contains(&partition))
-                });
-                has.map(|(_, process)| *process).collect::<Vec<&str>>()
-            };
-            let (active, copied) = (has(TaskRole::Active), has(TaskRole::Standby));
-            assert_eq!(active.len(), 1, "{}_{partition}", part.id);
-            let others = processes.iter().collect::<BTreeSet<_>>().len() - 1;
-            let wanted = if part.is_stateful { copies.min(others) } else { 0 };
-            assert_eq!(copied.len(), wanted, "{}_{partition} {all:?}", part.id);
-            assert!(copied.iter().all(|process| *process != active[0]), "a process has it twice");
-        }
-        all
-    }
-
-    fn counts(all: &[Tasks]) -> Vec<usize> {
-        all.iter().map(|tasks| tasks.values().map(BTreeSet::len).sum()).collect()
-    }
-
-    #[test]
-    fn tasks_are_shared_evenly_and_copies_lie_elsewhere() {
-        assert_eq!(counts(&assigned(&["a"], &[], 1)), [10]);
-        assert_eq!(counts(&assigned(&["a", "b", "c"], &[], 0)), [4, 3, 3]);
-        assert_eq!(counts(&assigned(&["a", "a", "b"], &[], 0)).iter().sum::<usize>(), 10);
-        for processes in [&["a", "b"][..], &["a", "a", "b", "b"], &["a", "b", "c", "d", "e"]] {
-            for copies in 0..3 {
-                let counts = counts(&assigned(processes, &[], copies));
-                let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
-                assert!(most - least <= 2, "{counts:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn tasks_stay_and_copies_take_over() {
-        let first = assigned(&["a", "b", "c"], &[], 1);
-        assert_eq!(assigned(&["a", "b", "c"], &first, 1), first, "nothing moves without a reason");
-        let left = assigned(&["a", "b"], &first[..2], 1);
-        let stateful = (TaskRole::Active, "1".to_owned());
-        let kept = |at: usize| first[at][&stateful].is_subset(&left[at][&stateful]);
-        assert!(kept(0) && kept(1), "{first:?} {left:?}");
-        let copy = (TaskRole::Standby, "1".to_owned());
-        let has_copy = |partition: &&i32| {
-            let heir = usize::from(!left[0][&stateful].contains(*partition));
-            first[heir][&copy].contains(*partition)
-        };
-        assert!(first[2][&stateful].iter().any(|partition| has_copy(&partition)), "{first:?} {left:?}");
-    }
-
-    /// Four instances have the state of a task on their disks, and nobody is at work on it.
-    #[test]
-    fn who_has_most_of_the_state_takes_over() {
-        let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
-        let standby = Tasks::from([((TaskRole::Standby, "1".to_owned()), BTreeSet::from([0]))]);
-        let active = |all: &[Tasks]| {
-            let place = (TaskRole::Active, "1".to_owned());
-            all.iter().position(|tasks| tasks.get(&place).is_some_and(|it| it.contains(&0))).unwrap()
-        };
-        let processes = ["a", "b", "c", "d"];
-        let offsets = [said(7), said(9), said(8)];
-        assert_eq!(active(&assigned_by(&processes, &[], &offsets, 0)), 1);
-        let before = [Tasks::new(), Tasks::new(), standby.clone(), standby];
-        assert_eq!(active(&assigned_by(&processes, &before, &offsets, 0)), 2, "a standby task goes first");
-    }
-
-    #[test]
-    fn a_thousand_members_share_ten_thousand_tasks() {
-        let (nothing, silent) = (Held::new(), TaskOffsets::new());
-        let processes: Vec<String> = (0..1_000).map(|at| at.to_string()).collect();
-        let workers: Vec<Worker<'_>> =
-            processes.iter().map(|process| Worker { process, has: &nothing, offsets: &silent }).collect();
-        let all = assign(&workers, &[Part { id: "0", tasks: 10_000, is_stateful: true }], 1);
-        assert!(counts(&all).iter().all(|count| *count == 20));
     }
 }

@@ -27,7 +27,7 @@ impl StreamsGroup {
         let members = self.members.iter().filter_map(|(id, member)| {
             let endpoint = member.user_endpoint.as_ref()?;
             let has = self.currents.get(id).map(|current| plain(&current.assigned)).unwrap_or_default();
-            let partitions = |role| {
+            let partitions = |role| -> Vec<TopicPartition> {
                 let tasks = in_role(&has, role).flat_map(|(part, tasks)| {
                     let topics_of = sources.get(&*part).cloned().unwrap_or_default();
                     topics_of.into_iter().filter_map(move |name| {
@@ -42,7 +42,10 @@ impl StreamsGroup {
             Some(EndpointToPartitions {
                 user_endpoint: Endpoint { host: endpoint.host.clone(), port: endpoint.port },
                 active_partitions: partitions(TaskRole::Active),
-                standby_partitions: partitions(TaskRole::Standby),
+                standby_partitions: [TaskRole::Standby, TaskRole::Warmup]
+                    .into_iter()
+                    .flat_map(partitions)
+                    .collect(),
             })
         });
         members.collect()

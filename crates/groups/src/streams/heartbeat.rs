@@ -65,12 +65,13 @@ impl StreamsGroup {
             step.give_up();
             return Err(refused);
         }
+        step.follow_warmups(id, sender.wall_ms, config);
         let mut told = step.group.stale(id);
         if is_delayed {
             let detail = "Assignment delayed due to the configured initial rebalance delay.";
             told.push(status(ASSIGNMENT_DELAYED, detail));
         } else if step.is_assignment_due(sender.wall_ms, config.assignment_interval_ms) {
-            step.assign_tasks(sender.wall_ms, config.num_standby_replicas);
+            step.assign_tasks(sender.wall_ms, config);
         } else if step.group.epoch() > step.group.target_epoch() {
             let detail = "Assignment delayed due to the configured assignment interval.";
             told.push(status(ASSIGNMENT_DELAYED, detail));
@@ -241,7 +242,7 @@ impl StreamsGroup {
         let mut step = Taken::of(self);
         let is_known = !step.group.is_empty() && step.group.own.configured.is_some();
         if is_known && step.is_assignment_due(wall_ms, config.assignment_interval_ms) {
-            step.assign_tasks(wall_ms, config.num_standby_replicas);
+            step.assign_tasks(wall_ms, config);
         }
         step.done()
     }

@@ -23,6 +23,17 @@ pub(super) struct Progress {
     pub(super) end_offsets: TaskOffsets,
 }
 
+impl Progress {
+    /// How many offsets it is behind with the state of a task, if it has said how far it could be.
+    pub(super) fn lag(&self, part: &str, partition: i32) -> Option<i64> {
+        let task = (part.to_owned(), partition);
+        // Clients say the greatest number, or one below zero, for what they do not know.
+        let known =
+            |offsets: &TaskOffsets| offsets.get(&task).copied().filter(|it| (0..i64::MAX).contains(it));
+        Some(known(&self.end_offsets)? - known(&self.offsets).unwrap_or(0))
+    }
+}
+
 impl StreamsGroup {
     /// Notes what a member says; what it does not speak of is as before.
     pub(super) fn note_progress(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {

@@ -21,9 +21,11 @@ pub struct StreamsConfig {
     pub initial_rebalance_delay_ms: i32,
     /// `streams.num.standby.replicas`: copies of each task's state.
     pub num_standby_replicas: i32,
+    /// `streams.num.warmup.replicas`: for so many tasks at a time their next members fill their state before they move.
+    pub num_warmup_replicas: i32,
     /// `streams.task.offset.interval.ms`: how often members say how far they are with the state of their tasks.
     pub task_offset_interval_ms: i32,
-    /// `streams.acceptable.recovery.lag`: members say so at once when a warm-up task is no further behind than this.
+    /// `streams.acceptable.recovery.lag`: a task moves to a member whose state of it is no more offsets behind.
     pub acceptable_recovery_lag: i64,
     /// `streams.rack.aware.assignment.tags`: members that lack one of these tags are told so.
     pub rack_aware_assignment_tags: Vec<String>,
@@ -38,6 +40,7 @@ impl Default for StreamsConfig {
             assignment_interval_ms: 1_000,
             initial_rebalance_delay_ms: 3_000,
             num_standby_replicas: 0,
+            num_warmup_replicas: 2,
             task_offset_interval_ms: 60_000,
             acceptable_recovery_lag: 10_000,
             rack_aware_assignment_tags: Vec::new(),

@@ -1,6 +1,6 @@
 //! A member that has a task, and is to have it in another role, keeps the task's state: it does not close the task in between.
 //!
-//! * A copy of a task that it is to be active for stays until it is active: nobody else is then.
+//! * A copy of a task that it is to be active for, standby or warm-up, stays until it is active: nobody else is then.
 //! * What it is active for, and is to have a copy of, it has as that at once; only then others may be active for it.
 
 use ottla_records::mutant;
@@ -34,7 +34,7 @@ fn as_role((_, part): &AssignedSubtopology, role: TaskRole) -> AssignedSubtopolo
 /// The target, and the copies that a member has of tasks which it is to be active for.
 fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
     let mut all = target.clone();
-    for (place, copies) in assigned.iter().filter(|((role, _), _)| *role == TaskRole::Standby) {
+    for (place, copies) in assigned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
         if let Some(active) = target.get(&as_role(place, TaskRole::Active)) {
             let kept = copies.keys().filter(|task| active.contains(*task));
             all.entry(place.clone()).or_default().extend(kept);
@@ -47,7 +47,10 @@ fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
 fn drop_copies(assigned: &mut Held<AssignedSubtopology>) {
     let active = assigned.iter().filter(|((role, _), _)| *role == TaskRole::Active);
     let active: Vec<(AssignedSubtopology, Vec<i32>)> = active
-        .map(|(place, tasks)| (as_role(place, TaskRole::Standby), tasks.keys().copied().collect()))
+        .flat_map(|(place, tasks)| {
+            [TaskRole::Standby, TaskRole::Warmup]
+                .map(|role| (as_role(place, role), tasks.keys().copied().collect()))
+        })
         .collect();
     for (place, tasks) in active {
         if let Some(copies) = assigned.get_mut(&place) {

@@ -13,16 +13,20 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHear
 use ottla_records::mutant;
 
 use super::StreamsGroup;
-use super::assignor::{Part, Worker, assign};
+use super::assignor::{Part, Warmups, Worker, assign};
 use super::internal_topics::configure;
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
-use super::offsets::Progress;
 use super::request::StreamsConfig;
 use super::roles;
 use super::topology::{is_same, stored};
 use crate::modern::{
-    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected, refuse,
+    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected,
+    is_within, refuse,
 };
+
+/// Noted with the settings of an assignment that has warm-up tasks. Apache Kafka would never end them; it finds other settings than its
+/// own instead, and assigns anew.
+const WARMUPS: &str = "num.warmup.replicas";
 
 impl Taken<'_, Streams> {
     /// Stores what a member says of itself. Whether the group has to be assigned anew for that; a static member that is back changes
@@ -118,12 +122,12 @@ impl Taken<'_, Streams> {
         let is_ready = group.own.configured.as_ref().is_some_and(|it| it.obstacle.is_none());
         let standbys = ("num.standby.replicas", config.num_standby_replicas.to_string());
         let tags = ("rack.aware.assignment.tags", config.rack_aware_assignment_tags.join(","));
-        let noted = |(key, value): (&str, String)| LastAssignmentConfig { key: key.to_owned(), value };
         let settings = [standbys, tags].into_iter().filter(|(_, value)| !value.is_empty());
+        let warmups = group.metadata.last_assignment_configs.iter().flatten().filter(|it| it.key == WARMUPS);
         let metadata = StreamsGroupMetadataValue {
             metadata_hash,
             validated_topology_epoch: if is_ready { topology.epoch } else { -1 },
-            last_assignment_configs: Some(settings.map(noted).collect()),
+            last_assignment_configs: Some(settings.map(noted).chain(warmups.cloned()).collect()),
             ..group.metadata.clone()
         };
         if is_new || metadata != group.metadata {
@@ -133,9 +137,22 @@ impl Taken<'_, Streams> {
         Ok(())
     }
 
+    /// A member that has warmed up for a task begins an epoch, in which the task moves.
+    pub(super) fn follow_warmups(&mut self, id: &str, wall_ms: i64, config: &StreamsConfig) {
+        let (group, nothing) = (&*self.group, Held::new());
+        let (worker, warmups) = (group.worker(id, &nothing), group.warmups(wall_ms, config));
+        let mut target = group.targets.get(id).into_iter().flatten();
+        let is_warm = target.any(|((role, part), tasks)| {
+            *role == TaskRole::Warmup && tasks.iter().any(|task| warmups.is_ready(&worker, part, *task))
+        });
+        if is_warm && group.epoch() == group.target_epoch() {
+            self.raise_epoch(group.metadata.metadata_hash());
+        }
+    }
+
     /// Computes new targets. Nobody has anything to do while topics are missing.
-    pub(super) fn assign_tasks(&mut self, wall_ms: i64, copies: i32) {
-        let (group, nothing, silent) = (&*self.group, Held::new(), Progress::default());
+    pub(super) fn assign_tasks(&mut self, wall_ms: i64, config: &StreamsConfig) {
+        let (group, nothing) = (&*self.group, Held::new());
         let configured = group.own.configured.as_ref().filter(|it| it.obstacle.is_none());
         let topology = group.own.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut parts: Vec<Part<'_>> = topology
@@ -146,16 +163,19 @@ impl Taken<'_, Streams> {
             })
             .collect();
         parts.sort_by_key(|part| part.id);
-        let workers: Vec<Worker<'_>> = group
-            .members
-            .iter()
-            .map(|(id, member)| Worker {
-                process: &member.process_id,
-                has: group.currents.get(id).map_or(&nothing, |current| &current.assigned),
-                offsets: &group.own.progress.get(id).unwrap_or(&silent).offsets,
-            })
-            .collect();
-        let targets = assign(&workers, &parts, usize::try_from(copies).unwrap_or(0));
+        let workers: Vec<Worker<'_>> = group.members.keys().map(|id| group.worker(id, &nothing)).collect();
+        let copies = usize::try_from(config.num_standby_replicas).unwrap_or(0);
+        let targets = assign(&workers, &parts, copies, group.warmups(wall_ms, config));
+        let mut metadata = group.metadata.clone();
+        if let Some(settings) = &mut metadata.last_assignment_configs {
+            settings.retain(|it| it.key != WARMUPS);
+            if targets.iter().flat_map(Tasks::keys).any(|(role, _)| *role == TaskRole::Warmup) {
+                settings.push(noted((WARMUPS, config.num_warmup_replicas.to_string())));
+            }
+        }
+        if metadata != group.metadata {
+            self.write(Change::Group(Some(metadata)));
+        }
         self.assign(wall_ms, targets);
     }
 
@@ -175,7 +195,29 @@ impl Taken<'_, Streams> {
     }
 }
 
+fn noted((key, value): (&str, String)) -> LastAssignmentConfig {
+    LastAssignmentConfig { key: key.to_owned(), value }
+}
+
 impl StreamsGroup {
+    /// A member as the assignor sees it; one that has no tasks yet has `nothing`.
+    fn worker<'a>(&'a self, id: &str, nothing: &'a Held<AssignedSubtopology>) -> Worker<'a> {
+        Worker {
+            process: self.members.get(id).map_or("", |member| &member.process_id),
+            has: self.currents.get(id).map_or(nothing, |current| &current.assigned),
+            progress: self.own.progress.get(id),
+        }
+    }
+
+    fn warmups(&self, wall_ms: i64, config: &StreamsConfig) -> Warmups {
+        let patience_ms = 2 * i64::from(config.task_offset_interval_ms);
+        Warmups {
+            most: usize::try_from(config.num_warmup_replicas).unwrap_or(0),
+            acceptable_lag: config.acceptable_recovery_lag,
+            is_overdue: !is_within(self.targeted.assignment_timestamp, patience_ms, wall_ms),
+        }
+    }
+
     /// Whether a member may have a task in a role. Two members are never active for it, and a process has it only once.
     fn is_free_for(&self, member: &str, (role, part): &AssignedSubtopology, partition: i32) -> bool {
         let process = |id: &str| self.members.get(id).map(|member| member.process_id.as_str());

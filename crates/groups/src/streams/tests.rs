@@ -3,6 +3,7 @@
 mod kept;
 mod random;
 mod records;
+mod warmup;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,6 +109,7 @@ impl Stage {
         StreamsGroupHeartbeatRequest {
             active_tasks: in_role(TaskRole::Active),
             standby_tasks: in_role(TaskRole::Standby),
+            warmup_tasks: in_role(TaskRole::Warmup),
             ..owning(member, current.epoch, &[])
         }
     }

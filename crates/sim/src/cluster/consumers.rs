@@ -59,8 +59,7 @@ pub struct Consumer {
     positions: BTreeMap<i32, Option<i64>>,
     /// Of a streams group: the process that it is a thread of.
     process: Option<String>,
-    /// Tasks that it has copies of.
-    copies: BTreeSet<i32>,
+    copies: threads::Copies,
     coordinator: Known,
     /// The question on its way: its number, and whom.
     asking: Option<(u64, usize)>,
@@ -87,19 +86,19 @@ impl Consumer {
     fn give_up(&mut self) {
         self.epoch = 0;
         self.positions.clear();
-        self.copies.clear();
+        self.copies = threads::Copies::default();
     }
 
     /// To the coordinator on partition `index`.
     fn heartbeat(&self, plan: &Plan, (index, key): (i32, Key), epoch: i32, tells: bool) -> Ask {
         let joins = epoch == 0 || (epoch > 0 && self.says_all);
         if let Some(process) = &self.process {
-            let has = [self.positions.keys().copied().collect(), self.copies.iter().copied().collect()];
+            let active = (joins || tells).then(|| self.positions.keys().copied().collect());
             let request = StreamsGroupHeartbeatRequest {
                 group_id: group_name(self.group),
                 member_id: self.id.clone(),
                 instance_id: self.instance.clone(),
-                ..threads::heartbeat(plan, process, epoch, (joins || tells).then_some(has))
+                ..threads::heartbeat(plan, process, epoch, active, &self.copies)
             };
             return Ask::StreamsGroup { index, request: Box::new(request) };
         }
@@ -142,11 +141,12 @@ impl Consumer {
     /// Takes up what a heartbeat was answered. Whether it has something else now.
     fn follow(&mut self, told: Told) -> bool {
         (self.epoch, self.says_all) = (told.epoch, false);
+        self.copies.restore();
         let Some([reads, copies]) = told.has else { return false };
         let before = self.positions.len();
         self.positions.retain(|partition, _| reads.contains(partition));
-        let changes = self.positions.len() < before.max(reads.len()) || self.copies != copies;
-        self.copies = copies;
+        let changes =
+            self.copies.follow(copies, &told.warmups) || self.positions.len() < before.max(reads.len());
         for partition in reads {
             self.positions.entry(partition).or_insert(None);
         }
@@ -176,7 +176,7 @@ impl World {
             self.consumers.push(Consumer {
                 group,
                 process: (group < self.plan.streams_groups).then(process),
-                copies: BTreeSet::new(),
+                copies: threads::Copies::default(),
                 instance: is_static.then(|| format!("i{index}")),
                 id: String::new(),
                 processes: 0,
@@ -356,7 +356,7 @@ impl World {
     /// know it yet.
     fn one_reads(&self) {
         let (mut readers, mut processes) = (BTreeMap::new(), BTreeMap::new());
-        for me in self.consumers.iter().filter(|me| !me.positions.is_empty() || !me.copies.is_empty()) {
+        for me in self.consumers.iter().filter(|me| !me.positions.is_empty() || !me.copies.all.is_empty()) {
             if !self.rules.is_consumer(&group_name(me.group), &me.id) {
                 continue;
             }
@@ -370,7 +370,7 @@ impl World {
                 );
             }
             let Some(process) = &me.process else { continue };
-            for partition in me.positions.keys().chain(&me.copies) {
+            for partition in me.positions.keys().chain(&me.copies.all) {
                 let other = processes.insert((process, *partition), &me.id);
                 let id = &me.id;
                 assert!(
@@ -408,7 +408,7 @@ impl World {
             });
             let processes: BTreeSet<&String> = members.iter().filter_map(|it| it.process.as_ref()).collect();
             let copies = self.plan.copies.min(processes.len().saturating_sub(1));
-            let copied: usize = members.iter().map(|it| it.copies.len()).sum();
+            let copied: usize = members.iter().map(|it| it.copies.all.len()).sum();
             let all: Vec<i32> = (0..self.plan.partitions).collect();
             members.is_empty() || (reads && read == all && copied == copies * all.len())
         })

@@ -1,14 +1,20 @@
 //! Threads of a Kafka Streams application, the members of a streams group (KIP-1071). They live as those of consumer groups do
 //! (`consumers`), and say it in another message. Each partition of the topic is a task with state.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use ottla_protocol::messages::StreamsGroupHeartbeatRequest;
-use ottla_protocol::messages::streams_group_heartbeat_request::{Subtopology, TaskIds, TopicInfo, Topology};
+use ottla_protocol::messages::streams_group_heartbeat_request::{
+    Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
+};
 
 use super::plan::Plan;
 use super::world::{CHANGELOG, TOPIC};
 
 /// The only part of the application's topology.
 const PART: &str = "0";
+/// How many offsets the state of a task has.
+const CHANGELOG_END: i64 = 40_000;
 
 fn topology(plan: &Plan) -> Topology {
     let changelog =
@@ -27,24 +33,62 @@ fn tasks(partitions: Vec<i32>) -> Vec<TaskIds> {
     if all.partitions.is_empty() { Vec::new() } else { vec![all] }
 }
 
-/// What a thread says of itself beside its ids: its process, and the tasks that it is active for and has copies of, if it tells them.
+/// What a thread knows of its tasks beside those that it is active for.
+#[derive(Debug, Default)]
+pub struct Copies {
+    /// Tasks that it has copies of.
+    pub all: BTreeSet<i32>,
+    /// Those of them that it warms up for, and how far it is with each.
+    warming: BTreeMap<i32, i64>,
+}
+
+impl Copies {
+    /// It has these from now on. Whether they are others than before.
+    pub fn follow(&mut self, all: BTreeSet<i32>, warmups: &BTreeSet<i32>) -> bool {
+        let changes = self.all != all || !self.warming.keys().eq(warmups);
+        let so_far = |task: &i32| (*task, self.warming.get(task).copied().unwrap_or(0));
+        *self = Copies { all, warming: warmups.iter().map(so_far).collect() };
+        changes
+    }
+
+    /// Time passes, in which it reads changelogs.
+    pub fn restore(&mut self) {
+        self.warming.values_mut().for_each(|offset| *offset = CHANGELOG_END.min(*offset + CHANGELOG_END / 4));
+    }
+}
+
+/// What a thread says of itself beside its ids: its process, how far it has warmed up, and with `active` all tasks that it has.
 pub fn heartbeat(
     plan: &Plan,
     process: &str,
     epoch: i32,
-    has: Option<[Vec<i32>; 2]>,
+    active: Option<Vec<i32>>,
+    copies: &Copies,
 ) -> StreamsGroupHeartbeatRequest {
-    let joins = epoch == 0;
-    let [active, standby] = has.map_or([None, None], |has| has.map(|partitions| Some(tasks(partitions))));
+    let (joins, warming) = (epoch == 0, &copies.warming);
+    let of_copies = |are_warming| {
+        let of = copies.all.iter().copied().filter(|task| warming.contains_key(task) == are_warming);
+        active.is_some().then(|| tasks(of.collect()))
+    };
+    let offsets = |at_least: i64| {
+        let at = |(partition, offset): (&i32, &i64)| TaskOffset {
+            subtopology_id: PART.to_owned(),
+            partition: *partition,
+            offset: at_least.max(*offset),
+        };
+        Some(warming.iter().map(at).collect())
+    };
     StreamsGroupHeartbeatRequest {
         member_epoch: epoch,
         endpoint_information_epoch: 0,
         rebalance_timeout_ms: if joins { plan.rebalance_ms as i32 } else { -1 },
         topology: joins.then(|| topology(plan)),
         process_id: joins.then(|| process.to_owned()),
-        warmup_tasks: active.is_some().then(Vec::new),
-        active_tasks: active,
-        standby_tasks: standby,
+        standby_tasks: of_copies(false),
+        warmup_tasks: of_copies(true),
+        task_offsets: offsets(0),
+        task_end_offsets: offsets(CHANGELOG_END),
+        active_tasks: active.map(tasks),
         ..StreamsGroupHeartbeatRequest::default()
     }
 }

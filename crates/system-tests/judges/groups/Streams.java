@@ -5,7 +5,7 @@
 //
 // `script` prints what each request was answered, and `name ID WORD` for ids that another broker would have made differently.
 // `count` is Kafka Streams: it counts the words of the topic `lines` exactly once, until standard input ends, and writes `WORD=COUNT`
-// into the topic `counts` for each word that it comes across.
+// into the topic `counts` for each word that it comes across. It prints `promoted CHANGELOG` when it is active for what it had a copy of.
 
 import java.time.Duration;
 import java.util.Arrays;
@@ -19,6 +19,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.*;
 import org.apache.kafka.common.message.StreamsGroupHeartbeatRequestData.*;
@@ -27,6 +28,8 @@ import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.KeyValue;
 import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.processor.StandbyUpdateListener;
+import org.apache.kafka.streams.processor.TaskId;
 
 public class Streams {
     private static Line line;
@@ -66,6 +69,18 @@ public class Streams {
             error.printStackTrace();
             Runtime.getRuntime().halt(1);
             return null;
+        });
+        streams.setStandbyUpdateListener(new StandbyUpdateListener() {
+            @Override
+            public void onUpdateStart(TopicPartition changelog, String store, long offset) {}
+
+            @Override
+            public void onBatchLoaded(TopicPartition changelog, String store, TaskId task, long last, long size, long end) {}
+
+            @Override
+            public void onUpdateSuspended(TopicPartition changelog, String store, long offset, long end, SuspendReason why) {
+                if (why == SuspendReason.PROMOTED) System.out.println("promoted " + changelog);
+            }
         });
         streams.start();
         while (!ended.get()) Thread.sleep(50);

@@ -1,5 +1,6 @@
 //! Streams groups (KIP-1071): the same requests to Apache Kafka and to the judged node must have the same answers and leave the same
-//! records; a Kafka Streams application counts every word exactly once while one of its members, and the coordinator, are killed.
+//! records; a Kafka Streams application counts every word exactly once while one of its members, and the coordinator, are killed, and
+//! another one warms up for its tasks.
 
 use std::time::Duration;
 
@@ -54,6 +55,7 @@ fn kills(system: System) -> Result<()> {
     words.goes_on().context("before anything happened")?;
     words.kill_member()?;
     words.goes_on().context("after kill -9 of a member")?;
+    words.warm_up()?;
     let coordinator = wire::coordinator(nodes.ports()[0], GROUP)?;
     nodes.kill(coordinator)?;
     words.goes_on().context("after kill -9 of the coordinator")?;
@@ -73,7 +75,8 @@ fn shown(system: System, bootstrap: &str) -> Result<()> {
     };
     programs::until("stable with two members", LIMIT, || {
         let state = describe(&["--state"])?;
-        Ok(state.lines().any(|line| line.contains("Stable") && line.trim_end().ends_with(" 2")))
+        let is_stable = state.lines().any(|line| line.contains("Stable") && line.trim_end().ends_with(" 2"));
+        Ok(is_stable && !describe(&["--members", "--verbose"])?.contains("WARMUP"))
     })?;
     for words in [&["--state", "--verbose"][..], &["--members", "--verbose"]] {
         let arguments =

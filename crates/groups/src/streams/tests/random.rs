@@ -1,6 +1,7 @@
 //! Clients that come, go, pause and lose answers: two are never active for one task, a process never has a task twice, and in
 //! the end every task is somebody's, with its copies.
 
+use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use ottla_records::random::Random;
 
 use super::*;
@@ -12,6 +13,8 @@ struct Client {
     process: String,
     epoch: i32,
     tasks: BTreeMap<(TaskRole, String), BTreeSet<i32>>,
+    /// How far it is with the state of its warm-up tasks, if it is a client that says so.
+    offset: Option<i64>,
 }
 
 impl Client {
@@ -26,11 +29,19 @@ impl Client {
 
     fn request(&self) -> StreamsGroupHeartbeatRequest {
         let request = if self.epoch == 0 { join(&self.id) } else { heartbeat(&self.id, self.epoch) };
+        let warming = self.tasks.get(&(TaskRole::Warmup, "1".to_owned()));
+        let at = |offset| {
+            let of =
+                |partition: &i32| TaskOffset { subtopology_id: "1".into(), partition: *partition, offset };
+            warming.into_iter().flatten().map(of).collect()
+        };
         StreamsGroupHeartbeatRequest {
+            task_offsets: self.offset.map(at),
+            task_end_offsets: self.offset.map(|_| at(30_000)),
             process_id: Some(self.process.clone()),
             active_tasks: self.in_role(TaskRole::Active),
             standby_tasks: self.in_role(TaskRole::Standby),
-            warmup_tasks: Some(Vec::new()),
+            warmup_tasks: self.in_role(TaskRole::Warmup),
             ..request
         }
     }
@@ -39,11 +50,15 @@ impl Client {
         match answer {
             Ok(Step { response, .. }) => {
                 self.epoch = response.member_epoch;
+                let is_warming = self.tasks.keys().any(|(role, _)| *role == TaskRole::Warmup);
+                self.offset = self.offset.map(|offset| if is_warming { offset + 7_000 } else { 0 });
                 let (Some(active), Some(standby)) = (response.active_tasks, response.standby_tasks) else {
                     return;
                 };
                 let all = active.into_iter().map(|it| (TaskRole::Active, it));
                 let all = all.chain(standby.into_iter().map(|it| (TaskRole::Standby, it)));
+                let warmups = response.warmup_tasks.into_iter().flatten();
+                let all = all.chain(warmups.map(|it| (TaskRole::Warmup, it)));
                 let of = |(role, it): (TaskRole, TaskIdsGiven)| {
                     ((role, it.subtopology_id), it.partitions.into_iter().collect())
                 };
@@ -90,7 +105,8 @@ fn run(seed: u64) {
                 let _ = stage.send(&heartbeat(&client.id, -1));
             } else {
                 let process = format!("p{}", random.below(4));
-                clients.push(Client { id: format!("m{step}"), process, ..Client::default() });
+                let offset = (!random.one_in(4)).then_some(0);
+                clients.push(Client { id: format!("m{step}"), process, offset, ..Client::default() });
             }
         }
         if clients.is_empty() {
@@ -107,7 +123,7 @@ fn run(seed: u64) {
         }
         no_task_is_in_two_hands(&clients);
     }
-    for _ in 0..12 {
+    for _ in 0..30 {
         stage.now_ms += 1_000;
         for client in &mut clients {
             let answer = stage.send(&client.request());
@@ -126,10 +142,11 @@ fn run(seed: u64) {
     };
     let all = [count(TaskRole::Active, "0"), count(TaskRole::Active, "1"), count(TaskRole::Standby, "1")];
     assert_eq!(all, [3, 3, 3 * copies.min(processes.len() - 1)], "seed {seed}");
+    assert_eq!(count(TaskRole::Warmup, "1"), 0, "seed {seed}");
     assert_eq!(count(TaskRole::Standby, "0"), 0, "it has no state");
 }
 
 #[test]
 fn every_task_is_in_one_hand_and_has_its_copies() {
-    (0..60).for_each(run);
+    (0..150).for_each(run);
 }

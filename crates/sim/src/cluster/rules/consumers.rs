@@ -23,6 +23,8 @@ pub struct Told {
     pub member: String,
     pub epoch: i32,
     pub has: Option<Has>,
+    /// Those of its copies that are warm-up tasks.
+    pub warmups: Partitions,
 }
 
 impl From<&ConsumerGroupHeartbeatResponse> for Told {
@@ -35,20 +37,24 @@ impl From<&ConsumerGroupHeartbeatResponse> for Told {
             member: response.member_id.clone().unwrap_or_default(),
             epoch: response.member_epoch,
             has: reads.map(|reads| [reads, Partitions::new()]),
+            warmups: Partitions::new(),
         }
     }
 }
 
 impl From<&StreamsGroupHeartbeatResponse> for Told {
     fn from(response: &StreamsGroupHeartbeatResponse) -> Told {
-        let [active, standby] = [&response.active_tasks, &response.standby_tasks].map(|tasks| {
+        let roles = [&response.active_tasks, &response.standby_tasks, &response.warmup_tasks];
+        let [active, standby, warmups] = roles.map(|tasks| {
             let parts = tasks.as_ref()?.iter();
             Some(parts.flat_map(|part| part.partitions.iter().copied()).collect::<Partitions>())
         });
+        let warmups = warmups.unwrap_or_default();
         Told {
             member: response.member_id.clone(),
             epoch: response.member_epoch,
-            has: active.zip(standby).map(|(active, standby)| [active, standby]),
+            has: active.zip(standby).map(|(active, standby)| [active, &standby | &warmups]),
+            warmups,
         }
     }
 }
@@ -169,7 +175,7 @@ impl Consumers {
 
     /// A member was told its epoch, and perhaps what it has.
     pub fn told(&self, group: &str, told: &Told) {
-        let Told { member, epoch, has } = told;
+        let Told { member, epoch, has, .. } = told;
         if *epoch < 0 {
             return;
         }

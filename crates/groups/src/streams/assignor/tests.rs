@@ -1,0 +1,106 @@
+//! Even shares, copies elsewhere, and no move without a reason.
+
+use super::*;
+use crate::streams::offsets::TaskOffsets;
+
+const PARTS: [Part<'static>; 2] =
+    [Part { id: "0", tasks: 4, is_stateful: false }, Part { id: "1", tasks: 6, is_stateful: true }];
+
+/// Tasks that a member has, since some epoch.
+fn held(tasks: &Tasks) -> Held<AssignedSubtopology> {
+    let of = |partitions: &BTreeSet<i32>| partitions.iter().map(|partition| (*partition, 1)).collect();
+    tasks.iter().map(|(place, partitions)| (place.clone(), of(partitions))).collect()
+}
+
+fn assigned(processes: &[&str], before: &[Tasks], copies: usize) -> Vec<Tasks> {
+    assigned_by(processes, before, &[], copies)
+}
+
+fn assigned_by(processes: &[&str], before: &[Tasks], said: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
+    let has: Vec<_> = before.iter().map(held).collect();
+    let nothing = Held::new();
+    let has = has.iter().chain(std::iter::repeat(&nothing));
+    let said: Vec<_> =
+        said.iter().map(|it| Progress { offsets: it.clone(), ..Progress::default() }).collect();
+    let said = said.iter().map(Some).chain(std::iter::repeat(None));
+    let workers = processes.iter().zip(has).zip(said);
+    let workers: Vec<Worker<'_>> =
+        workers.map(|((process, has), progress)| Worker { process, has, progress }).collect();
+    let all = assign(&workers, &PARTS, copies, Warmups::default());
+    for (part, partition) in PARTS.iter().flat_map(|part| (0..part.tasks).map(move |at| (part, at))) {
+        let has = |role| {
+            let place = (role, part.id.to_owned());
+            let has = all.iter().zip(processes).filter(|(tasks, _)| {
+                tasks.get(&place).is_some_and(|partitions| partitions.contains(&partition))
+            });
+            has.map(|(_, process)| *process).collect::<Vec<&str>>()
+        };
+        let (active, copied) = (has(TaskRole::Active), has(TaskRole::Standby));
+        assert_eq!(active.len(), 1, "{}_{partition}", part.id);
+        let others = processes.iter().collect::<BTreeSet<_>>().len() - 1;
+        let wanted = if part.is_stateful { copies.min(others) } else { 0 };
+        assert_eq!(copied.len(), wanted, "{}_{partition} {all:?}", part.id);
+        assert!(copied.iter().all(|process| *process != active[0]), "a process has it twice");
+    }
+    all
+}
+
+fn counts(all: &[Tasks]) -> Vec<usize> {
+    all.iter().map(|tasks| tasks.values().map(BTreeSet::len).sum()).collect()
+}
+
+#[test]
+fn tasks_are_shared_evenly_and_copies_lie_elsewhere() {
+    assert_eq!(counts(&assigned(&["a"], &[], 1)), [10]);
+    assert_eq!(counts(&assigned(&["a", "b", "c"], &[], 0)), [4, 3, 3]);
+    assert_eq!(counts(&assigned(&["a", "a", "b"], &[], 0)).iter().sum::<usize>(), 10);
+    for processes in [&["a", "b"][..], &["a", "a", "b", "b"], &["a", "b", "c", "d", "e"]] {
+        for copies in 0..3 {
+            let counts = counts(&assigned(processes, &[], copies));
+            let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+            assert!(most - least <= 2, "{counts:?}");
+        }
+    }
+}
+
+#[test]
+fn tasks_stay_and_copies_take_over() {
+    let first = assigned(&["a", "b", "c"], &[], 1);
+    assert_eq!(assigned(&["a", "b", "c"], &first, 1), first, "nothing moves without a reason");
+    let left = assigned(&["a", "b"], &first[..2], 1);
+    let stateful = (TaskRole::Active, "1".to_owned());
+    let kept = |at: usize| first[at][&stateful].is_subset(&left[at][&stateful]);
+    assert!(kept(0) && kept(1), "{first:?} {left:?}");
+    let copy = (TaskRole::Standby, "1".to_owned());
+    let has_copy = |partition: &&i32| {
+        let heir = usize::from(!left[0][&stateful].contains(*partition));
+        first[heir][&copy].contains(*partition)
+    };
+    assert!(first[2][&stateful].iter().any(|partition| has_copy(&partition)), "{first:?} {left:?}");
+}
+
+/// Four instances have the state of a task on their disks, and nobody is at work on it.
+#[test]
+fn who_has_most_of_the_state_takes_over() {
+    let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
+    let standby = Tasks::from([((TaskRole::Standby, "1".to_owned()), BTreeSet::from([0]))]);
+    let active = |all: &[Tasks]| {
+        let place = (TaskRole::Active, "1".to_owned());
+        all.iter().position(|tasks| tasks.get(&place).is_some_and(|it| it.contains(&0))).unwrap()
+    };
+    let processes = ["a", "b", "c", "d"];
+    let offsets = [said(7), said(9), said(8)];
+    assert_eq!(active(&assigned_by(&processes, &[], &offsets, 0)), 1);
+    let before = [Tasks::new(), Tasks::new(), standby.clone(), standby];
+    assert_eq!(active(&assigned_by(&processes, &before, &offsets, 0)), 2, "a standby task goes first");
+}
+
+#[test]
+fn a_thousand_members_share_ten_thousand_tasks() {
+    let nothing = Held::new();
+    let processes: Vec<String> = (0..1_000).map(|at| at.to_string()).collect();
+    let workers: Vec<Worker<'_>> =
+        processes.iter().map(|process| Worker { process, has: &nothing, progress: None }).collect();
+    let all = assign(&workers, &[Part { id: "0", tasks: 10_000, is_stateful: true }], 1, Warmups::default());
+    assert!(counts(&all).iter().all(|count| *count == 20));
+}

@@ -1,0 +1,112 @@
+//! Tasks with state move when their next member has warmed up.
+
+use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
+
+use super::*;
+
+/// The tasks with state that a member has in a role.
+fn has(stage: &Stage, member: &str, role: TaskRole) -> Vec<i32> {
+    let tasks = stage.group.currents[member].assigned.get(&(role, "1".to_owned()));
+    tasks.into_iter().flat_map(|tasks| tasks.keys().copied()).collect()
+}
+
+/// A client of 4.4 that has nothing on its disk.
+fn newcomer(member: &str) -> StreamsGroupHeartbeatRequest {
+    StreamsGroupHeartbeatRequest { task_offsets: Some(Vec::new()), ..join(member) }
+}
+
+/// It says that it is so far behind with a task.
+fn behind(stage: &mut Stage, member: &str, partition: i32, lag: i64) {
+    let at = |offset| Some(vec![TaskOffset { subtopology_id: "1".into(), partition, offset }]);
+    let (task_offsets, task_end_offsets) = (at(1_000_000 - lag), at(1_000_000));
+    stage.beat(&StreamsGroupHeartbeatRequest { task_offsets, task_end_offsets, ..stage.obeying(member) });
+}
+
+fn notes_warmups(stage: &Stage) -> bool {
+    stage.group.metadata.last_assignment_configs.iter().flatten().any(|it| it.key == "num.warmup.replicas")
+}
+
+/// One member has all tasks, and another one has come.
+fn warming(most: i32) -> Stage {
+    let mut stage = settled();
+    stage.config.num_warmup_replicas = most;
+    stage.beat(&newcomer("m2"));
+    stage.settle(&["m1", "m2"]);
+    stage
+}
+
+#[test]
+fn a_task_stays_at_work_until_its_next_member_has_caught_up() {
+    let mut stage = warming(2);
+    assert_eq!(has(&stage, "m1", TaskRole::Active), [0, 1, 2]);
+    assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1, 2]);
+    let stateless = &stage.group.currents["m2"].assigned[&(TaskRole::Active, "0".to_owned())];
+    assert_eq!(stateless.len(), 1, "what has no state does not wait");
+    assert!(notes_warmups(&stage), "Apache Kafka is to assign anew");
+    let epoch = stage.group.epoch();
+    behind(&mut stage, "m2", 2, 10_001);
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(stage.group.epoch(), epoch);
+
+    behind(&mut stage, "m2", 2, 10_000);
+    assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1, 2], "it keeps the state while the other one ends");
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m1", TaskRole::Active), [0, 1]);
+    assert_eq!([TaskRole::Active, TaskRole::Warmup].map(|role| has(&stage, "m2", role)), [[2], [1]]);
+
+    behind(&mut stage, "m2", 1, 0);
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
+    assert!(!notes_warmups(&stage) && has(&stage, "m2", TaskRole::Warmup).is_empty());
+}
+
+#[test]
+fn no_more_warm_up_at_a_time_than_the_group_allows() {
+    let mut stage = warming(1);
+    assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1]);
+    behind(&mut stage, "m2", 1, 0);
+    stage.settle(&["m1", "m2"]);
+    assert_eq!([TaskRole::Active, TaskRole::Warmup].map(|role| has(&stage, "m2", role)), [[1], [2]]);
+    stage.config.num_warmup_replicas = 0;
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
+}
+
+#[test]
+fn nothing_waits_for_a_member_that_does_not_say_how_far_it_is() {
+    let mut stage = settled();
+    stage.beat(&join("of-4.3"));
+    stage.settle(&["m1", "of-4.3"]);
+    assert_eq!(has(&stage, "of-4.3", TaskRole::Active), [1, 2]);
+
+    let mut stage = warming(2);
+    stage.now_ms += 2 * 60_000;
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
+}
+
+#[test]
+fn who_is_at_it_goes_on_with_a_task_that_nobody_works_on() {
+    let mut stage = warming(2);
+    stage.beat(&heartbeat("m1", -1));
+    stage.settle(&["m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [0, 1, 2]);
+}
+
+#[test]
+fn another_coordinator_goes_on_waiting() {
+    let mut stage = warming(2);
+    stage.group = stage.replayed.clone();
+    stage.beat(&newcomer("m3"));
+    stage.beat(&heartbeat("m3", -1));
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1, 2]);
+}
+
+#[test]
+fn a_thread_of_the_same_process_has_the_state() {
+    let mut stage = settled();
+    stage.beat(&StreamsGroupHeartbeatRequest { process_id: Some("process-of-m1".into()), ..newcomer("m2") });
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
+}
