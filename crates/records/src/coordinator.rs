@@ -1,6 +1,6 @@
-//! The former place of what all coordinators share: the two clocks they go by, the records that their logs are made of, and
-//! how these are read. Kept for programs written against the first release; `ottla-coordinator`, which runs coordinators on
-//! their logs, replaced it, and shows what a program needs of it: embed that.
+//! What all coordinators share: the two clocks they go by, the records that their logs are made of, and how these are read. It stands
+//! here, below `ottla-coordinator`, because programs of the first release name it here. That crate runs coordinators on their logs, and
+//! shows what a program needs of this: embed that.
 
 use bytes::Bytes;
 

@@ -53,7 +53,7 @@ pub enum AppendRefusal {
     Code(ErrorCode),
     /// The batch breaks a rule.
     Rejected(Rejected),
-    /// It does not follow on what its producer wrote before, or belongs to no transaction.
+    /// With words of its own: it does not follow on what its producer wrote before, belongs to no transaction, or has too large a record.
     Sequence(ErrorCode, String),
     /// The log could not be written.
     Storage(String),

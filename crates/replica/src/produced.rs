@@ -64,9 +64,9 @@ impl ProduceRules {
         tools: &mut Tools,
         append: impl FnOnce(Accepted<'_>) -> Result<R, AppendRefusal>,
     ) -> Result<R, AppendRefusal> {
-        let (max, decompressor) = (self.max_record_bytes, &mut tools.decompressor);
-        let accepted = validate::produced_within(records, &self.rules, max, wall_ms, decompressor);
+        let accepted = validate::produced(records, &self.rules, wall_ms, &mut tools.decompressor);
         let appended = accepted.map_err(AppendRefusal::Rejected).and_then(|accepted| {
+            self.check_sizes(&accepted.batch)?;
             let Some(codec) = self.other_codec(accepted.batch.compression()) else { return append(accepted) };
             let bytes = self.recompress(&accepted.batch, codec, tools)?;
             let batch = Batch::parse(&bytes).expect("REPLICA-1 a batch that was built can be parsed");
@@ -74,6 +74,19 @@ impl ProduceRules {
         });
         tools.decompressor.shrink(KEPT_BYTES);
         appended
+    }
+
+    fn check_sizes(&self, batch: &Batch<'_>) -> Result<(), AppendRefusal> {
+        let Some(max) = self.max_record_bytes else { return Ok(()) };
+        match validate::oversized_record(batch, max).map_err(AppendRefusal::Rejected)? {
+            None => Ok(()),
+            Some(size) => Err(AppendRefusal::Sequence(
+                ErrorCode::InvalidRecord,
+                format!(
+                    "Invalid record size {size}: it exceeds the configured maximum record size of {max} (max.decompressed.message.bytes)"
+                ),
+            )),
+        }
     }
 
     fn recompress(

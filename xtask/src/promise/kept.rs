@@ -104,12 +104,6 @@ pub const KEPT: &[Kept] = &[
         ],
     },
     Kept {
-        of: "records",
-        lint: VARIANT,
-        why: "only a limit that a caller sets (`max.decompressed.message.bytes`) brings it about",
-        items: &["variant RecordFault:TooLarge"],
-    },
-    Kept {
         of: "transactions",
         lint: METHOD,
         why: BY_DEREF,

@@ -168,3 +168,14 @@ fn what_a_batch_becomes_is_no_reason_to_refuse_it() {
     let stored = Batch::parse(&bytes).unwrap();
     assert_eq!((stored.compression(), bytes.len() > 100_000), (Some(Compression::None), true));
 }
+
+#[test]
+fn a_topic_may_limit_what_one_record_becomes() {
+    let server = Server::start();
+    server.topic("t", 1, &[("max.decompressed.message.bytes", "100000")]);
+    let mut client = server.client();
+    assert_eq!(client.append("t", 0, large(99_000, Compression::Zstd)), 0);
+    let answer = client.produce("t", 0, large(100_000, Compression::Zstd));
+    assert_eq!(answer.error_code, code(ErrorCode::InvalidRecord));
+    assert!(answer.error_message.unwrap().contains("maximum record size of 100000"));
+}

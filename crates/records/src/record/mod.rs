@@ -70,14 +70,6 @@ pub enum RecordFault {
         /// Bytes left.
         left: usize,
     },
-    /// The record is longer than the topic allows.
-    #[error("invalid record size {size}: it exceeds the configured maximum record size of {max}")]
-    TooLarge {
-        /// The record's length field.
-        size: usize,
-        /// The limit.
-        max: usize,
-    },
 }
 
 /// A record that is not sound, and which one it is.
@@ -226,13 +218,6 @@ fn read_any_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, 
         return Err(RecordFault::Slack { size: record.len(), read: pos });
     }
     Ok(RawRecord { attributes, timestamp_delta, offset_delta, key, value, headers })
-}
-
-/// Reads the length field at `*at` and moves `*at` behind it; the record may have as many bytes as `max`.
-pub(crate) fn record_size(body: &[u8], at: &mut usize, max: usize) -> Result<usize, RecordFault> {
-    let size = varint::read_i32(body, at).map_err(|_| RecordFault::Overrun)?;
-    let size = usize::try_from(size).map_err(|_| RecordFault::BadSize { size, left: body.len() - *at })?;
-    if size > max { Err(RecordFault::TooLarge { size, max }) } else { Ok(size) }
 }
 
 #[inline]

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read};
 
 use super::skim::Skimmed;
-use super::{RecordError, RecordFault, record_size, skim_record};
+use super::{RecordError, RecordFault, skim_record};
 use crate::compress::{DecompressError, pieces};
 use crate::{Batch, Compression, varint};
 
@@ -15,8 +15,6 @@ pub(crate) struct Passing<'a> {
     codec: Compression,
     reader: BufReader<Box<dyn Read + 'a>>,
     index: i32,
-    /// Most bytes of a record.
-    max: Option<usize>,
 }
 
 /// Why a record cannot be told.
@@ -39,12 +37,7 @@ impl From<RecordFault> for Fault {
 impl<'a> Passing<'a> {
     pub(crate) fn new(batch: &Batch<'a>, codec: Compression) -> Passing<'a> {
         let reader = BufReader::with_capacity(PIECE_BYTES, pieces::reader(codec, batch.body()));
-        Passing { codec, reader, index: 0, max: None }
-    }
-
-    /// A longer record is a fault.
-    pub(crate) fn within(self, max: Option<usize>) -> Passing<'a> {
-        Passing { max, ..self }
+        Passing { codec, reader, index: 0 }
     }
 
     /// The next record.
@@ -52,6 +45,21 @@ impl<'a> Passing<'a> {
         let skimmed = self.next().map_err(|fault| self.unread(fault))?;
         self.index += 1;
         Ok(skimmed)
+    }
+
+    /// Passes over the next record, unless it has more than `max` bytes: then it says how many.
+    pub(crate) fn skim_within(&mut self, max: usize) -> Result<Option<usize>, Unread> {
+        let mut boundless = u64::MAX;
+        let size = self.number(&mut boundless).and_then(|size| {
+            let size = usize::try_from(size).map_err(|_| RecordFault::Overrun)?;
+            if size <= max {
+                self.consume(size as u64)?;
+            }
+            Ok(size)
+        });
+        let size = size.map_err(|fault| self.unread(fault))?;
+        self.index += 1;
+        Ok(Some(size).filter(|size| *size > max))
     }
 
     /// That nothing follows the last record.
@@ -77,20 +85,15 @@ impl<'a> Passing<'a> {
     }
 
     fn next(&mut self) -> Result<Skimmed, Fault> {
-        let (mut size, max) = (0, self.max);
-        let piece = self.buffered()?;
+        let mut size = 0;
         // Nearly every record lies in one piece.
-        if let Ok(skimmed) = skim_record(piece, &mut size) {
-            max.map(|max| record_size(piece, &mut 0, max)).transpose()?;
+        if let Ok(skimmed) = skim_record(self.buffered()?, &mut size) {
             self.reader.consume(size);
             return Ok(skimmed);
         }
         let mut boundless = u64::MAX;
         let size = self.number(&mut boundless)?;
         let left = &mut u64::try_from(size).map_err(|_| RecordFault::Overrun)?;
-        if let Some(max) = max.filter(|max| *left > *max as u64) {
-            return Err(RecordFault::TooLarge { size: *left as usize, max }.into());
-        }
         self.byte(left)?;
         let (timestamp_delta, offset_delta) = (self.number(left)?, self.number(left)?);
         let has_key = self.pass(left)?;
@@ -128,8 +131,12 @@ impl<'a> Passing<'a> {
 
     /// Passes over a key or a value; whether there is one.
     fn pass(&mut self, left: &mut u64) -> Result<bool, Fault> {
-        let Ok(mut length) = u64::try_from(self.number(left)?) else { return Ok(false) };
+        let Ok(length) = u64::try_from(self.number(left)?) else { return Ok(false) };
         *left = left.checked_sub(length).ok_or(RecordFault::Overrun)?;
+        self.consume(length).map(|()| true)
+    }
+
+    fn consume(&mut self, mut length: u64) -> Result<(), Fault> {
         while length > 0 {
             let piece = (self.buffered()?.len() as u64).min(length);
             if piece == 0 {
@@ -138,6 +145,6 @@ impl<'a> Passing<'a> {
             self.reader.consume(piece as usize);
             length -= piece;
         }
-        Ok(true)
+        Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub use rejected::{LISTED_MAX, RecordReason, Rejected, RejectedRecord, Rejection
 use crate::batch::{Batch, BatchError, BatchHeader, LeaderFields, MAGIC, MAGIC_AT, peek};
 use crate::compress::{DecompressError, Decompressor};
 use crate::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
-use crate::record::{Passing, RecordError, RecordFault, Skimmed, Unread, record_size, skim_record};
+use crate::record::{Passing, RecordError, RecordFault, Skimmed, Unread, skim_record};
 use crate::{Compression, TimestampType};
 
 /// What the topic asks for.
@@ -85,17 +85,6 @@ pub fn produced<'a>(
     now_ms: TimestampMs,
     decompressor: &mut Decompressor,
 ) -> Result<Accepted<'a>, Rejected> {
-    produced_within(bytes, rules, None, now_ms, decompressor)
-}
-
-/// As [`produced`]; no record of a compressed batch may be longer than `max_record_bytes` (`max.decompressed.message.bytes`).
-pub fn produced_within<'a>(
-    bytes: &'a [u8],
-    rules: &Rules,
-    max_record_bytes: Option<usize>,
-    now_ms: TimestampMs,
-    decompressor: &mut Decompressor,
-) -> Result<Accepted<'a>, Rejected> {
     let batch = one_batch(bytes)?;
     if batch.base_offset != 0 {
         return Err(Rejected::BaseOffset { base_offset: batch.base_offset });
@@ -121,8 +110,7 @@ pub fn produced_within<'a>(
             .collect();
         return Err(Rejected::Records { window: (window.first, window.last), total, records });
     }
-    let asks_for_records = max_record_bytes.is_some()
-        || rules.require_keys
+    let asks_for_records = rules.require_keys
         || (window.bounded_below && rules.timestamp_type == TimestampType::CreateTime)
         || batch.max_timestamp > window.last;
     let mut max_timestamp = batch.max_timestamp;
@@ -130,15 +118,9 @@ pub fn produced_within<'a>(
         max_timestamp = check_records(batch.header(), batch.body(), rules.require_keys, &window)?;
     } else if rules.inspect_compressed || asks_for_records {
         match decompressor.body(&batch, rules.max_decompressed_bytes) {
-            Ok(body) => {
-                max_timestamp = check_records(batch.header(), body, rules.require_keys, &window)?;
-                if let Some(max) = max_record_bytes {
-                    check_sizes(body, max)?;
-                }
-            }
+            Ok(body) => max_timestamp = check_records(batch.header(), body, rules.require_keys, &window)?,
             Err(DecompressError::TooLarge { .. }) if asks_for_records => {
-                let passing = Passing::new(&batch, codec).within(max_record_bytes);
-                max_timestamp = check_passing(batch.header(), passing, rules.require_keys, &window)?;
+                max_timestamp = check_passing(&batch, codec, rules.require_keys, &window)?;
             }
             // Too much to look into for nothing but suspicion: the CRC vouches for it, as it does in the log.
             Err(DecompressError::TooLarge { .. }) => {}
@@ -264,27 +246,31 @@ fn check_records(
     Ok(max_timestamp)
 }
 
-/// That none of the records, which are sound, is longer than `max`.
-fn check_sizes(body: &[u8], max: usize) -> Result<(), Rejected> {
-    let (mut at, mut index) = (0, 0);
-    while at < body.len() {
-        let size = record_size(body, &mut at, max);
-        at += size.map_err(|fault| Rejected::Structure(RecordError { index, fault }))?;
-        index += 1;
-    }
-    Ok(())
+/// The size of the first record of a compressed batch that has more than `max` bytes (`max.decompressed.message.bytes`). The records are
+/// read piece by piece, and no further than up to that one.
+///
+/// # Errors
+/// They cannot be read.
+pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, Rejected> {
+    let Some(codec) = batch.compression().filter(|codec| *codec != Compression::None) else {
+        return Ok(None);
+    };
+    let mut passing = Passing::new(batch, codec);
+    let found = (0..batch.count).find_map(|_| passing.skim_within(max).transpose());
+    Ok(found.transpose()?)
 }
 
 /// As [`check_records`], for records that are too many to hold at once.
 #[cold]
 fn check_passing(
-    header: &BatchHeader,
-    mut passing: Passing<'_>,
+    batch: &Batch<'_>,
+    codec: Compression,
     require_keys: bool,
     window: &Window,
 ) -> Result<TimestampMs, Rejected> {
+    let mut passing = Passing::new(batch, codec);
     let next = |_| passing.skim().map_err(Rejected::from);
-    let max_timestamp = list_offenders(header, require_keys, window, next)?;
+    let max_timestamp = list_offenders(batch.header(), require_keys, window, next)?;
     passing.end()?;
     Ok(max_timestamp)
 }

@@ -378,24 +378,12 @@ fn records_of_compressed_batches_are_as_long_as_the_topic_allows() {
     let value = vec![0; 700_000];
     let records =
         [&value[..100], &value[..], &value[..50]].map(|value| NewRecord::new(NOW, None, Some(value)));
-    let check = |codec: Compression, held: usize, max: Option<usize>| {
-        let rules = Rules { max_decompressed_bytes: held, ..inspect_all() };
-        let outcome = produced_within(&batch_of(codec, &records), &rules, max, NOW, &mut Decompressor::new())
-            .map(|accepted| accepted.timestamp.1);
-        outcome.map_err(|rejected| (rejected.kind(), rejected.to_string()))
-    };
+    let check = |codec, max| oversized_record(&Batch::parse(&batch_of(codec, &records)).unwrap(), max);
     // Attributes, times, offsets, lengths and the number of headers come to the value.
     let size = value.len() + 8;
-    // Held at once, or passing by.
-    for held in [1 << 20, 1 << 10] {
-        for codec in &Compression::ALL[1..] {
-            assert_eq!(check(*codec, held, Some(size)), Ok(NOW), "{codec}");
-            let text = format!(
-                "Invalid record in batch: record 1: invalid record size {size}: it exceeds the configured maximum record size of {}",
-                size - 1
-            );
-            assert_eq!(check(*codec, held, Some(size - 1)), Err((RejectionKind::Invalid, text)), "{codec}");
-        }
+    for codec in &Compression::ALL[1..] {
+        assert_eq!(check(*codec, size), Ok(None), "{codec}");
+        assert_eq!(check(*codec, size - 1), Ok(Some(size)), "{codec}");
     }
-    assert_eq!(check(Compression::None, 1 << 20, Some(1)), Ok(NOW), "max.message.bytes bounds these");
+    assert_eq!(check(Compression::None, 1), Ok(None), "max.message.bytes bounds these");
 }
