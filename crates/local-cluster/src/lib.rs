@@ -26,7 +26,7 @@ mod topology;
 
 pub use ask::{Leader, Partition, View, quorum_leader, view};
 pub use cluster::Cluster;
-pub use node::Node;
+pub use node::{Node, OPS_FILE};
 pub use ports::{HeldPorts, free_ports};
 pub use process::Process;
 pub use spawner::OWNER;

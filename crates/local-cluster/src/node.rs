@@ -1,6 +1,7 @@
 //! One node: its directory, its ports, its process.
 
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -10,6 +11,9 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::process::Process;
 use crate::topology::Role;
+
+/// The environment variable that names a file into which a node writes the address of its operations port, once it has one.
+pub const OPS_FILE: &str = "OTTLA_OPS_FILE";
 
 /// One node of a cluster; its process may or may not be there.
 #[derive(Debug)]
@@ -22,7 +26,7 @@ pub struct Node {
     pub port: Option<u16>,
     /// Where controllers connect; none on a broker.
     pub controller_port: Option<u16>,
-    /// Holds `server.properties`, `server.log`, `output.log` and `data`.
+    /// Holds `server.properties`, `server.log`, `output.log`, `ops.address` and `data`.
     pub dir: PathBuf,
     process: Option<Process>,
 }
@@ -63,6 +67,15 @@ impl Node {
         self.process.as_ref().is_some_and(|process| !process.is_paused())
     }
 
+    /// Where it serves its console and its metrics, or did when it ran last.
+    pub fn ops_address(&self) -> Option<SocketAddr> {
+        fs::read_to_string(self.ops_file()).ok()?.strip_suffix('\n')?.parse().ok()
+    }
+
+    fn ops_file(&self) -> PathBuf {
+        self.dir.join("ops.address")
+    }
+
     /// What the node said in all its lives: its log, then what it printed.
     pub fn log(&self) -> String {
         let read = |name: &str| fs::read(self.dir.join(name)).unwrap_or_default();
@@ -86,6 +99,9 @@ impl Node {
         let output = File::options().create(true).append(true).open(self.dir.join("output.log"))?;
         let mut command = Command::new(binary);
         command.arg("kafka-server-start").arg(self.properties()).env("LOG_DIR", &self.dir);
+        // There is none before the first start.
+        let _ = fs::remove_file(self.ops_file());
+        command.env(OPS_FILE, self.ops_file());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output);
         // Ctrl-C in a terminal is for the owner, which stops the nodes in order.
         command.process_group(0);

@@ -12,9 +12,6 @@ use tracing::{info, warn};
 
 use crate::{port_owner, process};
 
-/// What the log says before the address; `ottla dev` finds it by these words.
-const SAID: &str = "console, JSON API, metrics and health at ";
-
 /// What the port sees before there is a node, and the node afterwards.
 struct View {
     node: OnceLock<Weak<Node>>,
@@ -90,7 +87,9 @@ impl Port {
         let served = Ops::serve(self.bound.take()?, std::mem::take(&mut self.names), self.view.clone());
         match served {
             Ok(ops) => {
-                info!("[Ops nodeId={}] {SAID}http://{}/", self.view.before.node_id, ops.address());
+                let (id, address) = (self.view.before.node_id, ops.address());
+                info!("[Ops nodeId={id}] console, JSON API, metrics and health at http://{address}/");
+                tell_owner(address);
                 Some(ops)
             }
             Err(error) => {
@@ -107,9 +106,13 @@ impl Port {
     }
 }
 
-/// The address that a node has said last in its log.
-pub(crate) fn said(log: &str) -> Option<&str> {
-    log.lines().rev().find_map(|line| line.split_once(SAID)?.1.split_whitespace().next())
+/// Whoever has started the node may want the address in a file.
+fn tell_owner(address: SocketAddr) {
+    if let Some(file) = std::env::var_os(ottla_local_cluster::OPS_FILE)
+        && let Err(error) = std::fs::write(&file, format!("{address}\n"))
+    {
+        warn!("cannot write the address of the console to {}: {error}", file.display());
+    }
 }
 
 fn before(config: &NodeConfig) -> NodeStatus {
@@ -195,19 +198,5 @@ impl Observed for View {
 
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         self.node()?.tls_for_people()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_address_said_last_counts() {
-        let log = format!(
-            "[..] INFO {SAID}http://127.0.0.1:8781/ (x)\n[..] INFO {SAID}http://127.0.0.1:8790/\nmore"
-        );
-        assert_eq!(said(&log), Some("http://127.0.0.1:8790/"));
-        assert_eq!(said("nothing"), None);
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use ottla_local_cluster::{Cluster, Node};
 
 use super::ready::{Served, ServedNode};
-use crate::ops;
 
 /// How long a node may take to stop.
 const STOP: Duration = Duration::from_secs(30);
@@ -67,16 +66,13 @@ fn node(node: &Node) -> ServedNode<'_> {
         Some(_) if node.is_running() => "running",
         Some(_) => "paused",
     };
-    let log = node.log();
-    let operations_port =
-        ops::said(&log).and_then(|at| at.trim_end_matches('/').rsplit(':').next()?.parse().ok());
     ServedNode {
         id: node.id,
         state,
         pid: node.pid(),
         port: node.port,
         controller_port: node.controller_port,
-        operations_port,
+        operations_port: node.ops_address().map(|at| at.port()),
         dir: &node.dir,
     }
 }

@@ -17,7 +17,7 @@ use super::changes::{self, Look};
 use super::ready::{self, Format, Ready};
 use super::secure::{Admin, Secrets};
 use super::{DataDir, Shape, Wanted, orders};
-use crate::{ops, port_owner};
+use crate::port_owner;
 
 /// How long the nodes may take until all of them serve.
 const READY: Duration = Duration::from_secs(60);
@@ -192,9 +192,9 @@ fn greet(
     Ok(())
 }
 
-/// Where a node shows its console, by what it said in its log.
+/// Where a node shows its console.
 fn console(node: &Node) -> Option<String> {
-    ops::said(&node.log()).map(|address| address.replace("127.0.0.1", "localhost"))
+    node.ops_address().map(|at| format!("http://{at}/").replace("127.0.0.1", "localhost"))
 }
 
 fn shown(node: &Node) -> String {
