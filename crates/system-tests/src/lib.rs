@@ -18,6 +18,7 @@ pub mod machine;
 pub mod peers;
 pub mod process;
 pub mod programs;
+pub mod results;
 pub mod schema;
 pub mod server;
 pub mod tally;

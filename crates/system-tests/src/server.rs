@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -67,8 +68,20 @@ impl System {
     }
 }
 
+/// Another build of ours, which stands in for the checkout's.
+static OTHER: OnceLock<PathBuf> = OnceLock::new();
+
+/// From now on our program is this one, and none is built.
+pub fn take_program(program: &str) -> Result<()> {
+    let program = fs::canonicalize(program).with_context(|| format!("no program {program}"))?;
+    OTHER.set(program).ok().context("only one program can be measured")
+}
+
 /// Our program, as Cargo leaves it.
 pub fn binary() -> PathBuf {
+    if let Some(other) = OTHER.get() {
+        return other.clone();
+    }
     let profile = profile();
     // Cargo's own profile for development has a directory of another name.
     let directory = if profile == "dev" { "debug" } else { &profile };
@@ -77,7 +90,7 @@ pub fn binary() -> PathBuf {
 
 /// Builds our program.
 pub fn build() -> Result<()> {
-    build_for(None)
+    if OTHER.get().is_some() { Ok(()) } else { build_for(None) }
 }
 
 /// Builds our program for another target than this machine's usual one.

@@ -92,6 +92,11 @@ impl Tally {
         FAILED.fetch_add(failed, Ordering::Relaxed);
     }
 
+    /// `22 of 23 checks pass`.
+    pub fn summary(&self) -> String {
+        format!("{} of {} checks pass", self.passed, self.passed + self.failed.len())
+    }
+
     pub fn failed(&self) -> &[String] {
         &self.failed
     }

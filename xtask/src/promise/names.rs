@@ -48,7 +48,7 @@ struct Definition {
 }
 
 /// An item: its crate, and its number there.
-type Place = (Rc<Crate>, u32);
+type ItemRef = (Rc<Crate>, u32);
 
 /// The names of a workspace's crates.
 pub struct Names {
@@ -68,7 +68,7 @@ impl Names {
         names.fold(root, |at, name| self.public(&at?, name)).is_some()
     }
 
-    fn root(&self, name: &str) -> Option<Place> {
+    fn root(&self, name: &str) -> Option<ItemRef> {
         let read = || {
             let text = std::fs::read(self.described_in.join(format!("{name}.json"))).ok()?;
             serde_json::from_slice(&text).ok().map(Rc::new)
@@ -77,7 +77,7 @@ impl Names {
         found.map(|it| (it.clone(), it.root))
     }
 
-    fn public(&self, (of, module): &Place, name: &str) -> Option<Place> {
+    fn public(&self, (of, module): &ItemRef, name: &str) -> Option<ItemRef> {
         let items = items(of, *module).filter(|(_, item)| item.visibility == "public");
         for (id, item) in items {
             let Some(import) = &item.inner.import else {
@@ -99,7 +99,7 @@ impl Names {
     }
 
     /// What an import is of: an item of the same crate, or one that is defined elsewhere.
-    fn target(&self, of: &Rc<Crate>, id: u32) -> Option<Place> {
+    fn target(&self, of: &Rc<Crate>, id: u32) -> Option<ItemRef> {
         if of.index.contains_key(&id) {
             return Some((of.clone(), id));
         }

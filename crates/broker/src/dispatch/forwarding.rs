@@ -1,5 +1,5 @@
 //! The way of a client's request: the one place that decides between this node and the active controller (Kafka's
-//! `ForwardingManager`).
+//! `ForwardingManager`). What the broker asks in its own words goes by the same channel (`controller/forward.rs`).
 //!
 //! Most requests are answered here. What only the active controller may decide is answered by this node's own while that is
 //! active, else carried to the one that is. A handler whose question finds that this node does not lead (any more)

@@ -27,10 +27,11 @@ use report::{Figures, Report};
 pub use floor::serve as serve_floor;
 
 const USAGE: &str = "\
-usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--write]
+usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--program FILE] [--write]
 
   --quick      a tenth of the records and partitions: shows that it runs, not what is true
   --only PART  one part of it
+  --program    another build of ours in place of the checkout's: the one before a change, for a paired run
   --write      puts the figures into the tables of docs/RESULTS.md
 ";
 
@@ -75,6 +76,7 @@ pub fn run(words: &[&str]) -> Result<()> {
         match *word {
             "--quick" => (scale, quick) = (QUICK, true),
             "--write" => write = true,
+            "--program" => server::take_program(words.next().context(USAGE)?)?,
             "--only" => only = Some(*words.next().context(USAGE)?),
             "--against" => systems = vec![System::parse(words.next().context(USAGE)?)?],
             other => bail!("bench: '{other}'?\n\n{USAGE}"),

@@ -1,13 +1,9 @@
-//! The tables of `docs/RESULTS.md`. A run with `--write` puts what it measured into their rows; the other rows stay.
+//! A run's figures as rows of `docs/RESULTS.md`.
 
-use std::fs;
+use anyhow::Result;
 
-use anyhow::{Context, Result};
-
-use super::report::{Report, Row, shown};
-use crate::process;
-
-const HEAD: &str = "| Figure | Apache Kafka | Ottla | Ratio |\n| --- | --- | --- | --- |\n";
+use super::report::{Report, shown};
+use crate::results;
 
 /// The table that a figure stands in, by its name.
 fn table(figure: &str) -> &'static str {
@@ -24,38 +20,16 @@ fn table(figure: &str) -> &'static str {
 
 /// Writes the report's figures into the page.
 pub fn write(report: &Report) -> Result<()> {
-    let path = process::root().join("docs/RESULTS.md");
-    let mut page = fs::read_to_string(&path)?;
     for row in report.rows() {
-        let name = table(&row.name);
-        let (begin, end) = (format!("<!-- bench {name}: begin -->\n"), format!("<!-- bench {name}: end -->"));
-        let lacks = || format!("{} lacks the marks of the table '{name}'", path.display());
-        let from = page.find(&begin).with_context(lacks)? + begin.len();
-        let to = from + page[from..].find(&end).with_context(lacks)?;
-        let rows = with_row(&page[from..to], &row);
-        page.replace_range(from..to, &rows);
+        let side = |value: Option<f64>| value.map_or(String::new(), cell);
+        let ratio =
+            row.apache.filter(|apache| *apache > 0.0).zip(row.ottla).map(|(apache, ottla)| ottla / apache);
+        let figure = format!("{} ({})", row.name, row.unit);
+        let cells = [&*figure, &side(row.apache), &side(row.ottla), &side(ratio)];
+        results::write(&format!("bench {}", table(&row.name)), &cells)?;
     }
-    fs::write(&path, page)?;
-    println!("{} has these figures now", path.display());
+    println!("docs/RESULTS.md has these figures now");
     Ok(())
-}
-
-/// The table with this row in the place of the one of the same figure, or at the end.
-fn with_row(table: &str, row: &Row) -> String {
-    let side = |value: Option<f64>| value.map_or(String::new(), cell);
-    let ratio = match (row.apache, row.ottla) {
-        (Some(apache), Some(ottla)) if apache > 0.0 => cell(ottla / apache),
-        _ => String::new(),
-    };
-    let first = format!("| {} ({}) |", row.name, row.unit);
-    let line =
-        format!("{first} {} | {} | {ratio} |\n", side(row.apache), side(row.ottla)).replace("|  |", "| |");
-    let mut rows: Vec<&str> = table.split_inclusive('\n').skip(2).collect();
-    match rows.iter().position(|row| row.starts_with(&first)) {
-        Some(at) => rows[at] = &line,
-        None => rows.push(&line),
-    }
-    HEAD.to_owned() + &rows.concat()
 }
 
 /// 1234567 as 1,234,567 and 7.800 as 7.8.
@@ -77,19 +51,6 @@ fn cell(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn row(name: &str, apache: Option<f64>, ottla: f64) -> Row {
-        Row { name: name.to_owned(), unit: "ms", apache, ottla: Some(ottla), goal: None }
-    }
-
-    #[test]
-    fn a_row_is_replaced_or_comes_last() {
-        let table = with_row(HEAD, &row("start", Some(2000.0), 20.0));
-        let table = with_row(&table, &row("restart", None, 1_234_567.0));
-        let table = with_row(&table, &row("start", Some(1000.0), 30.5));
-        let rows = "| start (ms) | 1,000 | 30.5 | 0.03 |\n| restart (ms) | | 1,234,567 | |\n";
-        assert_eq!(table, format!("{HEAD}{rows}"));
-    }
 
     #[test]
     fn a_number_has_the_digits_that_say_something() {

@@ -145,6 +145,14 @@ pub fn run(choice: &Choice) -> Result<()> {
     for need in &lacking {
         println!("lacking: {}", need.how());
     }
+    if choice.against == System::Ottla && choice.only.is_none() {
+        let found = format!(
+            "{}: {} clients, with a restart of each node between the halves",
+            tally.summary(),
+            clients.len()
+        );
+        crate::results::judged(&format!("compat clients --nodes {}", choice.nodes), &found)?;
+    }
     tally.close()?;
     servers.stop()?;
     if choice.all && !lacking.is_empty() {

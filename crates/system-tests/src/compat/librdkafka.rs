@@ -147,6 +147,9 @@ fn compare(suite: &Suite, apache: &Verdicts, ottla: &Verdicts, choice: &Choice) 
             "librdkafka": suite.version(), "passed": passed, "of": bar.len(), "failed": failed,
         });
         fs::write(directory().join("result.json"), format!("{result:#}\n"))?;
+        let others = if failed.is_empty() { String::new() } else { format!("; not {}", names(&failed)) };
+        let found = format!("{passed} of the {} tests that Apache Kafka passes{others}", bar.len());
+        crate::results::judged(&format!("compat librdkafka --nodes {}", choice.nodes), &found)?;
     }
     if !failed.is_empty() {
         bail!("compat librdkafka: {} of {} tests failed", failed.len(), bar.len());

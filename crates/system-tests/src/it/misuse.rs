@@ -16,19 +16,16 @@ const OTHER: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
 const SOON: Duration = Duration::from_secs(20);
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("S0-20 a node of another cluster ends and says so; the others go on", other_cluster);
-    tally.check("S0-20 a broker at the controller of another cluster ends and says so", broker_of_another);
-    tally.check("S0-08 a second node with an id in use: whose it is, exit 1", same_id);
-    tally.check(
-        "S1-20 voters that changed in the file alone: Kafka's sentence, nothing changed",
-        other_voters,
-    );
+    tally.check("a node of another cluster ends and says so; the others go on", other_cluster);
+    tally.check("a broker at the controller of another cluster ends and says so", broker_of_another);
+    tally.check("a second node with an id in use: whose it is, exit 1", same_id);
+    tally.check("voters that changed in the file alone: Kafka's sentence, nothing changed", other_voters);
     tally.check("voter lists that differ between nodes: the cluster serves", unlike_voters);
-    tally.check("S0-09 the own voter entry on a client port: which port it should be", own_entry);
-    tally.check("S0-11 a voter whose name does not resolve: one line", unresolved);
-    tally.check("S0-12 a listener that cannot be bound: its address, exit 1", unbound);
-    tally.check("S1-22, S1-23 missing peers: who and why, one line for each change", missing);
-    tally.check("S1-04 one voter and two are warned of", even);
+    tally.check("the own voter entry on a client port: which port it should be", own_entry);
+    tally.check("a voter whose name does not resolve: one line", unresolved);
+    tally.check("a listener that cannot be bound: its address, exit 1", unbound);
+    tally.check("missing peers: who and why, one line for each change", missing);
+    tally.check("one voter and two are warned of", even);
     Ok(())
 }
 

@@ -1,5 +1,5 @@
 //! `cargo xtask it`: the program as a user meets it: processes, directories, scripts, messages, and what the network may
-//! send. Against the release tree that `dist` lays out; the rows named `S0-03` and so on are the acceptance list's.
+//! send. Against the release tree that `dist` lays out.
 
 mod batches;
 mod cases;

@@ -27,12 +27,12 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     batch::create_topic(at, "letters", 1)?;
     batch::produce(at, "letters", &Batch::plain(3).bytes())?;
     batch::produce(at, "letters", &Batch::of(record(0, MARKUP.as_bytes()), 1).bytes())?;
-    tally.check("S1-22 /livez and /readyz of a node that serves", || health(port));
-    tally.check("S1-26 /metrics under the names that dashboards know, with what happened", || metrics(port));
-    tally.check("S4-16 the API tells topics, partitions and records; markup stays text", || api(port));
+    tally.check("/livez and /readyz of a node that serves", || health(port));
+    tally.check("/metrics under the names that dashboards know, with what happened", || metrics(port));
+    tally.check("the API tells topics, partitions and records; markup stays text", || api(port));
     tally.check("/api/watch tells the cluster, and then what changes", || watched(at, port));
     tally.check("gRPC: health, reflection, and the cluster as it changes", || grpc::open(at, port));
-    tally.check("S3-07 the console is one page that loads nothing from elsewhere", || page(port));
+    tally.check("the console is one page that loads nothing from elsewhere", || page(port));
     tally.check(
         "the console in a browser: a line for each record, and a form that says what is wrong",
         || drawn(port),
@@ -42,10 +42,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         idlers(port)
     });
     tally.check("a batch that becomes very large is not opened to be shown", || bomb(&server, port));
-    tally.check(
-        "S1-22 a node without its quorum, and one that lost it: /readyz says what the log says",
-        waiting,
-    );
+    tally.check("a node without its quorum, and one that lost it: /readyz says what the log says", waiting);
     Ok(())
 }
 

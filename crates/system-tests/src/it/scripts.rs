@@ -19,11 +19,11 @@ use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("S0-02 from any directory, through links, with spaces, by sh and bash", anywhere);
-    tally.check("S0-02 as a user who owns nothing of the tree", as_any_user);
-    tally.check("S1-15 -daemon: returns when it serves; LOG_DIR; the stop script ends it", daemon);
-    tally.check("S1-15 -daemon that cannot start: exit 1 with the reason", daemon_refused);
-    tally.check("S3-19 the stop script with nothing to stop", || {
+    tally.check("from any directory, through links, with spaces, by sh and bash", anywhere);
+    tally.check("as a user who owns nothing of the tree", as_any_user);
+    tally.check("-daemon: returns when it serves; LOG_DIR; the stop script ends it", daemon);
+    tally.check("-daemon that cannot start: exit 1 with the reason", daemon_refused);
+    tally.check("the stop script with nothing to stop", || {
         // Of a node id that nobody has: the script must not end other people's servers.
         refused(script("kafka-server-stop.sh").arg("--node-id=64099"), &["No kafka server", "to stop"])
     });

@@ -196,9 +196,10 @@ fn kills(system: System) -> Result<()> {
     producer.works()?;
     producer.end()?;
     let written = programs::read_all(&bootstrap, TOPIC)?;
-    let places: BTreeSet<Place> = written.values().flatten().copied().collect();
+    let places: BTreeSet<PartitionOffset> = written.values().flatten().copied().collect();
     programs::until("done with everything", LIMIT, || {
-        let done: BTreeSet<Place> = members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
+        let done: BTreeSet<PartitionOffset> =
+            members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
         let unheard = &places - &done;
         if unheard.is_empty() {
             return Ok(true);
@@ -222,7 +223,7 @@ fn kills(system: System) -> Result<()> {
             program.end(false)?;
         }
     }
-    let mut ended: BTreeMap<Place, i64> = BTreeMap::new();
+    let mut ended: BTreeMap<PartitionOffset, i64> = BTreeMap::new();
     for (place, at) in members.iter().flat_map(Member::acknowledged) {
         ensure!(ended.insert(place, at).is_none(), "{place:?} was acknowledged twice");
     }
@@ -238,14 +239,14 @@ fn kills(system: System) -> Result<()> {
 }
 
 /// A partition and an offset.
-type Place = (i32, i64);
+type PartitionOffset = (i32, i64);
 
 /// What the share coordinators have written down of the group's records.
 #[derive(Debug, Default, PartialEq)]
 struct Stored {
-    acknowledged: BTreeSet<Place>,
+    acknowledged: BTreeSet<PartitionOffset>,
     /// Nobody gets them any more; how often they were handed out.
-    given_up: BTreeMap<Place, i64>,
+    given_up: BTreeMap<PartitionOffset, i64>,
     /// Where the group goes on in each partition.
     starts: BTreeMap<i32, i64>,
 }
@@ -291,7 +292,7 @@ impl Stored {
     }
 
     /// Why nobody is done with a record that is not acknowledged.
-    fn why(&self, place: &Place) -> String {
+    fn why(&self, place: &PartitionOffset) -> String {
         let start = self.starts.get(&place.0).copied().unwrap_or(-1);
         match self.given_up.get(place) {
             Some(deliveries) => format!("given up after {deliveries} deliveries"),
@@ -316,19 +317,20 @@ impl Member {
     }
 
     /// The places of records that it was given, when, and how often they had been handed out by then.
-    fn given(&self) -> Vec<(Place, i64, i64)> {
+    fn given(&self) -> Vec<(PartitionOffset, i64, i64)> {
         self.lines("G").into_iter().map(|it| ((it[1] as i32, it[2]), it[0], it[3])).collect()
     }
 
     /// The places of records whose acknowledgement counts, and since when.
-    fn acknowledged(&self) -> Vec<(Place, i64)> {
+    fn acknowledged(&self) -> Vec<(PartitionOffset, i64)> {
         self.lines("A").into_iter().map(|it| ((it[1] as i32, it[2]), it[0])).collect()
     }
 }
 
 /// The living members are done with records of every partition that they were not done with before.
 fn go_on(members: &mut [Member]) -> Result<()> {
-    let before: BTreeSet<Place> = members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
+    let before: BTreeSet<PartitionOffset> =
+        members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
     programs::until("done with more of each partition", LIMIT, || {
         for program in members.iter_mut().filter_map(|member| member.program.as_mut()) {
             program.works()?;

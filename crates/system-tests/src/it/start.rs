@@ -14,11 +14,11 @@ use crate::server::{CLUSTER, free_ports};
 use crate::tally::Tally;
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("S1-13 no argument: Kafka's usage line and exit 1", || {
+    tally.check("no argument: Kafka's usage line and exit 1", || {
         let usage = "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
         refused(&mut script("kafka-server-start.sh"), &[usage])
     });
-    tally.check("S1-13 --version and --help", || {
+    tally.check("--version and --help", || {
         ensure!(
             good(script("kafka-server-start.sh").arg("--version"))?.contains("4.3.1"),
             "the version served"
@@ -26,14 +26,11 @@ pub fn run(tally: &mut Tally) -> Result<()> {
         ensure!(good(script("kafka-server-start.sh").arg("--help"))?.contains("USAGE"), "the usage");
         Ok(())
     });
-    tally.check(
-        "S1-13 foreground: `Kafka Server started`, SIGTERM and SIGINT stop it, it goes on",
-        foreground,
-    );
-    tally.check("S1-13 --override, more than one", overrides);
-    tally.check("S1-14 not formatted: Kafka's sentence, the command to type, nothing made", not_formatted);
-    tally.check("S1-15 variables of a JVM are ignored in one line", jvm_variables);
-    tally.check("S1-16 both listeners listen on all addresses", listening);
+    tally.check("foreground: `Kafka Server started`, SIGTERM and SIGINT stop it, it goes on", foreground);
+    tally.check("--override, more than one", overrides);
+    tally.check("not formatted: Kafka's sentence, the command to type, nothing made", not_formatted);
+    tally.check("variables of a JVM are ignored in one line", jvm_variables);
+    tally.check("both listeners listen on all addresses", listening);
     tally.check("the port is taken: the port, the listener and whose it is", port_taken);
     tally.check("a second process on the same directory: which process holds it", same_directory);
     tally.check("formatted for another node id: both are named, nothing changed", other_node);

@@ -13,14 +13,14 @@ use crate::tally::Tally;
 const SEED: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("S0-03 random-uuid: one line, nothing else, at once", random_uuid);
-    tally.check("S0-05 format: Kafka's line, the directory with its parents", format);
-    tally.check("S0-05 format without an id, with a file that is not there", format_without);
-    tally.check("S0-06 the stock files have the keys that people edit", stock_files);
-    tally.check("S0-07 process.roles: what is allowed, with file and line", roles);
-    tally.check("S0-19 a word in place of the node id: file, line, word", placeholder);
-    tally.check("S1-21 formatted twice: said, refused, untouched; -g goes on", twice);
-    tally.check("S3-16 meta.properties can be read with cat and grep", meta);
+    tally.check("random-uuid: one line, nothing else, at once", random_uuid);
+    tally.check("format: Kafka's line, the directory with its parents", format);
+    tally.check("format without an id, with a file that is not there", format_without);
+    tally.check("the stock files have the keys that people edit", stock_files);
+    tally.check("process.roles: what is allowed, with file and line", roles);
+    tally.check("a word in place of the node id: file, line, word", placeholder);
+    tally.check("formatted twice: said, refused, untouched; -g goes on", twice);
+    tally.check("meta.properties can be read with cat and grep", meta);
     tally.check("format --standalone makes a dynamic quorum; info describes it", standalone);
     tally.check("format: a directory that cannot be made is named", not_a_directory);
     Ok(())

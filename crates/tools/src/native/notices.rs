@@ -9,7 +9,7 @@ use ottla_client::overview::Health;
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
 use ottla_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
-use serde_json::Value;
+use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
@@ -109,18 +109,33 @@ async fn ask(at: SocketAddr) -> std::io::Result<Vec<u8>> {
     Ok(answer)
 }
 
+/// What a node says of itself, as far as it matters here.
+#[derive(Deserialize)]
+struct NodeStatus {
+    node_id: i32,
+    cluster_id: String,
+    #[serde(default)]
+    quorum: Quorum,
+    notices: Vec<String>,
+}
+
+#[derive(Deserialize, Default)]
+struct Quorum {
+    voters: Vec<i32>,
+}
+
 /// The notices in the answer of this very node; nothing when it is somebody else's.
 fn notices(answer: &[u8], id: i32, cluster_id: &str) -> Option<Vec<String>> {
     let text = std::str::from_utf8(answer).ok()?;
     let (_, body) = text.split_once("\r\n\r\n")?;
-    let told: Value = serde_json::from_str(body).ok()?;
-    if told["node_id"] != id || told["cluster_id"] != cluster_id {
+    let mut told: NodeStatus = serde_json::from_str(body).ok()?;
+    if told.node_id != id || told.cluster_id != cluster_id {
         return None;
     }
     // Said of the whole cluster, and once.
-    let of_voters = fault_tolerance(told["quorum"]["voters"].as_array().map_or(0, Vec::len));
-    let notices = told["notices"].as_array()?.iter().filter_map(Value::as_str);
-    Some(notices.filter(|notice| Some(*notice) != of_voters.as_deref()).map(str::to_owned).collect())
+    let of_voters = fault_tolerance(told.quorum.voters.len());
+    told.notices.retain(|notice| Some(notice) != of_voters.as_ref());
+    Some(told.notices)
 }
 
 #[cfg(test)]

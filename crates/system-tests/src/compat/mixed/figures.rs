@@ -96,6 +96,11 @@ fn measured(leads: System) -> Result<()> {
     );
     let silence = restarts.iter().chain(&swaps).chain(&ours).map(|step| step.silence).max().unwrap_or(0);
     println!("      the longest silence of acknowledgements: {silence} ms");
+    let [restart_s, swap_s, again_s] = [restart, swap, again].map(|seconds| format!("{seconds:.2} s"));
+    crate::results::update(
+        "swaps",
+        &[leads.name(), &restart_s, &swap_s, &again_s, &format!("{silence} ms")],
+    )?;
     agree::everything(&nodes, &[WRITTEN])?;
     ensure!(swap / restart <= SHARE, "the swap takes {:.2} of Apache Kafka's restart", swap / restart);
     ensure!(silence < SILENCE, "a producer waited {silence} ms for an acknowledgement");

@@ -69,6 +69,9 @@ pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
     }
     let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
     ensure!(found, "no group '{}': {}", only.unwrap_or_default(), names.join(", "));
+    if only.is_none() {
+        crate::results::judged("compat mixed", &tally.summary())?;
+    }
     tally.close()
 }
 

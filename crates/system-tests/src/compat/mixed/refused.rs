@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ottla_local_cluster::Process;
 
 use super::{agree, programs};
 use crate::batch::{Batch, record, signed};
@@ -261,13 +262,10 @@ fn broken_off(site: &Site) -> Result<()> {
 fn killed(system: System, site: &Site, after: u64) -> Result<()> {
     let mut start = system.program("kafka-server-start")?;
     start.arg(site.properties()).current_dir(&site.dir).env_remove("LOG_DIR");
-    start.env("OTTLA_OWNER", std::process::id().to_string());
     start.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
-    let mut child = start.spawn().context("cannot start the node")?;
+    let mut process = Process::start(start).context("cannot start the node")?;
     std::thread::sleep(Duration::from_millis(after));
-    child.kill()?;
-    child.wait()?;
-    Ok(())
+    Ok(process.kill()?)
 }
 
 /// It serves what is there, and ends well.

@@ -109,6 +109,13 @@ pub fn run(choice: &Choice) -> Result<()> {
             "every expected difference was met",
             if stale.is_empty() { Ok(()) } else { Err(anyhow!("{}", stale.join("\n"))) },
         );
+        if all {
+            let found = format!(
+                "{}, one for each tool: its four ways agree, or differ as `crates/system-tests/src/compat/tools/expected/` lists with reasons",
+                tally.summary()
+            );
+            crate::results::judged("compat tools", &found)?;
+        }
     }
     tally.close()
 }

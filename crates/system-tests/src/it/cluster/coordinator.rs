@@ -1,5 +1,5 @@
-//! kill -9 of a group's coordinator while clients of three makers and twelve years produce and consume: rows S0-31 and
-//! S3-27 to S3-32. Nothing that was acknowledged is lost, nothing below a committed offset was not given to a member,
+//! kill -9 of a group's coordinator while clients of three makers and twelve years produce and consume.
+//! Nothing that was acknowledged is lost, nothing below a committed offset was not given to a member,
 //! and no client is started again or told anything.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -32,10 +32,8 @@ const TOGETHER: &str = "together";
 
 /// `cluster-coordinator`.
 pub fn run(tally: &mut Tally, system: System) {
-    tally.check("S3-27..31 kill -9 of every group's coordinator, three makers' clients at work", || {
-        kills(system)
-    });
-    tally.check("S3-32 kill -9 of the only controller: leaders and groups go on without it", || {
+    tally.check("kill -9 of every group's coordinator, three makers' clients at work", || kills(system));
+    tally.check("kill -9 of the only controller: leaders and groups go on without it", || {
         without_controller(system)
     });
 }
@@ -284,7 +282,7 @@ fn missed(group: &str, book: &Book, everything: &HashSet<(i32, i64)>) -> Result<
     Ok(())
 }
 
-/// S3-28, S3-30: the tool's table is complete with dead servers in the list, and its figures agree with each other.
+/// The tool's table is complete with dead servers in the list, and its figures agree with each other.
 fn lags(bootstrap: &str, groups: &[String]) -> Result<()> {
     for group in groups {
         let arguments = ["--bootstrap-server", bootstrap, "--describe", "--group", group];
@@ -323,7 +321,7 @@ fn kills(system: System) -> Result<()> {
         crowd
             .goes_on()
             .with_context(|| format!("after node {id}, the coordinator of {group}, was killed"))?;
-        // S3-29: who is there is in sync, who was a replica is one.
+        // Who is there is in sync, who was a replica is one.
         programs::until("an ISR without the dead", GOES_ON, || {
             let view = nodes.view()?;
             let mine: Vec<_> = view.partitions.iter().filter(|((topic, _), _)| topic == TOPIC).collect();
@@ -338,7 +336,7 @@ fn kills(system: System) -> Result<()> {
         nodes.whole(TOPIC)?;
         nodes.whole(OFFSETS)?;
     }
-    // S3-31: the leaders of before, at once.
+    // The leaders of before, at once.
     let bootstrap = nodes.bootstrap();
     let elect = ["--bootstrap-server", &bootstrap, "--election-type", "preferred", "--all-topic-partitions"];
     programs::tool("kafka-leader-election", &elect)?;

@@ -1,5 +1,5 @@
 //! `cluster-networks`: three hosts with the names of the tutorials, each a network namespace of its own, started from the
-//! stock file with the tutorial's changes (S0-32); one host is then cut off from the others, in one direction or both,
+//! stock file with the tutorial's changes; one host is then cut off from the others, in one direction or both,
 //! while clients still reach all of them. Histories are judged as in `cluster-history`.
 
 use std::collections::BTreeMap;

@@ -180,6 +180,16 @@ impl Book {
             println!("{line}");
             lines.push(format!("{line}\n"));
         }
+        let with =
+            |outcome| counts.iter().filter(|((_, of), _)| *of == outcome).map(|(_, n)| n).sum::<usize>();
+        let (holds, differs, all) = (with(Outcome::Holds), with(Outcome::Differs), rows::all().count());
+        // A run of one tutorial leaves most of them out.
+        if holds + differs > all * 9 / 10 {
+            let found = format!(
+                "{holds} of {all} rows and troubles of five tutorials hold, {differs} differ; the others cannot be tried"
+            );
+            crate::results::judged("it seeds", &found)?;
+        }
         let file = process::target().join("judges/seeds/table.md");
         fs::create_dir_all(file.parent().expect("it has one"))?;
         fs::write(&file, lines.join("\n") + "\n")?;

@@ -78,7 +78,7 @@ fn topics(system: System) -> Result<()> {
     ensure!(rows.len() == 10, "ten partitions: {text}");
     for id in ["1", "2", "3"] {
         let led = rows.iter().filter(|row| field(row, "Leader").is_ok_and(|l| l == id)).count();
-        ensure!((3..=4).contains(&led), "S4-13: node {id} leads {led} of ten: {text}");
+        ensure!((3..=4).contains(&led), "node {id} leads {led} of ten: {text}");
     }
     for row in &rows {
         ensure!(field(row, "Replicas")? == field(row, "Isr")?, "all in sync as placed: {row}");

@@ -8,7 +8,7 @@ use super::{SOME, SOON, TOPIC, cluster_of, finish};
 use crate::programs::{self, tool};
 use crate::server::{CLUSTER, System};
 
-/// The labels of `describe --status`, in their order (S0-22).
+/// The labels of `describe --status`, in their order.
 const LABELS: [&str; 8] = [
     "ClusterId:",
     "LeaderId:",

@@ -1,0 +1,55 @@
+//! The tables of `docs/RESULTS.md`: who measures something puts it into its row, and the other rows stay.
+
+use std::fs;
+
+use anyhow::{Context, Result};
+
+use crate::process;
+
+/// Puts a row into the table between these marks, in the place of the one with the same first cell or at the end.
+pub fn write(marks: &str, cells: &[&str]) -> Result<()> {
+    let path = process::root().join("docs/RESULTS.md");
+    let mut page = fs::read_to_string(&path)?;
+    let (begin, end) = (format!("<!-- {marks}: begin -->\n"), format!("<!-- {marks}: end -->"));
+    let lacks = || format!("{} lacks the marks '{marks}'", path.display());
+    let from = page.find(&begin).with_context(lacks)? + begin.len();
+    let to = from + page[from..].find(&end).with_context(lacks)?;
+    let table = with_row(&page[from..to], cells);
+    page.replace_range(from..to, &table);
+    Ok(fs::write(&path, page)?)
+}
+
+/// As [`write()`], where `UPDATE_DOCS` asks for it.
+pub fn update(marks: &str, cells: &[&str]) -> Result<()> {
+    if std::env::var_os("UPDATE_DOCS").is_some() { write(marks, cells) } else { Ok(()) }
+}
+
+/// What a whole run of `cargo xtask COMMAND` has found, where `UPDATE_DOCS` asks for it.
+pub fn judged(command: &str, found: &str) -> Result<()> {
+    update("judges", &[&format!("`cargo xtask {command}`"), found])
+}
+
+fn with_row(table: &str, cells: &[&str]) -> String {
+    let line = format!("| {} |\n", cells.join(" | ")).replace("|  ", "| ");
+    let first = format!("| {} |", cells[0]);
+    let mut rows: Vec<&str> = table.split_inclusive('\n').collect();
+    match rows.iter().position(|row| row.starts_with(&first)) {
+        Some(at) => rows[at] = &line,
+        None => rows.push(&line),
+    }
+    rows.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_row_is_replaced_or_comes_last() {
+        let head = "| Figure | One | Other |\n| --- | --- | --- |\n";
+        let table = with_row(head, &["start", "2", "1"]);
+        let table = with_row(&table, &["start anew", "", "7"]);
+        let table = with_row(&table, &["start", "4", "3"]);
+        assert_eq!(table, format!("{head}| start | 4 | 3 |\n| start anew | | 7 |\n"));
+    }
+}
