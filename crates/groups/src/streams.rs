@@ -12,6 +12,7 @@ mod assignor;
 mod describe;
 mod endpoints;
 mod heartbeat;
+mod holders;
 mod internal_topics;
 mod kind;
 mod offsets;

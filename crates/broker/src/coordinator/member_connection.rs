@@ -1,10 +1,8 @@
-//! The members of groups that are heard on a connection: when it ends, their coordinators are told.
+//! The members of groups that are heard on a connection: when its client ends it, their coordinators are told.
 
 use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
-
-use tokio::runtime::Handle;
 
 use super::GroupCoordinator;
 
@@ -28,6 +26,8 @@ struct Member {
     id: String,
     /// On the coordinators' clock.
     heard_ms: i64,
+    /// How long it had been silent then.
+    apart_ms: i64,
 }
 
 impl MemberConnection {
@@ -41,26 +41,22 @@ impl MemberConnection {
         let members =
             &mut heard.get_or_insert_with(|| Heard { groups: groups.clone(), members: Vec::new() }).members;
         if let Some(member) = members.iter_mut().find(|member| member.id == id && member.group == group) {
+            member.apart_ms = heard_ms - member.heard_ms;
             (member.partition, member.heard_ms) = (partition, heard_ms);
             return;
         }
         if members.len() == MOST {
             members.remove(0);
         }
-        members.push(Member { partition, group: group.to_owned(), id: id.to_owned(), heard_ms });
+        members.push(Member { partition, group: group.to_owned(), id: id.to_owned(), heard_ms, apart_ms: 0 });
     }
-}
 
-impl Drop for MemberConnection {
-    fn drop(&mut self) {
+    /// The client has ended the connection. Where this node ends it, the client may well live.
+    pub(crate) fn was_left(&self) {
         let Some(Heard { groups, members }) = self.heard.take() else { return };
-        if Handle::try_current().is_err() {
-            // The node stops: the next coordinator gives everybody a whole session.
-            return;
-        }
-        for Member { partition, group, id, heard_ms } in members {
+        for Member { partition, group, id, heard_ms, apart_ms } in members {
             groups.tell(partition, |shard, now| {
-                shard.at(now).member_disconnected(now.running_ms, &group, &id, heard_ms);
+                shard.at(now).member_disconnected(now.running_ms, &group, &id, heard_ms, apart_ms);
             });
         }
     }

@@ -96,7 +96,10 @@ impl Member {
     fn answer(&self, response: GroupResponse) -> Result<Reply, Refusal> {
         let GroupResponse::StreamsGroupHeartbeat(mut body, missing) = response else { return Err(GONE) };
         if !missing.is_empty() {
-            let pause = Duration::from_millis(2 * u64::try_from(body.heartbeat_interval_ms).unwrap_or(0));
+            // Not by the answer's interval: members that wait are told a shorter one.
+            let interval_ms =
+                self.services.config.current().settings().int("group.streams.heartbeat.interval.ms");
+            let pause = Duration::from_millis(2 * u64::try_from(interval_ms).unwrap_or(0));
             let trouble = self.make(missing, pause);
             let mut told = body.status.iter_mut().flatten();
             if let Some(status) = told.find(|status| status.status_code == MISSING_INTERNAL_TOPICS) {

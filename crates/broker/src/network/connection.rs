@@ -88,7 +88,11 @@ impl Connection {
 
     /// Serves the client until it leaves, breaks the protocol or the node stops.
     pub(crate) async fn serve(mut self, open: Rc<Open>) {
-        match self.run(&open).await {
+        let end = self.run(&open).await;
+        if self.has_left || matches!(end, Err(End::Io(_))) {
+            self.context.members.was_left();
+        }
+        match end {
             Ok(()) => debug!(client = %self.context.address, "client left"),
             Err(End::Refused(refusal)) => {
                 self.tell(&refusal);

@@ -224,21 +224,20 @@ fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
 
 #[test]
 fn a_member_that_is_gone_with_its_connection_is_missed_before_its_session_is_over() {
-    for (early, from_ms, to_ms) in [(true, 750, 1_900), (false, 1_900, 60_000)] {
-        let server =
-            Server::with(&format!("group.min.session.timeout.ms=100\nottla.early.expulsion.enable={early}"));
+    for (early, minutes) in [(true, 11..28), (false, 29..40)] {
+        let server = Server::with(&format!("ottla.early.expulsion.enable={early}"));
         let mut a = Member::of(&server);
-        a.session_timeout_ms = 2_000;
+        a.session_timeout_ms = 30 * 60_000;
         a.join_alone("everything");
-        let since = Instant::now();
         drop(a);
-        let mut other = server.client();
+        let (mut other, mut passed) = (server.client(), 0);
         while described(&mut other).0 != "Empty" {
-            assert!(since.elapsed() < PATIENCE, "its session ends");
-            std::thread::sleep(Duration::from_millis(10));
+            assert!(passed < minutes.end, "early: {early}");
+            std::thread::sleep(Duration::from_millis(50));
+            server.node.advance_time(Duration::from_secs(60));
+            passed += 1;
         }
-        let took = since.elapsed().as_millis();
-        assert!((from_ms..to_ms).contains(&took), "{took} ms, early: {early}");
+        assert!(minutes.contains(&passed), "{passed} minutes, early: {early}");
     }
 }
 

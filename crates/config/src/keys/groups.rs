@@ -76,7 +76,7 @@ keys! {
     Int "offsets.topic.segment.bytes" = "104857600", AtLeast(1.0), High, ReadOnly, Served,
         "Segment size of __consumer_offsets; small ones load and compact faster.";
     Boolean internal "ottla.early.expulsion.enable" = "true", Any, Low, ReadOnly, Served,
-        "Not in Kafka. A member of a group whose connection ended, and that is not heard by another one, leaves after two fifths of its session timeout, not after all of it; static members keep all of it.";
+        "Not in Kafka. A member of a group whose client ended its connection, and that is not heard by another one, leaves after two fifths of its session timeout (at least two heartbeats), not after all of it; static members keep all of it.";
     Boolean internal "ottla.early.heartbeat.enable" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. A member of a consumer, share or streams group is told to send its next heartbeat sooner than usual while there may be something for it: for six intervals after an assignment, after a tenth of the interval if it waits for partitions, else after a fifth.";
 }

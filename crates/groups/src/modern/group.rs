@@ -148,13 +148,14 @@ impl<K: Kind> ModernGroup<K> {
         undo.into_iter().for_each(|change| drop(self.apply(change)));
         // The step may have been the one that looked at them.
         self.doubts_topics = true;
-        self.own.forget_unlogged();
+        self.own.step_taken_back();
     }
 
     /// The group as its log has it, without what no record says.
     pub(crate) fn logged(&self) -> ModernGroup<K> {
         let mut group = self.clone();
         group.take_back(Vec::new());
+        group.own.forget_unlogged();
         group
     }
 

@@ -116,8 +116,13 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Forgets what no record says: it may have come of a step that was taken back.
+    /// Forgets what no record says.
     fn forget_unlogged(&mut self) {}
+
+    /// Forgets as much of that as may have come of a step that was taken back.
+    fn step_taken_back(&mut self) {
+        self.forget_unlogged();
+    }
 
     /// What is noted with a partition that is given in this epoch, as far as records have room for it.
     fn given_in(_place: &Self::AssignmentKey, epoch: i32) -> i32 {

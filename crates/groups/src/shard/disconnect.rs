@@ -12,25 +12,37 @@ use crate::modern::ModernGroup;
 /// the same request.
 const ANSWERED_MS: i64 = 1_000;
 
+/// `heartbeat.interval.ms` of classic clients that do not set it.
+const CLASSIC_INTERVAL_MS: i32 = 3_000;
+
 impl Shard {
-    /// The connection has ended on which a member was heard last, at `heard_ms`. It has two fifths of its session to be heard by another
-    /// one, which is more than the third after which clients send heartbeats. Static members keep all of it: they are expected back.
-    pub fn member_disconnected(&mut self, now_ms: i64, group: &str, member: &str, heard_ms: i64) {
+    /// A client has ended the connection on which a member was heard last, at `heard_ms`, and `apart_ms` before that. It has two fifths of
+    /// its session to be heard by another one, and at least the time of two heartbeats. Static members keep all of it: they are expected
+    /// back.
+    pub fn member_disconnected(
+        &mut self,
+        now_ms: i64,
+        group: &str,
+        member: &str,
+        heard_ms: i64,
+        apart_ms: i64,
+    ) {
         self.context.now_ms = now_ms;
         let Some((id, group)) = self.groups.get_key_value(group) else { return };
-        let session_ms = match group {
+        let times = match group {
             Group::Classic(group) => group
                 .member(member)
                 .filter(|member| member.instance.is_none())
-                .map(|member| member.session_timeout_ms),
-            Group::Consumer(group) => self.context.session_of(group, member),
-            Group::Share(group) => self.context.session_of(group, member),
-            Group::Streams(group) => self.context.session_of(group, member),
+                .map(|member| (member.session_timeout_ms, CLASSIC_INTERVAL_MS)),
+            Group::Consumer(group) => self.context.times_of(group, member),
+            Group::Share(group) => self.context.times_of(group, member),
+            Group::Streams(group) => self.context.times_of(group, member),
         };
-        let Some(session_ms) = session_ms.map(i64::from) else { return };
+        let Some((session_ms, interval_ms)) = times else { return };
+        let (session_ms, interval_ms) = (i64::from(session_ms), apart_ms.max(interval_ms.into()));
         let timer = Timer::Session { group: id.clone(), member: Arc::from(member) };
         let Some(deadline) = self.context.timers.deadline(&timer) else { return };
-        let sooner = self.context.after(session_ms * 2 / 5);
+        let sooner = self.context.after(interval_ms.saturating_mul(2).max(session_ms * 2 / 5));
         // Somebody who was heard since, by another connection, has a later deadline than this one has given it.
         if deadline <= heard_ms.saturating_add(session_ms + ANSWERED_MS) && sooner < deadline {
             self.context.timers.set(timer, sooner);
@@ -41,10 +53,11 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// How long a member may be silent, if it is no static one.
-    fn session_of<K: Kept>(&self, group: &ModernGroup<K>, member: &str) -> Option<i32> {
+    /// How long a member may be silent, and how long it usually is, if it is no static one.
+    fn times_of<K: Kept>(&self, group: &ModernGroup<K>, member: &str) -> Option<(i32, i32)> {
         let said = group.members.get(member).filter(|member| !K::is_static(member))?;
-        let usual_ms = || K::session_timeout_ms(&self.settings, group.id());
-        Some(K::classic_session_ms(said).unwrap_or_else(usual_ms))
+        let (settings, id) = (&self.settings, group.id());
+        let usual = || (K::session_timeout_ms(settings, id), K::usual_interval_ms(settings, id));
+        Some(K::classic_session_ms(said).map_or_else(usual, |session_ms| (session_ms, CLASSIC_INTERVAL_MS)))
     }
 }

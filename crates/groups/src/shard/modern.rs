@@ -36,6 +36,9 @@ pub(super) trait Kept: Kind {
     /// How long members may be silent.
     fn session_timeout_ms(settings: &Settings, group: &str) -> i32;
 
+    /// The time between their heartbeats.
+    fn usual_interval_ms(settings: &Settings, group: &str) -> i32;
+
     /// The shortest time between two assignments.
     fn assignment_interval_ms(settings: &Settings, group: &str) -> i64;
 }
@@ -59,6 +62,10 @@ macro_rules! kept {
 
             fn session_timeout_ms(settings: &Settings, group: &str) -> i32 {
                 settings.$settings(group).session_timeout_ms
+            }
+
+            fn usual_interval_ms(settings: &Settings, group: &str) -> i32 {
+                settings.$settings(group).heartbeat_interval_ms
             }
 
             fn assignment_interval_ms(settings: &Settings, group: &str) -> i64 {

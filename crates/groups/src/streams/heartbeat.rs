@@ -9,11 +9,10 @@ use ottla_protocol::messages::streams_group_heartbeat_response::{
 
 use super::kind::{TaskRole, Tasks, in_role};
 use super::request::StreamsConfig;
+use super::roles;
 use super::step::owned;
 use super::{Step, StreamsGroup};
-use crate::modern::{
-    Current, LEAVING, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, is_part, plain, refuse,
-};
+use crate::modern::{Current, LEAVING, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, plain, refuse};
 
 /// What members are told besides their tasks; the topics' own codes lie between these.
 const STALE_TOPOLOGY: i8 = 0;
@@ -61,7 +60,7 @@ impl StreamsGroup {
         let is_new = step.describe_member(sender, request);
         let followed = step.bring_topology(request).and_then(|()| step.follow(is_new, topics, config));
         let checked = followed.and_then(|()| step.group.check_tasks(owned.as_ref()));
-        if let Err(refused) = checked.and_then(|()| step.group.note_progress(request)) {
+        if let Err(refused) = checked.and_then(|()| step.group.note_progress(request, sender.wall_ms)) {
             step.give_up();
             return Err(refused);
         }
@@ -127,7 +126,7 @@ impl StreamsGroup {
         let id = &request.member_id;
         if request.member_epoch != 0 {
             self.check_instance(request)?;
-            let lost = |current: &Current<_>| owned.is_some_and(|it| is_part(it, &current.assigned));
+            let lost = |current: &Current<_>| owned.is_some_and(|it| roles::covers(&current.assigned, it));
             self.check_epoch(id, request.member_epoch, lost)?;
             return Ok(None);
         }

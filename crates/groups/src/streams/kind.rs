@@ -15,6 +15,7 @@ use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use ottla_protocol::wire::Message;
 
+use super::holders::Holders;
 use super::internal_topics::Configured;
 use super::offsets::Progress;
 use super::topology::{required_topics, source_topics};
@@ -53,6 +54,7 @@ pub struct Streams {
     pub(super) endpoint_epoch: i32,
     /// How far each member is with the state of tasks.
     pub(super) progress: BTreeMap<String, Progress>,
+    pub(super) holders: Holders,
 }
 
 impl GroupMetadata for StreamsGroupMetadataValue {
@@ -239,6 +241,20 @@ impl Kind for Streams {
         if new.is_none() {
             self.progress.remove(id);
         }
+    }
+
+    fn current_changed(
+        &mut self,
+        id: &str,
+        old: Option<&Current<AssignedSubtopology>>,
+        new: Option<&Current<AssignedSubtopology>>,
+    ) {
+        self.holders.follow(id, old, new);
+    }
+
+    /// What members have said stays said: they do not say it again.
+    fn step_taken_back(&mut self) {
+        self.configured = None;
     }
 
     fn forget_unlogged(&mut self) {

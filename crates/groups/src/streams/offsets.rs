@@ -9,6 +9,7 @@ use ottla_protocol::messages::streams_group_describe_response as describe;
 use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskOffset};
 
 use super::StreamsGroup;
+use super::kind::TaskRole;
 use crate::modern::{Refused, refuse};
 
 /// Offsets of tasks' changelogs, added up for each task: its subtopology and partition.
@@ -21,6 +22,8 @@ pub(super) struct Progress {
     pub(super) offsets: TaskOffsets,
     /// How far it could be.
     pub(super) end_offsets: TaskOffsets,
+    /// When it had come further with a warm-up task last.
+    pub(super) advanced_ms: i64,
 }
 
 impl Progress {
@@ -36,12 +39,24 @@ impl Progress {
 
 impl StreamsGroup {
     /// Notes what a member says; what it does not speak of is as before.
-    pub(super) fn note_progress(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
+    pub(super) fn note_progress(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+        wall_ms: i64,
+    ) -> Result<(), Refused> {
         let said = [&request.task_offsets, &request.task_end_offsets];
         let [offsets, end_offsets] = said.map(|it| it.as_deref().map(by_task).transpose());
         let (offsets, end_offsets) = (offsets?, end_offsets?);
         if offsets.is_some() || end_offsets.is_some() {
             let known = self.own.progress.entry(request.member_id.clone()).or_default();
+            let has = self.currents.get(&request.member_id).map(|current| &current.assigned);
+            let has_advanced = |(task, offset): (&(String, i32), &i64)| {
+                let warming = has.and_then(|has| has.get(&(TaskRole::Warmup, task.0.clone())));
+                warming.is_some_and(|it| it.contains_key(&task.1)) && known.offsets.get(task) < Some(offset)
+            };
+            if offsets.iter().flatten().any(has_advanced) {
+                known.advanced_ms = wall_ms;
+            }
             known.offsets = offsets.unwrap_or_else(|| std::mem::take(&mut known.offsets));
             known.end_offsets = end_offsets.unwrap_or_else(|| std::mem::take(&mut known.end_offsets));
         }

@@ -26,6 +26,14 @@ pub(super) fn next(
     Ok(next)
 }
 
+/// Whether a member that is told to have `assigned` has lost nothing of `owned`: what was a copy may be active by now.
+pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> bool {
+    owned.iter().all(|(place, tasks)| {
+        let kept = [assigned.get(place), assigned.get(&as_role(place, TaskRole::Active))];
+        tasks.iter().all(|task| kept.iter().flatten().any(|has| has.contains_key(task)))
+    })
+}
+
 /// The same subtopology in another role.
 fn as_role((_, part): &AssignedSubtopology, role: TaskRole) -> AssignedSubtopology {
     (role, part.clone())

@@ -10,7 +10,6 @@ use ottla_protocol::coordinator_records::streams_group_metadata_value::{
 };
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds};
-use ottla_records::mutant;
 
 use super::StreamsGroup;
 use super::assignor::{Part, Warmups, Worker, assign};
@@ -20,8 +19,7 @@ use super::request::StreamsConfig;
 use super::roles;
 use super::topology::{is_same, stored};
 use crate::modern::{
-    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected,
-    is_within, refuse,
+    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected, refuse,
 };
 
 /// Noted with the settings of an assignment that has warm-up tasks. Apache Kafka would never end them; it finds other settings than its
@@ -210,29 +208,13 @@ impl StreamsGroup {
     }
 
     fn warmups(&self, wall_ms: i64, config: &StreamsConfig) -> Warmups {
-        let patience_ms = 2 * i64::from(config.task_offset_interval_ms);
         Warmups {
             most: usize::try_from(config.num_warmup_replicas).unwrap_or(0),
             acceptable_lag: config.acceptable_recovery_lag,
-            is_overdue: !is_within(self.targeted.assignment_timestamp, patience_ms, wall_ms),
+            patience_ms: 2 * i64::from(config.task_offset_interval_ms),
+            assigned_ms: self.targeted.assignment_timestamp,
+            wall_ms,
         }
-    }
-
-    /// Whether a member may have a task in a role. Two members are never active for it, and a process has it only once.
-    fn is_free_for(&self, member: &str, (role, part): &AssignedSubtopology, partition: i32) -> bool {
-        let process = |id: &str| self.members.get(id).map(|member| member.process_id.as_str());
-        let own = process(member);
-        let roles = [TaskRole::Active, TaskRole::Standby, TaskRole::Warmup].map(|role| (role, part.clone()));
-        let others = self.currents.iter().filter(|(id, _)| *id != member);
-        let counted = if mutant::is("revoked-task-is-free") { 1 } else { 2 };
-        !others.into_iter().any(|(id, current)| {
-            let has = |place: &AssignedSubtopology| {
-                let held = [&current.assigned, &current.revoking].into_iter().take(counted);
-                held.flat_map(|held| held.get(place)).any(|held| held.contains_key(&partition))
-            };
-            let is_beside = process(id) == own && !mutant::is("task-twice-in-process");
-            (*role == TaskRole::Active && has(&roles[0])) || (is_beside && roles.iter().any(&has))
-        })
     }
 }
 

@@ -109,7 +109,7 @@ fn a_member_whose_connection_ended_is_missed_sooner() {
     let first_ms = stage.now_ms;
     stage.pass(4_000);
     assert_eq!(stage.beat(heartbeat("m", 2)), "2 None");
-    stage.shard.member_disconnected(stage.now_ms, "g", "m", first_ms);
+    stage.shard.member_disconnected(stage.now_ms, "g", "m", first_ms, 0);
     stage.pass(44_999);
     assert!(has(&stage, "m"), "it was heard since, by another connection");
 
@@ -118,7 +118,7 @@ fn a_member_whose_connection_ended_is_missed_sooner() {
     let last_ms = stage.now_ms;
     stage.pass(1_000);
     for member in ["m", "static", "nobody"] {
-        stage.shard.member_disconnected(stage.now_ms, "g", member, last_ms);
+        stage.shard.member_disconnected(stage.now_ms, "g", member, last_ms, 0);
     }
     stage.pass(17_999);
     assert!(has(&stage, "m") && has(&stage, "static"));
@@ -135,10 +135,13 @@ fn so_is_a_member_of_a_classic_group() {
     let member = stage.join_classic("").member_id;
     stage.join_classic(&member);
     stage.sync_classic(&member, 1, &[(member.clone(), vec![0])]);
-    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms);
+    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms, 0);
     stage.pass(17_000);
     assert_eq!(stage.beat_classic(&member, 1), 0, "it is back");
-    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms);
+    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms, 17_000);
+    stage.pass(33_000);
+    assert_eq!(stage.beat_classic(&member, 1), 0, "its heartbeats are far apart");
+    stage.shard.member_disconnected(stage.now_ms, "g", &member, stage.now_ms, 0);
     stage.pass(18_000);
     assert_eq!(stage.beat_classic(&member, 1), ErrorCode::UnknownMemberId.code());
 }
@@ -163,7 +166,7 @@ fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 5_000);
     assert_eq!(interval(&mut stage, heartbeat("m1", 3)), 5_000);
     // One of them may be gone: the other is to hear of it soon.
-    stage.shard.member_disconnected(stage.now_ms, "g", "m1", stage.now_ms);
+    stage.shard.member_disconnected(stage.now_ms, "g", "m1", stage.now_ms, 0);
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
     stage.pass(18_000);
     assert_eq!(stage.beat(heartbeat("m2", 3)), "4 Some({\"t\": [0, 1, 2, 3]})");

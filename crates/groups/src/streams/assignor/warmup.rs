@@ -6,6 +6,7 @@
 use ottla_records::mutant;
 
 use super::{Before, Dealt, Task, Worker};
+use crate::modern::is_within;
 use crate::streams::kind::TaskRole;
 
 /// When tasks wait for their state.
@@ -15,21 +16,25 @@ pub(in crate::streams) struct Warmups {
     pub(in crate::streams) most: usize,
     /// Who is no more offsets behind is ready.
     pub(in crate::streams) acceptable_lag: i64,
-    /// Members have had the time to say how far they are with their warm-up tasks: who has not is not waited for any more.
-    pub(in crate::streams) is_overdue: bool,
+    /// Who has come no further for so long, as far as it says, is not waited for any more.
+    pub(in crate::streams) patience_ms: i64,
+    /// When the tasks were assigned last.
+    pub(in crate::streams) assigned_ms: i64,
+    pub(in crate::streams) wall_ms: i64,
 }
 
 impl Warmups {
     /// Whether a member need not warm up, or not any more, to be active for a task.
     pub(in crate::streams) fn is_ready(&self, worker: &Worker<'_>, part: &str, partition: i32) -> bool {
-        let has =
-            |role| worker.has.get(&(role, part.to_owned())).is_some_and(|it| it.contains_key(&partition));
+        let warming = worker.has.get(&(TaskRole::Warmup, part.to_owned()));
+        let is_warming = warming.is_some_and(|tasks| tasks.contains_key(&partition));
+        let since_ms = worker.progress.map_or(0, |progress| progress.advanced_ms).max(self.assigned_ms);
         match worker.progress.and_then(|progress| progress.lag(part, partition)) {
             _ if self.most == 0 => true,
-            _ if has(TaskRole::Warmup) && mutant::is("warm-up-without-end") => false,
-            Some(lag) => lag <= self.acceptable_lag,
-            None if has(TaskRole::Warmup) => self.is_overdue,
-            None => has(TaskRole::Standby) || worker.progress.is_none(),
+            _ if is_warming && mutant::is("warm-up-without-end") => false,
+            Some(lag) if lag <= self.acceptable_lag => true,
+            _ if is_warming => !is_within(since_ms, self.patience_ms, self.wall_ms),
+            _ => worker.progress.is_none(),
         }
     }
 }

@@ -110,3 +110,71 @@ fn a_thread_of_the_same_process_has_the_state() {
     stage.settle(&["m1", "m2"]);
     assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
 }
+
+#[test]
+fn who_comes_no_further_is_not_waited_for_without_end() {
+    let mut stage = warming(2);
+    for lag in [900_000, 800_000, 700_000] {
+        stage.now_ms += 100_000;
+        behind(&mut stage, "m2", 1, lag);
+    }
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1, 2]);
+    stage.now_ms += 2 * 60_000;
+    behind(&mut stage, "m2", 1, 700_000);
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Active), [1, 2]);
+}
+
+#[test]
+fn a_heartbeat_that_is_refused_takes_nothing_from_the_others() {
+    let mut stage = warming(2);
+    behind(&mut stage, "m2", 1, 900_000);
+    let before = stage.group.own.progress.clone();
+    let wrong = owning("m1", stage.group.member_epoch("m1"), &[("1", &[7])]);
+    assert_eq!(stage.beat(&wrong), "INVALID_REQUEST");
+    assert_eq!(stage.group.own.progress, before);
+}
+
+#[test]
+fn a_standby_task_that_was_just_begun_is_no_reason_to_move() {
+    let mut stage = settled();
+    (stage.config.num_warmup_replicas, stage.config.num_standby_replicas) = (1, 1);
+    stage.beat(&newcomer("m2"));
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m2", TaskRole::Standby), [0, 2]);
+    stage.beat(&newcomer("m3"));
+    stage.beat(&heartbeat("m3", -1));
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(has(&stage, "m1", TaskRole::Active), [0, 1, 2]);
+}
+
+#[test]
+fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
+    let mut stage = warming(2);
+    let unaware = stage.obeying("m2");
+    stage.beat(&heartbeat("m1", -1));
+    stage.now_ms += 1_000;
+    let told = stage.beat(&unaware);
+    assert!(told.ends_with(" 0:0,1,2 1:0,1,2 []"), "{told}");
+    assert_eq!(stage.beat(&unaware), told);
+}
+
+#[test]
+fn a_topic_that_vanishes_takes_all_tasks_with_it_until_it_is_back() {
+    let mut stage = warming(2);
+    stage.cluster.0.remove("in");
+    stage.group.topics_changed(["in"]);
+    for member in ["m1", "m2", "m1", "m2"] {
+        stage.now_ms += 1_000;
+        assert!(stage.beat(&stage.obeying(member)).ends_with("[1]"), "MISSING_SOURCE_TOPICS");
+    }
+    assert!(stage.group.currents.values().all(|it| it.assigned.is_empty() && it.revoking.is_empty()));
+    stage.cluster.0.insert("in".into(), 3);
+    stage.group.topics_changed(["in"]);
+    stage.settle(&["m1", "m2"]);
+    assert_eq!(
+        ["m1", "m2"].map(|member| has(&stage, member, TaskRole::Active).len()).iter().sum::<usize>(),
+        3
+    );
+}
