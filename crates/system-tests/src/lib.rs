@@ -21,5 +21,6 @@ pub mod programs;
 pub mod results;
 pub mod schema;
 pub mod server;
+pub mod share_members;
 pub mod tally;
 pub mod word_count;

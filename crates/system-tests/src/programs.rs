@@ -70,6 +70,11 @@ impl Java {
         Ok(Java { jars, classes, class })
     }
 
+    /// The same classes, run with the jars of another release.
+    pub fn running_with(&self, jars: Jars) -> Java {
+        Java { jars, classes: self.classes.clone(), class: self.class }
+    }
+
     pub fn command(&self, way: impl Into<Way>, words: &[&str]) -> Command {
         let way = way.into();
         let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
@@ -81,6 +86,12 @@ impl Java {
         way.java.map(|file| java.env("CLIENT_CONFIG", file));
         java
     }
+}
+
+/// Key and value of a line of `kafka-dump-log`.
+pub fn dumped_record(line: &str) -> Option<(&str, &str)> {
+    line.strip_prefix("| offset: ")?;
+    line.split_once(" key: ")?.1.split_once(" payload: ")
 }
 
 /// A tool of Apache Kafka's release; what it says on standard output.

@@ -79,6 +79,7 @@ public class Groups {
             expressions();
             offsets();
             conversion();
+            vanishing(admin);
             end(admin);
         }
     }
@@ -355,6 +356,17 @@ public class Groups {
         new Beat("c", "n2", -1).send();
         classicId = "";
         generation = joinClassic("c", "u");
+    }
+
+    /** A topic is deleted under a member that has its partition. */
+    private static void vanishing(Admin admin) throws Exception {
+        int epoch = Beat.join("d", "d1", "u", "v").send();
+        admin.deleteTopics(List.of("v")).all().get();
+        pause();
+        new Beat("d", "d1", epoch).send();
+        epoch = new Beat("d", "d1", epoch).owning("u", 0, 1).send();
+        new Beat("d", "d1", epoch).send();
+        new Beat("d", "d1", -1).send();
     }
 
     private static void end(Admin admin) throws Exception {

@@ -1,6 +1,7 @@
 // Share groups (KIP-932), asked for over the wire, so that the same is said to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Shares BOOTSTRAP script             every rule that writes records, one after the other
+//   java -cp CLASSES:JARS Shares BOOTSTRAP cases              what members are given of transactions, of old records, of a topic made anew
 //   java -cp CLASSES:JARS Shares BOOTSTRAP member TOPIC GROUP BOOK
 //
 // `script` prints what each request was answered, and `name ID WORD` for ids that another broker would have made differently.
@@ -40,6 +41,8 @@ public class Shares {
     public static void main(String[] args) throws Exception {
         if (args[1].equals("member")) {
             member(args[0], args[2], args[3], Path.of(args[4]));
+        } else if (args[1].equals("cases")) {
+            cases(args[0]);
         } else {
             script(args[0]);
         }
@@ -76,6 +79,62 @@ public class Shares {
                 book.flush();
             }
         }
+    }
+
+    // ---- what members are given
+
+    private static void cases(String bootstrap) throws Exception {
+        Admin admin = Admin.create(Map.of("bootstrap.servers", bootstrap));
+        for (String name : List.of("isolated", "recent", "anew")) admin.createTopics(List.of(new NewTopic(name, 1, (short) 1))).all().get();
+        configure(admin, "isolated", "share.isolation.level", "read_committed");
+        configure(admin, "isolated", "share.auto.offset.reset", "earliest");
+        configure(admin, "recent", "share.auto.offset.reset", "by_duration:PT1H");
+        configure(admin, "anew", "share.auto.offset.reset", "earliest");
+
+        var careful = producer(Map.of("bootstrap.servers", bootstrap, "transactional.id", "x"));
+        careful.initTransactions();
+        for (String value : List.of("a", "aborted", "c", "d")) {
+            careful.beginTransaction();
+            careful.send(new ProducerRecord<>("isolated", value)).get();
+            if (value.equals("aborted")) careful.abortTransaction();
+            else if (!value.equals("d")) careful.commitTransaction();
+        }
+        var plain = producer(Map.of("bootstrap.servers", bootstrap));
+        plain.send(new ProducerRecord<>("recent", 0, System.currentTimeMillis() - 7_200_000, null, "old")).get();
+        plain.send(new ProducerRecord<>("recent", "new")).get();
+        plain.send(new ProducerRecord<>("anew", "first")).get();
+
+        var isolated = consumer(bootstrap, "isolated");
+        System.out.println("read_committed " + until(isolated, "c"));
+        careful.commitTransaction();
+        System.out.println("then " + until(isolated, "d"));
+        System.out.println("by_duration " + until(consumer(bootstrap, "recent"), "new"));
+        var anew = consumer(bootstrap, "anew");
+        System.out.println("before " + until(anew, "first"));
+        admin.deleteTopics(List.of("anew")).all().get();
+        admin.createTopics(List.of(new NewTopic("anew", 1, (short) 1))).all().get();
+        producer(Map.of("bootstrap.servers", bootstrap)).send(new ProducerRecord<>("anew", "second")).get();
+        System.out.println("made anew " + until(anew, "second"));
+    }
+
+    private static KafkaProducer<String, String> producer(Map<String, Object> settings) {
+        return new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+    }
+
+    /** The only member of the group that has the name of its topic. */
+    private static KafkaShareConsumer<String, String> consumer(String bootstrap, String name) {
+        var consumer = new KafkaShareConsumer<>(Map.<String, Object>of("bootstrap.servers", bootstrap, "group.id", name),
+            new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(List.of(name));
+        return consumer;
+    }
+
+    /** What it is given up to this value, and in a moment after it. */
+    private static List<String> until(KafkaShareConsumer<String, String> consumer, String last) {
+        List<String> values = new ArrayList<>();
+        while (!values.contains(last)) consumer.poll(Duration.ofMillis(200)).forEach(it -> values.add(it.value()));
+        consumer.poll(Duration.ofMillis(500)).forEach(it -> values.add(it.value()));
+        return values;
     }
 
     // ---- the script

@@ -15,6 +15,7 @@ import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
+import org.apache.kafka.clients.consumer.SubscriptionPattern;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.ElectionType;
@@ -140,6 +141,13 @@ final class Rights {
                 return consumer.assignment().stream().map(TopicPartition::topic).distinct().toList();
             }
         }, "G:~p:READ", "G:~p:READ T:t:READ", "G:~p:READ T:other:DESCRIBE T:t:READ");
+        with("have the broker match a pattern", () -> {
+            try (KafkaConsumer<String, String> consumer = Cases.consumer(alice, "group.id", "r" + groups[0]++, "group.protocol", "consumer")) {
+                consumer.subscribe(new SubscriptionPattern("t|other"));
+                for (int i = 0; i < 16 && consumer.assignment().isEmpty(); i++) consumer.poll(Duration.ofMillis(500));
+                return consumer.assignment().stream().map(TopicPartition::topic).distinct().toList();
+            }
+        }, "G:~r:READ", "G:~r:READ T:t:READ");
         with("commit offsets", () -> {
             try (KafkaConsumer<String, String> consumer = Cases.consumer(alice, "group.id", "c")) {
                 consumer.assign(List.of(PARTITION));

@@ -132,7 +132,8 @@ fn kills(system: System) -> Result<()> {
     let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
     let mut producer = Librdkafka::produce(&dir, &bootstrap, TOPIC, "p")?;
     let mut members = Vec::new();
-    for name in ["java-1", "java-2", "java-3"] {
+    let newer = java.running_with(peers::streams_jars_of("4.4.0")?);
+    for (name, java) in [("java-1", &java), ("java-2", &java), ("java-4.4", &newer)] {
         let book = dir.join(format!("{name}.book"));
         let shown = book.display().to_string();
         let program =

@@ -2,48 +2,26 @@
 //! must have the same answers and leave the same records; Kafka's own share consumers and tools work, while one of them, the leaders
 //! and the coordinators are killed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 
-use super::transcript::{self, Script};
+use super::transcript::Script;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
 use crate::machine::Need;
 use crate::peers::{self, HEAP_OF_SERVER};
 use crate::process;
-use crate::programs::{self, Java, Librdkafka, Program};
+use crate::programs::{self, Java, Program};
 use crate::server::{Server, Site, System, no_panic};
+use crate::share_members::{PARTITIONS, PATIENT, SHORT, ShareMembers, TOPIC, earliest};
 use crate::tally::Tally;
 
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
-const TOPIC: &str = "orders";
-const GROUP: &str = "workers";
-const PARTITIONS: i32 = 3;
-/// As the share coordinators write down what became of a record.
-const ACKNOWLEDGED: i64 = 2;
-const ARCHIVING: i64 = 3;
-const ARCHIVED: i64 = 4;
 const LIMIT: Duration = Duration::from_secs(180);
-/// Members hold records for this time, and are missed after it.
-const SHORT: [(&str, &str); 6] = [
-    ("group.share.min.record.lock.duration.ms", "1000"),
-    ("group.share.record.lock.duration.ms", "6000"),
-    ("group.share.min.session.timeout.ms", "4000"),
-    ("group.share.session.timeout.ms", "4000"),
-    ("group.share.min.heartbeat.interval.ms", "500"),
-    ("group.share.heartbeat.interval.ms", "500"),
-];
-
-/// On a busy machine a member may have a record for seconds before it can say anything of it. What it has for too long others
-/// get, too, and what comes back so often is given up: neither is to happen where nodes are killed.
-const PATIENT: [(&str, &str); 2] =
-    [("group.share.record.lock.duration.ms", "20000"), ("group.share.delivery.count.limit", "10")];
 
 const SCRIPT: Script = Script {
     class: "Shares",
@@ -127,6 +105,9 @@ fn tools(system: System) -> Result<()> {
         let said = process::checked(measure.args(["--num-records", "1000", "--timeout", "60000"]), LIMIT)?;
         ensure!(said.contains(", 1000, ") && !said.contains("WARNING"), "{said}");
     }
+    let said = process::checked(&mut Java::of("groups", "Shares")?.command(&bootstrap, &["cases"]), LIMIT)?;
+    let expected = "read_committed [a, c]\nthen [d]\nby_duration [new]\nbefore [first]\nmade anew [second]\n";
+    ensure!(said == expected, "{said}");
     no_panic(&server.log())?;
     server.stop().map(drop)
 }
@@ -141,26 +122,9 @@ fn described(system: System, bootstrap: &str, words: &[&str]) -> Result<String> 
     Ok(theirs)
 }
 
-/// Has a group begin at the first record.
-fn earliest(bootstrap: &str, group: &str) -> Result<()> {
-    let words = [
-        "--bootstrap-server",
-        bootstrap,
-        "--alter",
-        "--entity-type",
-        "groups",
-        "--entity-name",
-        group,
-        "--add-config",
-        "share.auto.offset.reset=earliest",
-    ];
-    programs::tool("kafka-configs", &words).map(drop)
-}
-
 // ---- members and nodes that die
 
 fn kills(system: System) -> Result<()> {
-    let java = Java::of("groups", "Shares")?;
     let (shape, settings) = (Shape::Combined(3), [&SHORT[..], &PATIENT].concat());
     let mut nodes =
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, "share-groups-kills", shape, Voters::Static, &settings)?;
@@ -169,201 +133,21 @@ fn kills(system: System) -> Result<()> {
     let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
     ensure!(code == 0, "CreateTopics: error {code}");
     nodes.whole(TOPIC)?;
-    let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
-    earliest(&bootstrap, GROUP)?;
-    let mut producer = Librdkafka::produce(&dir, &bootstrap, TOPIC, "p")?;
-    let mut members = Vec::new();
-    for name in ["member-1", "member-2", "member-3"] {
-        let book = dir.join(format!("{name}.book"));
-        let shown = book.display().to_string();
-        let program =
-            Program::start(&dir, name, java.command(&bootstrap, &["member", TOPIC, GROUP, &shown]))?;
-        members.push(Member { program: Some(program), book });
-    }
-    go_on(&mut members).context("before anything happened")?;
-    members[0].program.take().context("a member")?.kill()?;
-    go_on(&mut members).context("after kill -9 of a member")?;
+    let mut members = ShareMembers::start(nodes.dir(), &nodes.bootstrap())?;
+    members.go_on().context("before anything happened")?;
+    members.kill_one()?;
+    members.go_on().context("after kill -9 of a member")?;
     let mut killed = BTreeSet::new();
     for what in [TOPIC, "__share_group_state", "__consumer_offsets"] {
         let leader = nodes.leader(what, 0)?;
         killed.insert(leader);
         nodes.kill(leader)?;
-        go_on(&mut members).with_context(|| format!("after kill -9 of node {leader}, which led {what}"))?;
+        members.go_on().with_context(|| format!("after kill -9 of node {leader}, which led {what}"))?;
         nodes.start(leader)?;
         nodes.ready()?;
         nodes.whole(what)?;
     }
-    producer.works()?;
-    producer.end()?;
-    let written = programs::read_all(&bootstrap, TOPIC)?;
-    let places: BTreeSet<PartitionOffset> = written.values().flatten().copied().collect();
-    programs::until("done with everything", LIMIT, || {
-        let done: BTreeSet<PartitionOffset> =
-            members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
-        let unheard = &places - &done;
-        if unheard.is_empty() {
-            return Ok(true);
-        }
-        // Whoever is killed, or loses its node, may not learn what counts all the same.
-        let stored = Stored::read(&dir)?;
-        let lacking = &unheard - &stored.acknowledged;
-        let mut reasons: BTreeMap<String, usize> = BTreeMap::new();
-        lacking.iter().for_each(|place| *reasons.entry(stored.why(place)).or_default() += 1);
-        ensure!(
-            lacking.is_empty(),
-            "{} of {} records were acknowledged by nobody, the first one is {:?}: {reasons:?}",
-            lacking.len(),
-            places.len(),
-            lacking.first()
-        );
-        Ok(true)
-    })?;
-    for member in &mut members {
-        if let Some(program) = member.program.take() {
-            program.end(false)?;
-        }
-    }
-    let mut ended: BTreeMap<PartitionOffset, i64> = BTreeMap::new();
-    for (place, at) in members.iter().flat_map(Member::acknowledged) {
-        ensure!(ended.insert(place, at).is_none(), "{place:?} was acknowledged twice");
-    }
-    let mut again = 0;
-    for (place, at, count) in members.iter().flat_map(Member::given) {
-        again += usize::from(count > 1);
-        if let Some(end) = ended.get(&place) {
-            ensure!(at <= *end, "{place:?} came again {} ms after it was acknowledged", at - end);
-        }
-    }
-    println!("      {} records, {again} handed out again; nodes {killed:?} were killed", places.len());
+    let found = members.end()?;
+    println!("      {found}; nodes {killed:?} were killed");
     nodes.no_panic()
-}
-
-/// A partition and an offset.
-type PartitionOffset = (i32, i64);
-
-/// What the share coordinators have written down of the group's records.
-#[derive(Debug, Default, PartialEq)]
-struct Stored {
-    acknowledged: BTreeSet<PartitionOffset>,
-    /// Nobody gets them any more; how often they were handed out.
-    given_up: BTreeMap<PartitionOffset, i64>,
-    /// Where the group goes on in each partition.
-    starts: BTreeMap<i32, i64>,
-}
-
-impl Stored {
-    /// Reads the logs of all nodes.
-    fn read(dir: &Path) -> Result<Stored> {
-        let mut logs = Vec::new();
-        for node in fs::read_dir(dir)?.flatten() {
-            for partition in fs::read_dir(node.path().join("data")).into_iter().flatten().flatten() {
-                if partition.file_name().to_string_lossy().starts_with("__share_group_state-") {
-                    logs.push(partition.path().join("00000000000000000000.log").display().to_string());
-                }
-            }
-        }
-        let words = ["--share-group-state-decoder", "--files", &logs.join(",")];
-        Stored::of(&programs::tool("kafka-dump-log", &words)?)
-    }
-
-    /// Of what `kafka-dump-log` says.
-    fn of(dumped: &str) -> Result<Stored> {
-        let mut stored = Stored::default();
-        for (key, payload) in dumped.lines().filter_map(transcript::record) {
-            let (key, payload): (Value, Value) = (serde_json::from_str(key)?, serde_json::from_str(payload)?);
-            let partition = key["data"]["partition"].as_i64().context("a partition")? as i32;
-            let number = |of: &Value, name: &str| of[name].as_i64().unwrap_or(-1);
-            let start = stored.starts.entry(partition).or_insert(-1);
-            *start = number(&payload["data"], "startOffset").max(*start);
-            for batch in payload["data"]["stateBatches"].as_array().into_iter().flatten() {
-                let offsets = number(batch, "firstOffset")..=number(batch, "lastOffset");
-                let places = offsets.map(|offset| (partition, offset));
-                match number(batch, "deliveryState") {
-                    ACKNOWLEDGED => stored.acknowledged.extend(places),
-                    ARCHIVING | ARCHIVED => {
-                        let deliveries = number(batch, "deliveryCount");
-                        stored.given_up.extend(places.map(|place| (place, deliveries)));
-                    }
-                    _ => {}
-                }
-            }
-        }
-        Ok(stored)
-    }
-
-    /// Why nobody is done with a record that is not acknowledged.
-    fn why(&self, place: &PartitionOffset) -> String {
-        let start = self.starts.get(&place.0).copied().unwrap_or(-1);
-        match self.given_up.get(place) {
-            Some(deliveries) => format!("given up after {deliveries} deliveries"),
-            None if place.1 < start => "lost: the group has passed them over".to_owned(),
-            None => "waiting for a member".to_owned(),
-        }
-    }
-}
-
-struct Member {
-    program: Option<Program>,
-    book: PathBuf,
-}
-
-impl Member {
-    /// The lines of its book that begin with a letter, as numbers; the last one may be under way.
-    fn lines(&self, letter: &str) -> Vec<Vec<i64>> {
-        let text = fs::read(&self.book).map(|b| String::from_utf8_lossy(&b).into_owned()).unwrap_or_default();
-        let whole = &text[..text.rfind('\n').map_or(0, |at| at + 1)];
-        let lines = whole.lines().filter_map(|line| line.strip_prefix(letter));
-        lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect()).collect()
-    }
-
-    /// The places of records that it was given, when, and how often they had been handed out by then.
-    fn given(&self) -> Vec<(PartitionOffset, i64, i64)> {
-        self.lines("G").into_iter().map(|it| ((it[1] as i32, it[2]), it[0], it[3])).collect()
-    }
-
-    /// The places of records whose acknowledgement counts, and since when.
-    fn acknowledged(&self) -> Vec<(PartitionOffset, i64)> {
-        self.lines("A").into_iter().map(|it| ((it[1] as i32, it[2]), it[0])).collect()
-    }
-}
-
-/// The living members are done with records of every partition that they were not done with before.
-fn go_on(members: &mut [Member]) -> Result<()> {
-    let before: BTreeSet<PartitionOffset> =
-        members.iter().flat_map(Member::acknowledged).map(|it| it.0).collect();
-    programs::until("done with more of each partition", LIMIT, || {
-        for program in members.iter_mut().filter_map(|member| member.program.as_mut()) {
-            program.works()?;
-        }
-        let done = members.iter().flat_map(Member::acknowledged).map(|it| it.0);
-        let partitions: BTreeSet<i32> = done.filter(|it| !before.contains(it)).map(|it| it.0).collect();
-        ensure!(partitions.len() == PARTITIONS as usize, "only of {partitions:?}");
-        Ok(true)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn who_was_lost_is_told_from_who_was_given_up() {
-        let line = |start: i64, batches: &str| {
-            let key = r#"{"type":"1","data":{"groupId":"g","topicId":"t","partition":2}}"#;
-            let payload =
-                format!(r#"{{"version":"0","data":{{"startOffset":{start},"stateBatches":[{batches}]}}}}"#);
-            format!("| offset: 3 key: {key} payload: {payload}\n")
-        };
-        let batch = |first: i64, last: i64, state: i64| {
-            format!(
-                r#"{{"firstOffset":{first},"lastOffset":{last},"deliveryState":{state},"deliveryCount":5}}"#
-            )
-        };
-        let dumped = line(0, &batch(0, 1, 2)) + &line(4, &batch(4, 5, 4)) + &line(0, &batch(6, 6, 0));
-        let stored = Stored::of(&dumped).expect("a dump");
-        assert_eq!(stored.acknowledged, [(2, 0), (2, 1)].into());
-        assert!(stored.why(&(2, 3)).starts_with("lost"), "below the start, and nobody was done with it");
-        assert_eq!(stored.why(&(2, 5)), "given up after 5 deliveries");
-        assert_eq!(stored.why(&(2, 6)), "waiting for a member");
-    }
 }

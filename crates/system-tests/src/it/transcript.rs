@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::peers::{self, Jars};
 use crate::process;
-use crate::programs::Java;
+use crate::programs::{Java, dumped_record};
 use crate::server::{Server, Site, System};
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -84,7 +84,7 @@ impl Script {
             let dumped = process::checked(&mut tool, LIMIT)?;
             fs::write(site.dir.join(format!("{topic}.dump")), &dumped)?;
             let dumped: Vec<String> = dumped.lines().map(named).collect();
-            records.extend(timeless(dumped.iter().filter_map(|line| record(line)))?);
+            records.extend(timeless(dumped.iter().filter_map(|line| dumped_record(line)))?);
         }
         Ok(Transcript { answers: answers.iter().map(|line| named(line)).collect(), records })
     }
@@ -97,12 +97,6 @@ fn same(what: &str, theirs: &[String], ours: &[String]) -> Result<()> {
         ensure!(theirs == ours, "{what} {at}:\n  Apache Kafka: {theirs}\n  judged:       {ours}");
     }
     Ok(())
-}
-
-/// Key and value of a line of `kafka-dump-log`.
-pub fn record(line: &str) -> Option<(&str, &str)> {
-    line.strip_prefix("| offset: ")?;
-    line.split_once(" key: ")?.1.split_once(" payload: ")
 }
 
 /// The records without what depends on the moment, or on the order in which Java's maps have members and topics: times are `now`,
@@ -175,7 +169,7 @@ mod tests {
             "| offset: 6 key: {\"type\":\"3\"} payload: {\"version\":\"0\",\"data\":{\"metadataHash\":-9}}",
         ];
         assert_eq!(
-            timeless(lines.into_iter().filter_map(record)).unwrap(),
+            timeless(lines.into_iter().filter_map(dumped_record)).unwrap(),
             [
                 "{\"type\":\"6\"} {\"version\":\"0\",\"data\":{\"assignmentTimestamp\":\"now\"}}",
                 "{\"type\":\"8\",\"m\":1} <DELETE>",
@@ -183,6 +177,6 @@ mod tests {
                 "{\"type\":\"3\"} {\"version\":\"0\",\"data\":{\"metadataHash\":0}}",
             ]
         );
-        assert_eq!(record("baseOffset: 0 lastOffset: 1"), None);
+        assert_eq!(dumped_record("baseOffset: 0 lastOffset: 1"), None);
     }
 }

@@ -17,8 +17,13 @@ pub(super) const OFFSETS: &str = "__consumer_offsets";
 const SOME: usize = 300;
 
 pub fn run(tally: &mut Tally) {
-    tally.check("a group goes on while its coordinator moves between the kinds", || classic(false));
-    tally.check("a group goes on while its coordinator is killed", || classic(true));
+    tally.check("a group goes on while its coordinator moves between the kinds", || {
+        attached("classic", false)
+    });
+    tally.check("a group goes on while its coordinator is killed", || attached("classic", true));
+    tally.check("a group with members of both protocols goes on while its coordinator is killed", || {
+        attached("consumer", true)
+    });
     tally
         .check("a group of the consumer protocol keeps its offsets from Apache Kafka to ours and back", kept);
 }
@@ -37,12 +42,14 @@ fn place(nodes: &Nodes) -> Result<std::path::PathBuf> {
     Ok(dir.parent().and_then(|d| d.parent()).context("the judge's place")?.to_path_buf())
 }
 
-fn classic(killed: bool) -> Result<()> {
+/// Java's member speaks this protocol, the other one the classic one.
+fn attached(protocol: &str, killed: bool) -> Result<()> {
     let java = Java::new()?;
-    let (mut nodes, ledger) = start(if killed { "coordinator-killed" } else { "coordinator-stopped" })?;
+    let (mut nodes, ledger) =
+        start(&format!("coordinator-{protocol}-{}", if killed { "killed" } else { "stopped" }))?;
     let (dir, bootstrap) = (place(&nodes)?, nodes.bootstrap());
     let file = dir.join("member.book");
-    let words = ["consume", TOPIC, "both", &file.display().to_string(), "classic"];
+    let words = ["consume", TOPIC, "both", &file.display().to_string(), protocol];
     // Two members of one group, of different libraries; they share an assignor by its name.
     let java_member = Program::start(&dir, "java-member", java.command(&bootstrap, &words))?;
     let other = programs::librdkafka_member(&dir, &bootstrap, TOPIC, "both")?;
@@ -81,7 +88,7 @@ fn classic(killed: bool) -> Result<()> {
         }
         // The next coordinator is the next replica in the row: moved there by hand.
         let next = id % 3 + 1;
-        reassign(&nodes, partition, &[next, next % 3 + 1, (next + 1) % 3 + 1])?;
+        reassign(&nodes, (OFFSETS, partition), &[next, next % 3 + 1, (next + 1) % 3 + 1])?;
         goes_on().with_context(|| format!("after the coordinator moved to node {next}"))?;
     }
     ensure!(met.contains(&A) && met.contains(&O), "the coordinators were {met:?}");
@@ -114,21 +121,21 @@ fn elect(nodes: &Nodes) -> Result<()> {
 }
 
 /// The replicas of the partition in this order, the first one leading.
-pub(super) fn reassign(nodes: &Nodes, partition: i32, replicas: &[i32]) -> Result<()> {
+pub(super) fn reassign(nodes: &Nodes, (topic, partition): (&str, i32), replicas: &[i32]) -> Result<()> {
     let file = place(nodes)?.join("reassignment.json");
-    let entry = format!("{{\"topic\":\"{OFFSETS}\",\"partition\":{partition},\"replicas\":{replicas:?}}}");
+    let entry = format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"replicas\":{replicas:?}}}");
     std::fs::write(&file, format!("{{\"version\":1,\"partitions\":[{entry}]}}"))?;
     let (bootstrap, file) = (nodes.bootstrap(), file.display().to_string());
     let arguments = ["--bootstrap-server", &bootstrap, "--reassignment-json-file", &file, "--execute"];
     programs::tool("kafka-reassign-partitions", &arguments)?;
     programs::until("reassigned", Duration::from_secs(30), || {
         let view = nodes.view()?;
-        let found = view.partitions.get(&(OFFSETS.to_owned(), partition)).context("the partition")?;
+        let found = view.partitions.get(&(topic.to_owned(), partition)).context("the partition")?;
         Ok(found.replicas == replicas)
     })?;
     elect(nodes)?;
     programs::until("led by the first", Duration::from_secs(30), || {
-        Ok(nodes.leader(OFFSETS, partition)? == replicas[0])
+        Ok(nodes.leader(topic, partition)? == replicas[0])
     })
 }
 
@@ -147,7 +154,7 @@ fn kept() -> Result<()> {
     nodes.whole(OFFSETS)?;
     let group = "modern";
     let partition = partition_of(group, 5);
-    reassign(&nodes, partition, &[1, 2, 3])?;
+    reassign(&nodes, (OFFSETS, partition), &[1, 2, 3])?;
     let book = dir.join("modern.book");
     let words = ["consume", TOPIC, group, &book.display().to_string(), "consumer"];
     let member = Program::start(&dir, "modern", java.command(&bootstrap, &words))?;
@@ -163,7 +170,7 @@ fn kept() -> Result<()> {
         Ok(lines)
     };
     let before = offsets()?;
-    reassign(&nodes, partition, &[2, 3, 1])?;
+    reassign(&nodes, (OFFSETS, partition), &[2, 3, 1])?;
     let with_ours = offsets().context("with ours")?;
     ensure!(with_ours == before, "with ours: {with_ours:?}, not {before:?}");
     nodes.stop(1)?;
@@ -171,7 +178,7 @@ fn kept() -> Result<()> {
     nodes.start(1)?;
     nodes.ready()?;
     nodes.whole(OFFSETS)?;
-    reassign(&nodes, partition, &[1, 2, 3])?;
+    reassign(&nodes, (OFFSETS, partition), &[1, 2, 3])?;
     let after = offsets().context("with Apache Kafka again")?;
     ensure!(after == before, "with Apache Kafka again: {after:?}, not {before:?}");
     // And its members go on where they were.

@@ -18,6 +18,7 @@ mod quorum;
 mod refused;
 mod replicas;
 mod secured;
+mod shares;
 mod state;
 mod streams;
 mod voters;
@@ -45,6 +46,7 @@ const GROUPS: &[(&str, Group)] = &[
     ("brokers", brokers::run),
     ("replicas", replicas::run),
     ("coordinator", coordinator::run),
+    ("shares", shares::run),
     ("streams", streams::run),
     ("dead-letters", dead_letters::run),
     ("voters", voters::run),
@@ -70,7 +72,12 @@ pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
     let names: Vec<&str> = GROUPS.iter().map(|(name, _)| *name).collect();
     ensure!(found, "no group '{}': {}", only.unwrap_or_default(), names.join(", "));
     if only.is_none() {
-        crate::results::judged("compat mixed", &tally.summary())?;
+        let release =
+            crate::peers::newer().map(|newer| format!(" with Apache Kafka {newer}")).unwrap_or_default();
+        crate::results::update(
+            "judges",
+            &[&format!("`cargo xtask compat mixed`{release}"), &tally.summary()],
+        )?;
     }
     tally.close()
 }

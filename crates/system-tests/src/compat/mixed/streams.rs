@@ -39,7 +39,7 @@ fn moved() -> Result<()> {
     let (nodes, mut words) = start("mixed-streams")?;
     let partition = partition_of(GROUP, 5);
     for replicas in [[1, 2, 3], [2, 3, 1], [1, 2, 3], [3, 1, 2]] {
-        reassign(&nodes, partition, &replicas)?;
+        reassign(&nodes, (OFFSETS, partition), &replicas)?;
         let with = kind(&nodes, replicas[0]).name();
         words.goes_on().with_context(|| format!("with the coordinator on node {}, {with}", replicas[0]))?;
     }
@@ -53,7 +53,7 @@ fn killed() -> Result<()> {
     let (mut nodes, mut words) = start("mixed-streams-killed")?;
     let partition = partition_of(GROUP, 5);
     for replicas in [[3, 1, 2], [1, 2, 3]] {
-        reassign(&nodes, partition, &replicas)?;
+        reassign(&nodes, (OFFSETS, partition), &replicas)?;
         let id = replicas[0];
         let name = kind(&nodes, id).name();
         words.goes_on().with_context(|| format!("with the coordinator on node {id}, {name}"))?;
