@@ -231,7 +231,7 @@ fn a_member_that_is_gone_with_its_connection_is_missed_before_its_session_is_ove
         a.join_alone("everything");
         drop(a);
         let (mut other, mut passed) = (server.client(), 0);
-        while described(&mut other).0 != "Empty" {
+        while described(&mut other).0 == "Stable" {
             assert!(passed < minutes.end, "early: {early}");
             std::thread::sleep(Duration::from_millis(50));
             server.node.advance_time(Duration::from_secs(60));

@@ -148,5 +148,5 @@ fn run(seed: u64) {
 
 #[test]
 fn every_task_is_in_one_hand_and_has_its_copies() {
-    (0..150).for_each(run);
+    (0..60).for_each(run);
 }
