@@ -14,7 +14,7 @@ use super::report::Figures;
 use crate::frame::{self, Bytes};
 use crate::machine::Need;
 use crate::process;
-use crate::server::{Server, Site, System, cpu_seconds, resident_mib};
+use crate::server::{Server, Site, System, cpu_seconds, peak_mib};
 
 /// Compacted before anything is measured, measured alone, and measured beside a producer.
 const TOPICS: [&str; 3] = ["warm", "alone", "beside"];
@@ -98,7 +98,7 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     let last = said.lines().rfind(|line| line.contains(" ms 99th")).context("no line with ms 99th")?;
     let p99 = last.split(" ms 99th").next().and_then(|text| text.rsplit(' ').next()).context("a time")?;
     figures.put("compaction: a producer beside it, p99", "ms", p99.parse()?);
-    figures.put("compaction: RSS after it", "MiB", resident_mib(server.pid())?);
+    figures.put("compaction: RSS at its peak", "MiB", peak_mib(server.pid())?);
     server.stop()?;
     Ok(fs::remove_dir_all(site.data())?)
 }

@@ -82,7 +82,8 @@ impl Default for CompactionRules {
 /// What a thread that compacts works with.
 #[derive(Debug)]
 pub struct Compactor {
-    /// The most bytes the map of keys may take; 24 for each key.
+    /// The most bytes the map of keys may take; 24 for each key. What spares the second pass its work takes less than a
+    /// twelfth of that on top.
     pub map_bytes: usize,
     /// How full the map may become.
     pub map_load: f64,

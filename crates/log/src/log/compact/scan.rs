@@ -15,6 +15,8 @@ use crate::walk::Batches;
 const TOGETHER: usize = 64;
 /// The bits of what is out of date take at most this part of the map's bytes.
 const PART_FOR_BITS: usize = 64;
+/// And the stretches this one: enough for 16 GiB of a log, with a map of the default size.
+const PART_FOR_STRETCHES: usize = 16;
 
 /// What the first pass finds out.
 struct Found {
@@ -52,7 +54,7 @@ impl Compaction {
         let mut found = Found {
             map: OffsetMap::new(tools.map_bytes, tools.map_load, offsets),
             outdated: Outdated::new(self.first_dirty, last.end, tools.map_bytes / PART_FOR_BITS),
-            stretches: Stretches::default(),
+            stretches: Stretches::new(tools.map_bytes / PART_FOR_STRETCHES),
             covered: self.first_dirty - 1,
             next: Vec::with_capacity(TOGETHER),
         };

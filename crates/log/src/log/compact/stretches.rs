@@ -19,11 +19,20 @@ pub(super) struct Stretch {
     pub(super) records: u64,
 }
 
-/// Ascending.
 #[derive(Debug, Default)]
-pub(super) struct Stretches(Vec<Stretch>);
+pub(super) struct Stretches {
+    /// Ascending.
+    all: Vec<Stretch>,
+    /// How many there may be.
+    most: usize,
+}
 
 impl Stretches {
+    /// As many as fit into `bytes`. What lies behind them is read a second time.
+    pub(super) fn new(bytes: usize) -> Stretches {
+        Stretches { all: Vec::new(), most: bytes / size_of::<Stretch>() }
+    }
+
     /// Takes in a batch that may go as a whole: neither a marker nor a part of a transaction, every record with a key.
     pub(super) fn add(&mut self, batch: Stretch) {
         let is_next = |last: &&mut Stretch| {
@@ -31,29 +40,37 @@ impl Stretches {
                 && last.offsets.end == batch.offsets.start
                 && last.positions.end - last.positions.start < LEAST_BYTES
         };
-        match self.0.last_mut().filter(is_next) {
+        let (count, left) = (self.all.len(), self.most - self.all.len());
+        match self.all.last_mut().filter(is_next) {
             Some(last) => {
                 last.positions.end = batch.positions.end;
                 last.offsets.end = batch.offsets.end;
                 last.records += batch.records;
             }
-            None => self.0.push(batch),
+            None if left == 0 => {}
+            None => {
+                if count == self.all.capacity() {
+                    // Doubled, as a push does, but not beyond the bound.
+                    self.all.reserve_exact(count.clamp(1, left));
+                }
+                self.all.push(batch);
+            }
         }
     }
 
     /// Keeps those of which nothing stays. `needed` are offsets, ascending, whose batches are looked at in any case.
     pub(super) fn retain_outdated(&mut self, outdated: &Outdated, needed: &[Offset]) {
-        self.0.retain(|Stretch { offsets, .. }| {
+        self.all.retain(|Stretch { offsets, .. }| {
             let next = needed.partition_point(|offset| *offset < offsets.start);
             needed.get(next).is_none_or(|offset| *offset >= offsets.end) && outdated.covers(offsets.clone())
         });
-        self.0.shrink_to_fit();
+        self.all.shrink_to_fit();
     }
 
     /// Those of a segment, by its offsets.
     pub(super) fn within(&self, offsets: Range<Offset>) -> &[Stretch] {
-        let at = |offset: Offset| self.0.partition_point(|stretch| stretch.offsets.start < offset);
-        &self.0[at(offsets.start)..at(offsets.end)]
+        let at = |offset: Offset| self.all.partition_point(|stretch| stretch.offsets.start < offset);
+        &self.all[at(offsets.start)..at(offsets.end)]
     }
 }
 
@@ -67,7 +84,7 @@ mod tests {
 
     #[test]
     fn what_is_all_out_of_date_is_left_out_unless_it_is_needed() {
-        let mut stretches = Stretches::default();
+        let mut stretches = Stretches::new(1000);
         let large = LEAST_BYTES;
         // The first two become one; behind a gap in the file, or in the offsets, another one begins.
         for (at, bytes, offset) in
@@ -75,8 +92,9 @@ mod tests {
         {
             stretches.add(batch(at, bytes, offset));
         }
-        let starts =
-            |stretches: &Stretches| -> Vec<Offset> { stretches.0.iter().map(|s| s.offsets.start).collect() };
+        let starts = |stretches: &Stretches| -> Vec<Offset> {
+            stretches.all.iter().map(|s| s.offsets.start).collect()
+        };
         assert_eq!(starts(&stretches), [0, 4, 6, 9]);
         let mut outdated = Outdated::new(0, 12, 100);
         [0, 1, 2, 3, 4, 6, 7, 9, 10].into_iter().for_each(|offset| outdated.mark(offset));
@@ -84,5 +102,17 @@ mod tests {
         assert_eq!(starts(&stretches), [0, 9], "5 is up to date, 7 is needed");
         assert_eq!(stretches.within(0..9).len(), 1);
         assert_eq!(stretches.within(9..12)[0].records, 2);
+    }
+
+    #[test]
+    fn they_take_no_more_memory_than_they_are_given() {
+        let mut stretches = Stretches::new(5 * size_of::<Stretch>());
+        // Gaps, as transactions between other batches leave them: each batch would be a stretch.
+        (0..1000).for_each(|n| stretches.add(batch(n * 20, 10, Offset::from(n) * 3)));
+        assert_eq!((stretches.all.len(), stretches.all.capacity()), (5, 5));
+        assert_eq!(stretches.all[4].positions, 80..90, "the last one takes in none of those behind it");
+        let mut none = Stretches::new(0);
+        none.add(batch(0, 10, 0));
+        assert!(none.within(0..2).is_empty());
     }
 }
