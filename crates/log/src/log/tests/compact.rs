@@ -1,6 +1,7 @@
 //! Compaction, rule by rule.
 
 mod bounds;
+mod old_formats;
 mod power;
 mod transactions;
 
@@ -177,7 +178,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
 }
 
 #[test]
-fn records_without_a_key_and_old_formats_lose_nothing() {
+fn records_without_a_key_stay() {
     let bench = Bench::new(config());
     let mut log = bench.create();
     let mut builder = BatchBuilder::new(0);

@@ -1,0 +1,94 @@
+//! Segments with messages of magic 0 and 1. On a real disk: their tombstones go by the times of files.
+
+use std::time::{Duration, SystemTime};
+
+use ottla_records::{Compressor, Entry, crc};
+
+use super::*;
+use crate::fs::RealDisk;
+
+fn message(magic: u8, codec: u8, offset: Offset, key: Option<&[u8]>, value: Option<&[u8]>) -> Vec<u8> {
+    let mut body = vec![magic, codec];
+    if magic == 1 {
+        body.extend(NOW.to_be_bytes());
+    }
+    for field in [key, value] {
+        body.extend(field.map_or(-1, |bytes| bytes.len() as i32).to_be_bytes());
+        body.extend(field.unwrap_or_default());
+    }
+    let size = body.len() as i32 + 4;
+    [&offset.to_be_bytes()[..], &size.to_be_bytes(), &crc::crc32(&body).to_be_bytes(), &body].concat()
+}
+
+/// No value stands for a tombstone.
+fn plain(magic: u8, offset: Offset, key: &str, value: &str) -> Vec<u8> {
+    message(magic, 0, offset, Some(key.as_bytes()), Some(value.as_bytes()).filter(|value| !value.is_empty()))
+}
+
+/// Messages inside one of magic 1, which has the offset of the last of them.
+fn wrapper(last: Offset, rows: &[(&str, &str)]) -> Vec<u8> {
+    let inner: Vec<u8> = (0..).zip(rows).flat_map(|(at, (key, value))| plain(1, at, key, value)).collect();
+    let mut compressed = Vec::new();
+    Compressor::default().compress(Compression::Gzip, None, &inner, &mut compressed);
+    message(1, 1, last, None, Some(&compressed))
+}
+
+/// The records of the first segment, each with its format: `3 key=value (magic)`.
+fn first_segment(log: &Log) -> Vec<String> {
+    let bytes = log.read(0, usize::MAX, true, ReadUpTo::LogEnd).unwrap().slice.to_vec().unwrap();
+    let (mut found, mut rest, mut decompressor) = (Vec::new(), &bytes[..], Decompressor::new());
+    while !rest.is_empty() {
+        let entry = Entry::parse(rest).unwrap();
+        entry.verify().unwrap();
+        for record in entry.records(&mut decompressor, 1 << 20).unwrap().map(Result::unwrap) {
+            let [key, value] =
+                [record.key, record.value].map(|it| String::from_utf8_lossy(it.unwrap_or_default()));
+            found.push(format!("{} {key}={value} ({})", record.offset, entry.magic()));
+        }
+        rest = &rest[entry.bytes().len()..];
+    }
+    found
+}
+
+/// Completes the segment that is written to, as last written at that time.
+fn complete(log: &mut Log, modified_ms: i64) {
+    let file = log.path.join(format!("{:020}.log", bases(log).last().unwrap()));
+    log.set_high_watermark(log.log_end());
+    log.roll(NOW).unwrap();
+    let modified = SystemTime::UNIX_EPOCH + Duration::from_millis(modified_ms.unsigned_abs());
+    std::fs::File::options().write(true).open(file).unwrap().set_modified(modified).unwrap();
+}
+
+#[test]
+fn old_messages_are_compacted_and_their_tombstones_go_by_the_age_of_their_segment() {
+    let temp = tempfile::tempdir().unwrap();
+    let options = DirOptions {
+        disk: Arc::new(RealDisk),
+        handles: Handles::new(32),
+        windows: Windows::new(0),
+        lock: true,
+    };
+    let dir = LogDir::open(temp.path(), options).unwrap();
+    let options = OpenOptions::new(Arc::new(config()), NOW, true);
+    let mut log = Log::create(&dir, &partition(), None, &options).unwrap();
+    let old = [
+        plain(0, 0, "a", "1"),
+        plain(0, 1, "b", "1"),
+        plain(1, 2, "c", "1"),
+        plain(1, 3, "a", ""),
+        wrapper(6, &[("c", "2"), ("d", "1"), ("e", "1")]),
+    ];
+    log.append_as_follower(NOW, 0, &old.concat()).unwrap();
+    complete(&mut log, NOW);
+    // One more segment, too large to become one with another, and a compaction long after all of them.
+    let mut go_on = |key: &str, modified_ms| {
+        put(&mut log, &[(key, &"x".repeat(450))]);
+        complete(&mut log, modified_ms);
+        compact(&mut log, NOW + 1_000_000);
+        first_segment(&log)
+    };
+    let kept = ["1 b=1 (0)", "3 a= (1)", "4 c=2 (2)", "6 e=1 (2)"];
+    assert_eq!(go_on("d", NOW + 999), kept, "only what loses a record gets today's format");
+    assert_eq!(go_on("f", NOW + 1000), kept, "the last compacted segment is not delete.retention.ms younger");
+    assert_eq!(go_on("b", NOW + 1001), ["4 c=2 (2)", "6 e=1 (2)"], "now it is");
+}
