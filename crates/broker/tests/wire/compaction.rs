@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::fetch::{fetch, part, read};
 use crate::figures::figures;
-use crate::support::{PATIENCE, Server, now_ms};
+use crate::support::{PATIENCE, Server, batch_at, now_ms};
 
 /// Looks for logs to compact all the time.
 const EAGER: &str = "log.cleaner.backoff.ms=20";
@@ -33,12 +35,25 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
     found
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let started = Instant::now();
     while !is_so() {
         assert!(started.elapsed() < PATIENCE, "{what}");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Sets a key of a topic, or without one of all brokers.
+pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) {
+    let config = AlterableConfig { name: key.to_owned(), config_operation: 0, value: Some(value.to_owned()) };
+    let resource = AlterConfigsResource {
+        resource_type: if topic.is_some() { 2 } else { 4 },
+        resource_name: topic.unwrap_or_default().to_owned(),
+        configs: vec![config],
+    };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let answer = server.client().ask(1, &request);
+    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
 #[test]
@@ -81,4 +96,43 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
     );
     assert_eq!(figures(&server)[&failed], 1.0);
     put(&server, "bad", &[("b", "b1")]);
+}
+
+#[test]
+fn a_log_whose_age_cannot_be_read_is_named() {
+    let server = Server::with(EAGER);
+    // Nothing is due: only the look at its first batch finds the damage.
+    let (lag, ratio) = (("max.compaction.lag.ms", "86400000"), ("min.cleanable.dirty.ratio", "1"));
+    server.topic("bad", 1, &[("cleanup.policy", "compact"), ("segment.ms", "1"), lag, ratio]);
+    for age_ms in [2_000, 1_000] {
+        server.client().append("bad", 0, batch_at(now_ms() - age_ms, &["v"]));
+    }
+    let file = server.path().join("bad-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&file).unwrap();
+    const MAGIC_AT: usize = 16;
+    bytes[MAGIC_AT] = 9;
+    std::fs::write(&file, bytes).unwrap();
+    let server = server.restart();
+    let notices = || server.node.observe().notices.join("");
+    wait_until("it is named", || notices().contains("bad-0 is not compacted"));
+    assert!(notices().contains("00000000000000000000.log is corrupt at position 0"), "{}", notices());
+    let failed = format!(
+        "kafka_log_logcleanermanager_uncleanable_partitions_count{{logdirectory=\"{}\"}}",
+        server.path().display()
+    );
+    assert_eq!(figures(&server)[&failed], 1.0);
+}
+
+#[test]
+fn the_pause_and_the_throttle_are_changed_while_the_node_runs() {
+    let server = Server::with("log.cleaner.backoff.ms=3600000\nlog.cleaner.io.max.bytes.per.second=1");
+    set(&server, None, "log.cleaner.backoff.ms", "20");
+    server.topic("t", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "50")]);
+    put(&server, "t", &[("a", "a1"), ("a", "a2")]);
+    let dirty = || figures(&server)["kafka_log_logcleanermanager_max_dirty_percent"];
+    wait_until("it is found within the hour", || dirty() == 100.0);
+    std::thread::sleep(Duration::from_millis(500));
+    assert_eq!(values(&server, "t", 2), ["a1", "a2"], "at a byte a second it takes minutes");
+    set(&server, None, "log.cleaner.io.max.bytes.per.second", "1000000");
+    wait_until("it is compacted", || values(&server, "t", 2) == ["a2"]);
 }

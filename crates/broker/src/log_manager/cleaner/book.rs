@@ -43,6 +43,8 @@ pub(super) struct Failure {
     why: String,
     times: u32,
     until_ms: i64,
+    /// It could not even be told how much there is to compact.
+    is_of_look: bool,
     pub(super) dir: usize,
 }
 
@@ -68,7 +70,16 @@ impl Book {
         }
     }
 
-    pub(super) fn looked_at(&mut self, dirtiness: &Dirtiness) {
+    /// A log cannot tell how much there is to compact. It is named and rests, like one whose compaction has failed.
+    pub(super) fn look_failed(&mut self, partition: &Partition, why: String, now_ms: i64) {
+        self.fail(partition, why, true, now_ms);
+    }
+
+    pub(super) fn looked_at(&mut self, partition: &Partition, dirtiness: &Dirtiness) {
+        // No compaction may be due that would show that it is well again.
+        if self.failed.get(&id(partition)).is_some_and(|failure| failure.is_of_look) {
+            self.failed.remove(&id(partition));
+        }
         self.most_dirty = self.most_dirty.max(dirtiness.ratio());
         self.most_overdue_ms = self.most_overdue_ms.max(dirtiness.overdue_ms);
     }
@@ -96,14 +107,17 @@ impl Book {
             }
             Ended::Stopped => {}
             Ended::NoRoom => drop(self.waiting.insert(id, now_ms + FIRST_REST_MS)),
-            Ended::Failed(why) => {
-                let times = self.failed.get(&id).map_or(0, |failure| failure.times);
-                let rest_ms = (FIRST_REST_MS << times.min(10)).min(LONGEST_REST_MS);
-                let (name, dir) = (format!("{partition:?}"), partition.dir());
-                let until_ms = now_ms + rest_ms;
-                self.failed.insert(id, Failure { name, why, times: times + 1, until_ms, dir });
-            }
+            Ended::Failed(why) => self.fail(partition, why, false, now_ms),
         }
+    }
+
+    fn fail(&mut self, partition: &Partition, why: String, is_of_look: bool, now_ms: i64) {
+        let id = id(partition);
+        let times = self.failed.get(&id).map_or(0, |failure| failure.times);
+        let rest_ms = (FIRST_REST_MS << times.min(10)).min(LONGEST_REST_MS);
+        let (name, dir) = (format!("{partition:?}"), partition.dir());
+        let until_ms = now_ms + rest_ms;
+        self.failed.insert(id, Failure { name, why, times: times + 1, until_ms, is_of_look, dir });
     }
 
     /// The logs that could not be compacted when it was tried last.

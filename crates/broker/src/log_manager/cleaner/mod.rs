@@ -207,12 +207,18 @@ impl Worker {
             let backlog = match partition.backlog(now_ms) {
                 Ok(Some(backlog)) => backlog,
                 Ok(None) => continue,
-                Err(error) => {
+                // Such a disk is named elsewhere.
+                Err(error @ (Error::DiskFull { .. } | Error::Offline { .. })) => {
                     debug!("{partition:?}: {error}");
                     continue;
                 }
+                Err(error) => {
+                    warn!("cannot compact {partition:?}: {error}");
+                    book().look_failed(&partition, error.to_string(), now_ms);
+                    continue;
+                }
             };
-            book().looked_at(&backlog.dirtiness);
+            book().looked_at(&partition, &backlog.dirtiness);
             let Some(need) = need(&backlog, full[partition.dir()]).filter(|_| backlog.is_due) else {
                 continue;
             };

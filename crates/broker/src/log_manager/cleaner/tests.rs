@@ -49,3 +49,15 @@ fn a_log_that_fails_rests_longer_each_time_and_is_named() {
     book.look_begins(&logs);
     assert!(book.complaints().is_empty());
 }
+
+#[test]
+fn a_log_that_cannot_be_looked_at_is_named_until_it_can() {
+    let (_path, logs) = partitions(2);
+    let mut book = Book::default();
+    book.look_failed(&logs[0], "a bad head".to_owned(), 0);
+    book.end(&logs[1], Ended::Failed("a bad record".to_owned()), 0);
+    assert!(!book.may_begin(&logs[0], 59_999) && book.may_begin(&logs[0], 60_000));
+    assert_eq!(book.complaints().len(), 2);
+    logs.iter().for_each(|log| book.looked_at(log, &Dirtiness::default()));
+    assert_eq!(book.complaints(), ["t-1 is not compacted and only grows: a bad record; it is tried again"]);
+}
