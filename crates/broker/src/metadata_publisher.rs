@@ -187,4 +187,4 @@ impl BrokerMetadataPublisher {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -38,7 +38,8 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// For a file system of `total` bytes: shares of it, but no more than anybody needs.
+    /// For a file system of `total` bytes: shares of it, but no more than anybody needs. The size of segments does not count:
+    /// they take room as they grow, and a disk smaller than one would never take a record.
     pub fn of(total: u64) -> Bounds {
         Bounds {
             low: (total / 10).min(10 << 30),

@@ -303,7 +303,8 @@ impl ControllerHost {
     pub(super) fn heartbeat_request(&self, want_shut_down: bool) -> BrokerHeartbeatRequest {
         let held = &self.replicas;
         let offline = held.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.id());
-        // A full disk gets no new replicas either, and no leaders that others can be.
+        // A full disk gets no new replicas either, and no leaders that others can be. One that only runs low is not
+        // reported: where it is a node's only one, as on a laptop, no topic could be made although records are taken.
         let cordoned =
             held.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
         BrokerHeartbeatRequest {

@@ -19,7 +19,7 @@ const REMOVAL_MS: u64 = 1_000;
 /// How often partitions that nobody uses give back memory and open files.
 const RELEASE_MS: u64 = 60_000;
 
-/// How often the bytes of all topics are counted.
+/// How often the bytes of all topics are counted, unless retention is looked at more often.
 const BUDGET_MS: u64 = 10_000;
 
 /// A job that comes round.
@@ -56,7 +56,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         (flush_every.clamp(1, 3_600_000), flush),
         (REMOVAL_MS, remove_files),
         (RELEASE_MS, release),
-        (BUDGET_MS, budget::keep),
+        (BUDGET_MS.min(millis(log.retention_check_interval_ms)), budget::keep),
     ]
     .into_iter()
     .map(|(every_ms, job)| {

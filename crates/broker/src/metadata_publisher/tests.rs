@@ -13,7 +13,7 @@ use super::*;
 use crate::node::Node;
 
 /// A node that is broker and controller, alone; its controller has ended, so that nobody but the test says what the metadata are.
-fn alone(dir: &std::path::Path) -> Arc<Node> {
+pub(crate) fn alone(dir: &std::path::Path) -> Arc<Node> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let bootstrap = Bootstrap::formatted(MetadataVersion::LATEST);
     let records = bootstrap.records().iter();

@@ -8,6 +8,7 @@ mod dead_letters;
 mod entrance;
 mod fetch;
 mod figures;
+mod full_disks;
 mod garbage;
 mod groups;
 mod hostile;

@@ -62,11 +62,11 @@ fn init_within(client: &mut Client, id: &str, timeout_ms: i32) -> Id {
     }
 }
 
-fn init(client: &mut Client, id: &str) -> Id {
+pub(crate) fn init(client: &mut Client, id: &str) -> Id {
     init_within(client, id, 60_000)
 }
 
-fn records(producer: Id, sequence: i32, values: &[&str]) -> Vec<u8> {
+pub(crate) fn records(producer: Id, sequence: i32, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(0).producer(producer.0, producer.1, sequence).transactional(true);
     for value in values {
         builder.append(&NewRecord::new(now_ms(), None, Some(value.as_bytes())));
@@ -75,7 +75,7 @@ fn records(producer: Id, sequence: i32, values: &[&str]) -> Vec<u8> {
 }
 
 /// Version 11 belongs to clients from before transaction version 2, 12 to those of it.
-fn write(client: &mut Client, version: i16, index: i32, batch: Vec<u8>) -> i16 {
+pub(crate) fn write(client: &mut Client, version: i16, index: i32, batch: Vec<u8>) -> i16 {
     let mut request = produce("t", index, -1, batch);
     request.transactional_id = Some("tx".into());
     client.ask(version, &request).responses[0].partition_responses[0].error_code
@@ -95,7 +95,7 @@ fn add(client: &mut Client, producer: Id, partitions: &[i32]) -> Vec<i16> {
     topics.iter().flat_map(|t| &t.results_by_partition).map(|p| p.partition_error_code).collect()
 }
 
-fn end(client: &mut Client, version: i16, producer: Id, committed: bool) -> (i16, Id) {
+pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bool) -> (i16, Id) {
     let request = EndTxnRequest {
         transactional_id: "tx".into(),
         producer_id: producer.0,
@@ -113,7 +113,7 @@ fn end(client: &mut Client, version: i16, producer: Id, committed: bool) -> (i16
 }
 
 /// What a consumer of committed records sees of a partition: aborted transactions are left out by what the answer says.
-fn committed(client: &mut Client, index: i32) -> Vec<String> {
+pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
     let request = FetchRequest { isolation_level: 1, ..fetch(&[part("t", index, 0)]) };
     let data = client.ask(12, &request).responses[0].partitions[0].clone();
     let mut aborted: Vec<(i64, i64)> =
@@ -152,7 +152,7 @@ fn eventually(mut what: impl FnMut() -> bool) {
     }
 }
 
-fn started() -> (Server, Client) {
+pub(crate) fn started() -> (Server, Client) {
     let server = Server::with(SETTINGS);
     server.topic("t", 2, &[]);
     let mut client = server.client();

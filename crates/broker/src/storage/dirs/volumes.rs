@@ -90,16 +90,26 @@ impl Volumes {
 
     /// Measures all of them. Returns the worst level and when to look again, in milliseconds.
     fn look(&self, config: &NodeConfig) -> (Level, u64) {
+        self.look_with(config, wall_ms, measure)
+    }
+
+    /// The same by that clock and that measure.
+    fn look_with(
+        &self,
+        config: &NodeConfig,
+        now_ms: impl Fn() -> i64,
+        measure: impl Fn(&LogDir) -> Option<Measured>,
+    ) -> (Level, u64) {
         let (mut worst, mut again_ms) = (Level::Plenty, 1_000);
         for volume in &mut *self.all.lock() {
             volume.dirs.iter().for_each(|dir| check_is_there(dir, volume.device));
-            let Some(mut measured) = volume.dirs.iter().find_map(measure) else { continue };
+            let Some(mut measured) = volume.dirs.iter().find_map(&measure) else { continue };
             if self.are_full.load(Ordering::Relaxed) {
                 measured.free = 0;
             }
             let bounds = bounds(config, measured.total);
             let before = volume.gauge.level();
-            let verdict = volume.gauge.measured(wall_ms(), measured, bounds);
+            let verdict = volume.gauge.measured(now_ms(), measured, bounds);
             for dir in &volume.dirs {
                 dir.set_level(verdict.level);
                 let reserve = if verdict.reserve { bounds.reserve / volume.dirs.len() as u64 } else { 0 };
@@ -313,25 +323,4 @@ fn span(seconds: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn notice(level: Level, full_in_seconds: Option<u64>) -> Option<String> {
-        let space = Measured { total: 100_000_000_000, free: 1_500_000_000 };
-        VolumeStatus { dirs: vec!["/a".into(), "/b".into()], level, space, full_in_seconds }.notice()
-    }
-
-    #[test]
-    fn a_notice_names_the_disk_how_full_it_is_and_the_time_left() {
-        assert_eq!(notice(Level::Plenty, Some(3 * 86_400)), None);
-        assert_eq!(
-            notice(Level::Plenty, Some(5 * 3_600)).unwrap(),
-            "the disk of /a, /b: 1.5 GB of 100 GB free, at the present rate full in 5 h"
-        );
-        assert_eq!(
-            notice(Level::Low, None).unwrap(),
-            "the disk of /a, /b is nearly full: 1.5 GB of 100 GB free"
-        );
-        assert!(notice(Level::Refuse, Some(0)).unwrap().contains("clients' records wait. Delete topics"));
-    }
-}
+mod tests;

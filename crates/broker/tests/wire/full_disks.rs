@@ -1,0 +1,111 @@
+//! Disks that run low or are full, and the budget that keeps them from it.
+
+use ottla_protocol::ErrorCode;
+
+use crate::compaction::{set, wait_until};
+use crate::figures::figures;
+use crate::offsets::{self, find_group, moment};
+use crate::support::{Server, batch, batch_at, code, now_ms};
+use crate::transactions::{committed, end, init, records, started, write};
+
+/// With it batches of different times lie in different segments.
+const SHORT_SEGMENTS: (&str, &str) = ("segment.ms", "1");
+
+/// Appends three batches, a second apart, the first one so many minutes old. Returns the bytes of one.
+fn three_segments(server: &Server, topic: &str, minutes: i64) -> usize {
+    let first_ms = now_ms() - minutes * 60_000;
+    let batches = [0, 1, 2].map(|second| batch_at(first_ms + second * 1_000, &["v"]));
+    for batch in &batches {
+        server.client().append(topic, 0, batch.clone());
+    }
+    batches[0].len()
+}
+
+fn log_start(server: &Server, topic: &str) -> i64 {
+    server.client().ask(7, &moment(topic, 0, -2)).topics[0].partitions[0].offset
+}
+
+fn assert_refuses(server: &Server, topic: &str) {
+    let answer = server.client().produce(topic, 0, batch(&["no room"]));
+    assert_eq!(answer.error_code, code(ErrorCode::KafkaStorageError), "{answer:?}");
+}
+
+#[test]
+fn a_disk_that_runs_low_takes_topics_and_records() {
+    let server = Server::with(&format!("ottla.disk.low.bytes={}\nottla.disk.reserve.bytes=0", i64::MAX));
+    let level = format!("ottla_log_directory_full_level{{directory=\"{}\"}}", server.path().display());
+    assert_eq!(figures(&server)[&level], 1.0);
+    server.topic("t", 1, &[]);
+    server.client().append("t", 0, batch(&["v"]));
+}
+
+#[test]
+fn a_lower_retention_frees_a_full_disk_at_once() {
+    // Neither comes round by itself.
+    let server = Server::with("log.retention.check.interval.ms=3600000\nlog.segment.delete.delay.ms=3600000");
+    server.topic("t", 1, &[SHORT_SEGMENTS]);
+    let size = three_segments(&server, "t", 10);
+    // Also of those that wait for their removal.
+    let bytes_of_segments = || -> u64 {
+        let files = std::fs::read_dir(server.path().join("t-0")).unwrap().flatten();
+        let segments = files.filter(|file| file.file_name().to_string_lossy().contains(".log"));
+        segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+    };
+    server.node.take_disks_for_full(true);
+    assert_refuses(&server, "t");
+    assert_eq!(bytes_of_segments(), 3 * size as u64);
+    set(&server, Some("t"), "retention.ms", "60000");
+    wait_until("the files are gone", || log_start(&server, "t") == 3 && bytes_of_segments() == 0);
+    server.node.take_disks_for_full(false);
+    assert_eq!(server.client().append("t", 0, batch(&["v"])), 3);
+}
+
+#[test]
+fn offsets_and_the_ends_of_transactions_go_on_on_a_full_disk() {
+    let (server, mut client) = started();
+    find_group(&mut client, "g");
+    for (commits, value, log_end) in [(true, "kept", 2), (false, "dropped", 4)] {
+        let me = init(&mut client, "tx");
+        assert_eq!(write(&mut client, 12, 0, records(me, 0, &[value])), 0);
+        server.node.take_disks_for_full(true);
+        assert_refuses(&server, "t");
+        assert_eq!(offsets::commit(&mut client, "g", "t", 0, log_end), 0);
+        assert_eq!(offsets::committed(&mut client, "g", "t", 0), log_end);
+        assert_eq!(end(&mut client, 5, me, commits).0, 0);
+        let mut stable = moment("t", 0, -1);
+        stable.isolation_level = 1;
+        wait_until("its marker is written", || {
+            client.ask(7, &stable).topics[0].partitions[0].offset == log_end
+        });
+        assert_eq!(committed(&mut client, 0), ["kept"]);
+        server.node.take_disks_for_full(false);
+    }
+}
+
+#[test]
+fn over_the_budget_the_oldest_segments_go_of_topics_that_allow_it() {
+    let server = Server::with("log.retention.check.interval.ms=20\nlog.cleaner.enable=false");
+    // The oldest records are in the first one.
+    let topics: [(&str, &[(&str, &str)]); 6] = [
+        ("compacted", &[("cleanup.policy", "compact")]),
+        ("both", &[("cleanup.policy", "compact,delete")]),
+        ("for-ever", &[("retention.ms", "-1")]),
+        ("by-size", &[("retention.ms", "-1"), ("retention.bytes", "1000000")]),
+        ("older", &[]),
+        ("newer", &[]),
+    ];
+    let mut size = 0;
+    for ((topic, configs), minutes) in topics.into_iter().zip([60, 50, 40, 30, 20, 10]) {
+        server.topic(topic, 1, &[configs, &[SHORT_SEGMENTS]].concat());
+        size = three_segments(&server, topic, minutes);
+    }
+    let starts = || topics.map(|(topic, _)| log_start(&server, topic));
+    assert_eq!(starts(), [0; 6], "there is no budget");
+    set(&server, None, "ottla.topics.max.bytes", &(15 * size).to_string());
+    wait_until("three of eighteen go", || starts() == [0, 0, 0, 2, 1, 0]);
+    set(&server, None, "ottla.topics.max.bytes", "0");
+    wait_until("all go that may and are not written to", || starts() == [0, 0, 0, 2, 2, 2]);
+    // The stop waits for what is being deleted.
+    let server = server.restart();
+    assert_eq!(topics.map(|(topic, _)| log_start(&server, topic)), [0, 0, 0, 2, 2, 2]);
+}
