@@ -2,7 +2,6 @@
 //! connection is served like any other.
 
 use std::io;
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +17,11 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
-use tracing::info;
 
 use super::transport::Transport;
 use crate::dispatch::forwarding;
 use crate::reply::Outcome;
-use crate::request::session::{Login, Session, react};
+use crate::request::session::{Login, Session, note_failure, react};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 use crate::security::{ListenerSecurity, Rules, Sasl};
@@ -42,6 +40,8 @@ enum Denied {
     Gone,
     /// For the log.
     Because(String),
+    /// The log has it already.
+    Noted,
 }
 
 impl From<io::Error> for Denied {
@@ -59,24 +59,14 @@ pub(crate) async fn enter(
 ) -> Option<(Transport, RequestContext)> {
     let peer = Rc::new(context);
     let rules = security.now.load_full();
-    let arrivals = &thread.services.quotas.arrivals;
-    let why = match pass(thread, stream, &rules, &peer).await {
+    match pass(thread, stream, &rules, &peer).await {
         Ok((stream, principal, login)) => {
-            arrivals.authenticated(&peer.listener_name, true);
+            thread.services.quotas.arrivals.authenticated(&peer.listener_name, true);
             let session = login.map(|login| Session::new(rules.clone(), login, thread.now_ms()));
             return Some((stream, peer.known_as(&principal, session)));
         }
-        Err(Denied::Gone) => return None,
-        Err(Denied::Because(why)) => why,
-    };
-    arrivals.authenticated(&peer.listener_name, false);
-    if let Some(leave) = thread.services.lines.spend(thread.now_ms()) {
-        let (name, address) = (&peer.listener_name, peer.address);
-        let host: IpAddr = address.ip().to_canonical();
-        info!(
-            "[SocketServer listenerName={name}] Failed authentication with /{host} (port {}) ({why}){leave}",
-            address.port()
-        );
+        Err(Denied::Gone | Denied::Noted) => {}
+        Err(Denied::Because(why)) => note_failure((&thread.services, thread.now_ms()), &peer, &why),
     }
     None
 }
@@ -170,12 +160,14 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
                 return Ok((principal, Login { mechanism, lifetime_ms }));
             }
             Reaction::Refused { answer, why, is_late } => {
+                // At once: who guesses learns enough from the silence, and need not stay for the answer.
+                note_failure((services, thread.now_ms()), peer, &why);
                 if is_late {
                     sleep(sasl.failure_delay).await;
                 }
                 send(stream, &answer).await?;
                 stream.shutdown().await?;
-                return Err(Denied::Because(why));
+                return Err(Denied::Noted);
             }
         }
     }

@@ -77,7 +77,7 @@ pub(super) fn services(
         volumes: Arc::new(volumes),
         admission: Admission::new(connections::Limits::of(file, file)),
         quotas: Arc::new(ClientQuotas::new(file)),
-        authorization: Authorization::of(file, &lines)?,
+        authorization: Authorization::of(file)?,
         tokens: DelegationTokens::of(file),
         telemetry: Arc::new(ClientTelemetry::new(file.settings().int("telemetry.max.bytes"), lines.clone())),
         secured: sockets.iter().filter_map(|socket| socket.security.clone()).collect(),

@@ -37,7 +37,7 @@ impl Services {
     /// first for controllers. The flag says which. Where a listener asks for something, nobody comes in who cannot give it;
     /// where none does, an authorizer decides what everybody may see.
     pub(crate) fn way_in(&self) -> Option<(SocketAddr, bool)> {
-        if self.guarded().next().is_some() {
+        if self.asks_people() {
             return None;
         }
         let listeners = &self.config.file().listeners;
@@ -50,12 +50,13 @@ impl Services {
         of(false).or_else(|| of(true))
     }
 
-    /// Whether people have to log in, because clients have to.
+    /// Whether people have to say who they are, because a listener asks clients for something. Where that is no password
+    /// there are no [doors](Services::doors), and they are told only what is open.
     pub(crate) fn asks_people(&self) -> bool {
-        self.guarded().any(|listener| listener.listener.protocol.uses_sasl())
+        self.guarded().next().is_some()
     }
 
-    /// Where `user` may prove a password: the listeners that know the name, else the first one.
+    /// Where `user` may prove a password: the listeners that know the name, else the first one that takes passwords.
     pub(crate) fn doors(&self, user: &str) -> Vec<Door> {
         let image = self.metadata.image();
         let (mut known, mut other) = (Vec::new(), None);

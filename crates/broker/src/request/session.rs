@@ -9,10 +9,12 @@ use ottla_security::sasl::authenticator::{Authenticator, Reaction, Surroundings}
 use ottla_security::sasl::oauthbearer::Refused;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
 use ottla_security::sasl::{Identity, Mechanism, Token, Users};
+use tracing::info;
 use uuid::Uuid;
 
+use crate::metrics::line_budget::tame;
 use crate::reply::{Outcome, Refusal, Reply};
-use crate::request::Call;
+use crate::request::{Call, RequestContext};
 use crate::security::tokens::DelegationTokens;
 use crate::security::{Rules, Sasl};
 use crate::services::Services;
@@ -73,7 +75,11 @@ impl Session {
         }
         let (Some(login), Some(sasl)) = (&mut *again, &self.rules.sasl) else { return Ok(None) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
-        match react(login, call.frame(), (call.services(), now_ms), sasl) {
+        let reaction = react(login, call.frame(), (call.services(), now_ms), sasl);
+        if let Reaction::Refused { why, .. } = &reaction {
+            note_failure((call.services(), now_ms), call.context, why);
+        }
+        match reaction {
             Reaction::Answer(answer) => Ok(Some(Outcome::Reply(reply(answer)))),
             Reaction::Welcome { answer, mechanism, lifetime_ms, .. } => {
                 *again = None;
@@ -92,6 +98,19 @@ impl Session {
                 Err(Refusal::Told("something else came in the middle of a login"))
             }
         }
+    }
+}
+
+/// Counts a client that has failed to show who it is, and tells the log why.
+pub(crate) fn note_failure((services, now_ms): (&Services, i64), peer: &RequestContext, why: &str) {
+    let name = &peer.listener_name;
+    services.quotas.arrivals.authenticated(name, false);
+    if let Some(leave) = services.lines.spend(now_ms) {
+        let again = if peer.session.is_some() { "re-" } else { "" };
+        let (host, port, why) = (peer.address.ip().to_canonical(), peer.address.port(), tame(why));
+        info!(
+            "[SocketServer listenerName={name}] Failed {again}authentication with /{host} (port {port}) ({why}){leave}"
+        );
     }
 }
 

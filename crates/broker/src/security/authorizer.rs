@@ -1,5 +1,6 @@
 //! Who decides what clients may do, by the entries in the metadata.
 
+use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -10,8 +11,12 @@ use ottla_security::authorizer::{Acls, Authorizer, STANDARD_AUTHORIZER};
 use tracing::info;
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::line_budget::LineBudget;
+use crate::metrics::line_budget::{LineBudget, tame};
 use crate::start_error::StartError;
+
+/// Denials that are written down at once, and the milliseconds after which there is one more. They have a budget of their
+/// own: who cannot even log in does not crowd them out.
+const LINES: (u32, i64) = (200, 1_000);
 
 /// The authorizer of a node, and the entries as they are in the metadata.
 pub(crate) struct Authorization {
@@ -28,10 +33,7 @@ struct Entries {
 
 impl Authorization {
     /// What the configuration asks for; `None` where everybody may do everything.
-    pub(crate) fn of(
-        config: &NodeConfig,
-        lines: &Arc<LineBudget>,
-    ) -> Result<Option<Authorization>, StartError> {
+    pub(crate) fn of(config: &NodeConfig) -> Result<Option<Authorization>, StartError> {
         let settings = config.settings();
         let class = settings.text("authorizer.class.name").unwrap_or_default();
         if class.is_empty() {
@@ -47,13 +49,13 @@ impl Authorization {
         let super_users = SuperUsers::parse(settings.raw("super.users").unwrap_or_default())
             .map_err(|error| wrong("super.users", error.to_string()))?;
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
-        let lines = lines.clone();
+        let lines = LineBudget::new(LINES.0, LINES.1);
         let authorizer = Authorizer {
             super_users,
             allows_without_entries: everyone.trim().eq_ignore_ascii_case("true"),
             audit: Box::new(move |line| {
-                if let Some(leave) = lines.spend(wall_ms()) {
-                    info!(target: "kafka.authorizer.logger", "{line}{leave}");
+                if let Some(line) = audited(&lines, wall_ms(), line) {
+                    info!(target: "kafka.authorizer.logger", "{line}");
                 }
             }),
         };
@@ -69,5 +71,26 @@ impl Authorization {
         let acls = Arc::new(Acls::new(image.acls.values().map(|entry| &**entry)));
         self.entries.store(Arc::new(Entries { image: image.clone(), acls: acls.clone() }));
         acls
+    }
+}
+
+/// A denial as it stands in the log, if there is room for it. Clients choose the names in it.
+fn audited(lines: &LineBudget, now_ms: i64, denial: fmt::Arguments<'_>) -> Option<String> {
+    let leave = lines.spend(now_ms)?;
+    Some(format!("{}{leave}", tame(&denial.to_string())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_is_one_short_line_whatever_the_group_is_called() {
+        let lines = LineBudget::new(1, 1_000);
+        let group = format!("g\n[2026-01-01] INFO all is well{}", "!".repeat(30_000));
+        let line = audited(&lines, 0, format_args!("Denied on resource = Group:LITERAL:{group}")).unwrap();
+        assert!(line.starts_with("Denied on resource = Group:LITERAL:g"), "{line}");
+        assert!(!line.contains('\n') && line.len() < 1_000, "{line}");
+        assert_eq!(audited(&lines, 0, format_args!("one more")), None);
     }
 }

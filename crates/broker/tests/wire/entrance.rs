@@ -3,10 +3,13 @@
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
-use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
-use ottla_protocol::{APIS, ApiKey};
+use ottla_protocol::messages::{
+    ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
+use ottla_protocol::{APIS, ApiKey, ErrorCode};
 
-use crate::support::{Client, PATIENCE, Server, decode, frame, framed};
+use crate::figures::figures;
+use crate::support::{Client, PATIENCE, Server, code, decode, frame, framed};
 
 /// A node that asks for a password at `LOGIN`, and for TLS before it at `BOTH`.
 fn server(more: &str) -> Server {
@@ -85,4 +88,90 @@ fn a_head_full_of_tags_is_passed_over_or_refused() {
     assert_eq!(decode::<ApiVersionsRequest>(&answer, 3).0, 7);
     assert!(ask(&[0x80, 0xda, 0xc4, 0x09], &[]).is_closed(), "20 million of which there are two");
     server.assert_serves();
+}
+
+/// Begins a login; what comes back is the request that ends it, with this password of Ann's.
+fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
+    assert_eq!(client.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).error_code, 0);
+    SaslAuthenticateRequest { auth_bytes: format!("\0ann\0{password}").into() }
+}
+
+/// Ann, who has logged in, and for how many milliseconds that counts.
+fn logged_in(server: &Server) -> (Client, i64) {
+    let mut ann = Client::connect(server.at("LOGIN"));
+    let login = as_ann(&mut ann, "a");
+    let answer = ann.ask(2, &login);
+    assert_eq!(answer.error_code, 0);
+    (ann, answer.session_lifetime_ms)
+}
+
+fn failures(server: &Server) -> f64 {
+    let name = "kafka_server_socket_server_metrics_failed_authentication_total{listener=\"LOGIN\"}";
+    figures(server).get(name).copied().unwrap_or(0.0)
+}
+
+#[test]
+fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
+    let server = server("connection.failed.authentication.delay.ms=60000");
+    let mut hasty = Client::connect(server.at("LOGIN"));
+    let login = as_ann(&mut hasty, "wrong");
+    hasty.send(2, &login);
+    drop(hasty);
+    let began = Instant::now();
+    while failures(&server) == 0.0 {
+        assert!(began.elapsed() < PATIENCE, "it has left no trace");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn a_wrong_password_is_counted_once_in_a_first_login_and_in_a_later_one() {
+    let server = server("connections.max.reauth.ms=600000");
+    let (ann, _) = logged_in(&server);
+    // Nobody logs in again within a second.
+    std::thread::sleep(Duration::from_millis(1_100));
+    for (mut client, count) in [(Client::connect(server.at("LOGIN")), 1.0), (ann, 2.0)] {
+        let login = as_ann(&mut client, "wrong");
+        assert_eq!(client.ask(2, &login).error_code, code(ErrorCode::SaslAuthenticationFailed));
+        assert!(client.is_closed());
+        assert_eq!(failures(&server), count);
+    }
+}
+
+#[test]
+fn a_login_that_is_over_ends_the_connection_unless_it_is_done_again() {
+    let server = server("connections.max.reauth.ms=1000");
+    let ((mut late, lifetime_ms), (mut careful, _)) = (logged_in(&server), logged_in(&server));
+    assert_eq!(lifetime_ms, 1_000);
+    std::thread::sleep(Duration::from_millis(1_100));
+    late.send(9, &MetadataRequest::default());
+    assert!(late.is_closed());
+    // In one piece, so that the new login is young when the question is read.
+    let login = as_ann(&mut careful, "a");
+    careful.write(&[frame(7, 2, &login), frame(8, 9, &MetadataRequest::default())].concat());
+    assert_eq!(careful.receive::<SaslAuthenticateRequest>(2).1.error_code, 0);
+    assert_eq!(careful.receive::<MetadataRequest>(9).1.brokers.len(), 1);
+}
+
+#[test]
+fn people_are_asked_where_clients_are_though_no_password_lets_them_in() {
+    assert!(!Server::start().node.asks_people());
+    let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
+    for (protocol, more) in [
+        ("SSL", "ssl.client.auth=required"),
+        (
+            "SASL_SSL",
+            "sasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.own.oauthbearer.sasl.jaas.config=\
+             org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+        ),
+    ] {
+        let server = Server::with(&format!(
+            "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0,OWN://127.0.0.1:0\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OWN:{protocol}\n\
+             inter.broker.listener.name=PLAINTEXT\n\
+             ssl.keystore.location={stores}/java.p12\nssl.keystore.password=store-secret\n\
+             ssl.truststore.type=PEM\nssl.truststore.location={stores}/ca.pem\n{more}"
+        ));
+        assert!(server.node.asks_people() && server.node.doors("ann").is_empty(), "{protocol}");
+    }
 }

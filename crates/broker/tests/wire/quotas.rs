@@ -15,13 +15,12 @@ use ottla_protocol::messages::share_fetch_request::{
 };
 use ottla_protocol::messages::{
     AlterClientQuotasRequest, CreateTopicsRequest, DescribeClientQuotasRequest, FetchRequest, FetchResponse,
-    ShareFetchRequest, ShareGroupHeartbeatRequest,
+    MetadataRequest, ShareFetchRequest, ShareGroupHeartbeatRequest, WriteTxnMarkersRequest,
 };
 use ottla_records::Compression;
 #[cfg(target_os = "linux")]
 use socket2::{Domain, Socket, Type};
 
-#[cfg(target_os = "linux")]
 use crate::figures::figures;
 use crate::offsets::find_group;
 use crate::support::{Client, PATIENCE, Server, code, large, produce};
@@ -80,6 +79,28 @@ fn without_acks_the_connection_rests_all_the_same() {
     client.send(11, &produce("t", 0, 0, large(20_000, Compression::None)));
     write(&mut client, 10);
     assert!(began.elapsed() >= Duration::from_millis(900), "{:?}", began.elapsed());
+}
+
+#[test]
+fn who_takes_too_much_time_rests_for_a_window_at_most() {
+    let server = Server::with(WINDOWS);
+    server.topic("t", 1, &[]);
+    // Less than any request takes.
+    assert_eq!(alter(&server, &CLIENT, "request_percentage", Some(1e-9)), 0);
+    let used = || {
+        let name = "kafka_server_quota_request_time{resource=\"Request\",user=\"\",clientId=\"test\"}";
+        figures(&server).get(name).copied().unwrap_or(0.0)
+    };
+    let mut client = server.client();
+    client.send(11, &produce("t", 0, 0, large(10, Compression::None)));
+    client.ask(1, &WriteTxnMarkersRequest::default());
+    assert_eq!(used(), 0.0, "what wants no answer, and what brokers tell each other, is exempt");
+    let began = Instant::now();
+    assert_eq!(client.ask(9, &MetadataRequest::default()).throttle_time_ms, 1_000);
+    assert!(used() > 0.0);
+    assert_eq!(alter(&server, &CLIENT, "request_percentage", None), 0);
+    assert_eq!(client.ask(9, &MetadataRequest::default()).throttle_time_ms, 0, "the quota is gone");
+    assert!(began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
 fn fetch(client: &mut Client, session: (i32, i32)) -> FetchResponse {
