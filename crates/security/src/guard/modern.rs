@@ -123,5 +123,5 @@ group! {
             let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
             named.chain(internal.map(|topic| &topic.name))
         });
-    without members, topology;
+    without members, topology, topology_description, topology_description_status;
 }

@@ -11,9 +11,19 @@ use ottla_protocol::{APIS, ErrorCode};
 use super::*;
 use crate::authorizer::test_access as access;
 
+mod shares;
+mod streams;
+
 const ALLOW: i8 = 3;
 const READ: i8 = 3;
 const WRITE: i8 = 4;
+const DELETE: i8 = 6;
+const DESCRIBE: i8 = 8;
+
+/// Entries by which Alice may do one thing in the group `g`, and one with the topic `t`.
+fn rights(in_group: i8, with_topic: i8) -> [(i8, &'static str, i8, &'static str); 2] {
+    [(ALLOW, "alice", in_group, "group:g"), (ALLOW, "alice", with_topic, "t")]
+}
 
 /// Topics `t` and `u` exist.
 struct Two;

@@ -1,0 +1,147 @@
+//! Share groups: a right in the group does not stand for one with a topic, nor the other way round.
+
+use super::*;
+
+const T: Uuid = Uuid::from_u128(1);
+const U: Uuid = Uuid::from_u128(2);
+
+#[test]
+fn a_member_reads_in_its_group_and_knows_of_its_topics() {
+    let join = |in_group, group: &str, topics: &[&str]| {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: group.to_owned(),
+            subscribed_topic_names: Some(topics.iter().map(|&name| name.to_owned()).collect()),
+            ..Default::default()
+        };
+        ask(1, &request, &rights(in_group, DESCRIBE), |_| Default::default()).unwrap().error_code
+    };
+    assert_eq!((join(READ, "g", &["t"]), join(READ, "g", &["t", "u"])), (0, 29));
+    assert_eq!((join(READ, "h", &["t"]), join(DESCRIBE, "g", &["t"])), (30, 30));
+}
+
+#[test]
+fn a_group_is_described_to_who_knows_of_it_and_its_topics() {
+    use share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
+    let describe = |group: &str, topic: &str| {
+        let request = ShareGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
+        let answer = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+            let topic = TopicPartitions { topic_name: topic.to_owned(), ..Default::default() };
+            let member =
+                Member { assignment: Assignment { topic_partitions: vec![topic] }, ..Default::default() };
+            let group =
+                |group_id| DescribedGroup { group_id, members: vec![member.clone()], ..Default::default() };
+            let groups = request.group_ids.into_iter().map(group).collect();
+            ShareGroupDescribeResponse { groups, ..Default::default() }
+        });
+        answer.unwrap().groups.iter().map(|it| (it.error_code, it.members.len())).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        [describe("g", "t"), describe("g", "u"), describe("h", "t")],
+        [[(0, 1)], [(29, 0)], [(30, 0)]]
+    );
+}
+
+/// A request for a partition of `t` and one of `u`: the error of the whole, the topics that reach the handler, and those that are denied.
+macro_rules! records {
+    ($name:ident, $request:ident, $module:ident :: $topic:ident) => {
+        #[test]
+        fn $name() {
+            let asked = |in_group, with_topic| {
+                let topic = |topic_id| $module::$topic { topic_id, partitions: vec![Default::default()] };
+                let (group_id, topics) = (Some("g".to_owned()), vec![topic(T), topic(U)]);
+                let request = $request { group_id, topics, ..Default::default() };
+                let mut handled = Vec::new();
+                let answer = ask(1, &request, &rights(in_group, with_topic), |request| {
+                    handled.extend(request.topics.iter().map(|topic| topic.topic_id));
+                    Default::default()
+                });
+                let answer = answer.unwrap();
+                let denied = answer.responses.iter().filter(|topic| topic.partitions[0].error_code == 29);
+                (answer.error_code, handled, denied.map(|topic| topic.topic_id).collect::<Vec<_>>())
+            };
+            assert_eq!(asked(READ, READ), (0, vec![T], vec![U]));
+            assert_eq!(asked(READ, DESCRIBE), (0, vec![], vec![T, U]));
+            assert_eq!(asked(DESCRIBE, READ), (30, vec![], vec![]));
+        }
+    };
+}
+
+records!(records_are_fetched_by_who_reads_both, ShareFetchRequest, share_fetch_request::FetchTopic);
+records!(
+    records_are_acknowledged_by_who_reads_both,
+    ShareAcknowledgeRequest,
+    share_acknowledge_request::AcknowledgeTopic
+);
+
+#[test]
+fn offsets_are_told_of_the_topics_that_may_be_known() {
+    use describe_share_group_offsets_request::{
+        DescribeShareGroupOffsetsRequestGroup as Group, DescribeShareGroupOffsetsRequestTopic as Topic,
+    };
+    use describe_share_group_offsets_response::{
+        DescribeShareGroupOffsetsResponseGroup as ToldGroup,
+        DescribeShareGroupOffsetsResponseTopic as ToldTopic,
+    };
+    let both = || ["t", "u"].map(|name| Topic { topic_name: name.to_owned(), partitions: vec![0] }).to_vec();
+    let told = |group: &str, topics| {
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: vec![Group { group_id: group.to_owned(), topics }] };
+        let answer = ask(0, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+            let topic = |topic: Topic| ToldTopic {
+                topic_name: topic.topic_name,
+                partitions: vec![Default::default()],
+                ..Default::default()
+            };
+            let group = |group: Group| ToldGroup {
+                group_id: group.group_id,
+                topics: group.topics.unwrap_or_else(both).into_iter().map(topic).collect(),
+                ..Default::default()
+            };
+            let groups = request.groups.into_iter().map(group).collect();
+            DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
+        });
+        let group = answer.unwrap().groups.remove(0);
+        let topics =
+            group.topics.iter().map(|it| format!("{} {}", it.topic_name, it.partitions[0].error_code));
+        (group.error_code, topics.collect::<Vec<_>>().join(", "))
+    };
+    assert_eq!(told("g", Some(both())), (0, "t 0, u 29".to_owned()));
+    assert_eq!(told("g", None), (0, "t 0".to_owned()), "others are left out in silence");
+    assert_eq!(told("h", Some(both())), (30, String::new()));
+}
+
+#[test]
+fn offsets_are_moved_by_who_reads_both() {
+    use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic as Topic;
+    let moved = |in_group, with_topic| {
+        let topics = vec![Topic { topic_name: "t".to_owned(), partitions: vec![Default::default()] }];
+        let request = AlterShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
+        let mut handled = 0;
+        let answer = ask(0, &request, &rights(in_group, with_topic), |request| {
+            handled = request.topics.len();
+            Default::default()
+        });
+        let answer = answer.unwrap();
+        (answer.error_code, handled, answer.responses.first().map(|topic| topic.partitions[0].error_code))
+    };
+    assert_eq!(moved(READ, READ), (0, 1, None));
+    assert_eq!((moved(READ, DESCRIBE), moved(DESCRIBE, READ)), ((0, 0, Some(29)), (30, 0, None)));
+}
+
+#[test]
+fn offsets_are_deleted_by_who_may_delete_the_group_and_read_the_topic() {
+    use delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic as Topic;
+    let deleted = |in_group, with_topic| {
+        let topics = vec![Topic { topic_name: "t".to_owned() }];
+        let request = DeleteShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
+        let mut handled = 0;
+        let answer = ask(0, &request, &rights(in_group, with_topic), |request| {
+            handled = request.topics.len();
+            Default::default()
+        });
+        let answer = answer.unwrap();
+        (answer.error_code, handled, answer.responses.first().map(|topic| topic.error_code))
+    };
+    assert_eq!(deleted(DELETE, READ), (0, 1, None));
+    assert_eq!((deleted(DELETE, DESCRIBE), deleted(READ, READ)), ((0, 0, Some(29)), (30, 0, None)));
+}
