@@ -1,6 +1,7 @@
 //! Guesses at passwords, by the address that they come from: a few are free, each one after them has to wait twice as long.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -13,10 +14,24 @@ const LONGEST: Duration = Duration::from_secs(60);
 const MEMORY: Duration = Duration::from_secs(600);
 /// Addresses that are remembered.
 const MOST: usize = 4_096;
+/// Wrong passwords of an address that a right one can make good.
+const FORGIVEN: usize = 16;
 
-/// Who guessed wrong, how often, and when last. Times count from any moment.
+/// Who guessed wrong. Times count from any moment.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts(HashMap<IpAddr, (u32, Duration)>);
+pub(crate) struct Attempts {
+    by_address: HashMap<IpAddr, Guesses>,
+    /// Names may be long: their hashes are kept.
+    hasher: RandomState,
+}
+
+#[derive(Debug, Default)]
+struct Guesses {
+    count: u32,
+    last: Duration,
+    /// For whom the first ones were.
+    users: Vec<u64>,
+}
 
 /// Whoever has an address of IPv6 has all of its network.
 fn network(from: IpAddr) -> IpAddr {
@@ -29,27 +44,33 @@ fn network(from: IpAddr) -> IpAddr {
 impl Attempts {
     /// How long the next attempt from there has to wait yet.
     pub(crate) fn wait(&self, from: IpAddr, now: Duration) -> Option<Duration> {
-        let (count, last) = self.0.get(&network(from))?;
+        let Guesses { count, last, .. } = self.by_address.get(&network(from))?;
         let over = count.checked_sub(FREE)?;
         let wait = FIRST.saturating_mul(1 << over.min(16)).min(LONGEST);
         (*last + wait).checked_sub(now).filter(|left| !left.is_zero())
     }
 
     /// A password was wrong.
-    pub(crate) fn failed(&mut self, from: IpAddr, now: Duration) {
-        self.0.retain(|_, (_, last)| now.saturating_sub(*last) < MEMORY);
-        if self.0.len() >= MOST
-            && let Some(oldest) = self.0.iter().min_by_key(|(_, (_, last))| *last).map(|(ip, _)| *ip)
+    pub(crate) fn failed(&mut self, from: IpAddr, user: &str, now: Duration) {
+        let all = &mut self.by_address;
+        all.retain(|_, guesses| now.saturating_sub(guesses.last) < MEMORY);
+        if all.len() >= MOST
+            && let Some(oldest) = all.iter().min_by_key(|(_, guesses)| guesses.last).map(|(ip, _)| *ip)
         {
-            self.0.remove(&oldest);
+            all.remove(&oldest);
         }
-        let known = self.0.entry(network(from)).or_default();
-        *known = (known.0.saturating_add(1), now);
+        let guesses = all.entry(network(from)).or_default();
+        (guesses.count, guesses.last) = (guesses.count.saturating_add(1), now);
+        if guesses.users.len() < FORGIVEN {
+            guesses.users.push(self.hasher.hash_one(user));
+        }
     }
 
-    /// A password was right.
-    pub(crate) fn succeeded(&mut self, from: IpAddr) {
-        self.0.remove(&network(from));
+    /// A password was right, which makes good the wrong ones for that user, and no guess at another's.
+    pub(crate) fn succeeded(&mut self, from: IpAddr, user: &str) {
+        let Some(guesses) = self.by_address.get_mut(&network(from)) else { return };
+        let user = self.hasher.hash_one(user);
+        guesses.count -= guesses.users.extract_if(.., |known| *known == user).count() as u32;
     }
 }
 
@@ -64,29 +85,40 @@ mod tests {
         let (mut attempts, from) = (Attempts::default(), "10.0.0.1".parse().expect("an address"));
         for _ in 0..FREE {
             assert_eq!(attempts.wait(from, SECOND), None);
-            attempts.failed(from, SECOND);
+            attempts.failed(from, "ann", SECOND);
         }
         assert_eq!(attempts.wait(from, SECOND), Some(FIRST));
         assert_eq!(attempts.wait(from, 3 * SECOND), None, "the wait is over");
-        attempts.failed(from, 3 * SECOND);
+        attempts.failed(from, "ann", 3 * SECOND);
         assert_eq!(attempts.wait(from, 4 * SECOND), Some(3 * SECOND));
-        (0..100).for_each(|_| attempts.failed(from, 5 * SECOND));
+        (0..100).for_each(|_| attempts.failed(from, "ann", 5 * SECOND));
         assert_eq!(attempts.wait(from, 5 * SECOND), Some(LONGEST));
         let mapped = "::ffff:10.0.0.1".parse().expect("an address");
         assert!(attempts.wait(mapped, 5 * SECOND).is_some());
         assert_eq!(attempts.wait("10.0.0.2".parse().expect("an address"), 5 * SECOND), None);
-        attempts.succeeded(from);
-        assert_eq!(attempts.wait(from, 5 * SECOND), None);
+    }
+
+    #[test]
+    fn a_right_password_makes_good_the_wrong_ones_of_its_user_alone() {
+        let (mut attempts, from) = (Attempts::default(), "10.0.0.1".parse().expect("an address"));
+        for _ in 0..FREE {
+            attempts.failed(from, "ann", SECOND);
+            attempts.succeeded(from, "bob");
+        }
+        assert_eq!(attempts.wait(from, SECOND), Some(FIRST));
+        attempts.succeeded(from, "ann");
+        (1..FREE).for_each(|_| attempts.failed(from, "ann", SECOND));
+        assert_eq!(attempts.wait(from, SECOND), None);
     }
 
     #[test]
     fn no_more_is_remembered_than_has_room() {
         let mut attempts = Attempts::default();
         for host in 0..2 * MOST as u128 {
-            attempts.failed(IpAddr::V6((host << 64).into()), SECOND * host as u32 / 1_000);
+            attempts.failed(IpAddr::V6((host << 64).into()), "ann", SECOND * host as u32 / 1_000);
         }
-        assert!(attempts.0.len() <= MOST);
-        attempts.failed(IpAddr::V6((7u128 << 64).into()), 10_000 * SECOND);
-        assert_eq!(attempts.0.len(), 1, "what is long ago is forgotten");
+        assert!(attempts.by_address.len() <= MOST);
+        attempts.failed(IpAddr::V6((7u128 << 64).into()), "ann", 10_000 * SECOND);
+        assert_eq!(attempts.by_address.len(), 1, "what is long ago is forgotten");
     }
 }

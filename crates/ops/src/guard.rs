@@ -43,7 +43,7 @@ impl Deed {
 /// Headers by which a proxy says that somebody else asks.
 const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "via"];
 
-/// Whether somebody asks at the machine itself.
+/// Whether somebody asks at the machine itself. A proxy on that machine which adds none of these headers passes for that.
 pub(crate) fn is_near(head: &Parts, from: Peer) -> bool {
     from.address.to_canonical().is_loopback()
         && !FORWARDED.iter().any(|name| head.headers.contains_key(*name))

@@ -139,7 +139,7 @@ pub trait Observed: Send + Sync + 'static {
     }
 
     /// The listeners where `user` may prove a password: those that know the name, else any one, so that a stranger does not
-    /// learn who is a user.
+    /// learn who is a user. None where no listener takes passwords: then nobody is told more than what is [open](Observed::open).
     fn doors(&self, _user: &str) -> Vec<Door> {
         Vec::new()
     }

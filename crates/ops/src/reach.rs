@@ -19,8 +19,8 @@ const IDLE: Duration = Duration::from_secs(60);
 /// So many questions that read records are answered at a time.
 const READERS: usize = 2;
 
-/// Who comes by a certificate has no password to show.
-const NO_LOGIN: &str = "the listeners of this node ask for certificates, which the console cannot show: use the commands, with --command-config";
+/// Who comes by a certificate or a token has no password to show.
+pub(crate) const NO_LOGIN: &str = "the listeners of this node take no password, and the console cannot show a certificate or a token: use the commands, with --command-config. ottla.ops.open says what is told without a login";
 
 /// Leave to read records, for all who look together.
 #[derive(Clone)]
@@ -53,6 +53,18 @@ pub(crate) fn login(door: &Door, user: &str, password: &str) -> Properties {
         properties.set(key, value);
     }
     properties
+}
+
+/// A new client, by a listener for clients or one for controllers.
+pub(crate) async fn connect(
+    address: &str,
+    is_controller: bool,
+    properties: &Properties,
+) -> Result<Cluster, ClusterError> {
+    match is_controller {
+        true => Cluster::connect_controllers(address, properties).await,
+        false => Cluster::connect(address, properties).await,
+    }
 }
 
 /// The client.
@@ -106,14 +118,18 @@ impl Reach {
             held.used = Instant::now();
             return Ok(held.cluster.clone());
         }
-        let cluster = match is_controller {
-            true => Cluster::connect_controllers(&address, &properties).await,
-            false => Cluster::connect(&address, &properties).await,
-        };
-        let cluster = cluster.map_err(Problem::from)?;
+        let cluster = connect(&address, is_controller, &properties).await?;
         *held = Some(Held { cluster: cluster.clone(), used: Instant::now() });
         tokio::spawn(close_unused(self.held.clone()));
         Ok(cluster)
+    }
+
+    /// Logs in on a connection that serves nothing else; for everybody there is nothing to do.
+    pub(crate) async fn log_in_anew(&self) -> Result<(), ClusterError> {
+        if let Some((address, is_controller, properties)) = &self.own {
+            connect(address, *is_controller, properties).await?.close();
+        }
+        Ok(())
     }
 
     /// The next question begins with a connection of its own.

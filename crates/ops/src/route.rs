@@ -161,7 +161,9 @@ impl Asked<'_> {
         };
         let visitor = match self.visitor().await {
             // Its own figures it may tell everybody.
-            Err(Stranger::Unnamed) if node.open().metrics => self.shared.visitors.everybody().clone(),
+            Err(Stranger::Unnamed | Stranger::NoDoor | Stranger::Early) if node.open().metrics => {
+                self.shared.visitors.everybody().clone()
+            }
             visitor => visitor?,
         };
         let survey = match whose {
@@ -200,6 +202,9 @@ impl Asked<'_> {
         if is_change && visitor.user.is_none() && !guard::is_near(self.head, self.from) {
             return Ok(json(StatusCode::FORBIDDEN, &Refused { error: FAR.to_owned() }));
         }
+        if is_change {
+            self.shared.visitors.confirm(&visitor).await?;
+        }
         let late = || Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time"));
         let answer = timeout(DEADLINE, api::answer(self.shared, &visitor, rest, self.target)).await;
         Ok(match answer.unwrap_or_else(|_| late()) {
@@ -223,6 +228,7 @@ fn turned_away(head: &Parts, stranger: &Stranger) -> HttpResponse {
         Stranger::Unnamed | Stranger::Denied => StatusCode::UNAUTHORIZED,
         Stranger::Wait(_) => StatusCode::TOO_MANY_REQUESTS,
         Stranger::Overheard => StatusCode::FORBIDDEN,
+        Stranger::NoDoor | Stranger::Early => StatusCode::SERVICE_UNAVAILABLE,
         Stranger::Trouble(_) => StatusCode::BAD_GATEWAY,
     };
     let mut answer = json(status, &Refused { error: stranger.to_string() });

@@ -11,15 +11,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap};
 use hyper::http::request::Parts;
-use ottla_client::{Cluster, ClusterError};
+use ottla_client::ClusterError;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use crate::api::Problem;
 use crate::attempts::Attempts;
-use crate::observed::{Door, Observed};
-use crate::reach::{Entered, Reach, Readers, login};
+use crate::observed::{Door, Observed, State};
+use crate::reach::{Entered, NO_LOGIN, Reach, Readers, connect, login};
 use crate::survey::Surveys;
 use crate::watch::Watches;
 
@@ -68,6 +68,10 @@ impl Visitor {
 pub(crate) enum Stranger {
     /// Nobody said who it is, or not any more.
     Unnamed,
+    /// No listener takes a password: they ask for certificates or tokens.
+    NoDoor,
+    /// The node does not know its listeners yet.
+    Early,
     /// No user with that password.
     Denied,
     /// Too many of those.
@@ -83,6 +87,10 @@ impl fmt::Display for Stranger {
         match self {
             Stranger::Unnamed => {
                 f.write_str("this node asks who you are: a user and a password of the cluster")
+            }
+            Stranger::NoDoor => f.write_str(NO_LOGIN),
+            Stranger::Early => {
+                f.write_str("this node asks who you are, and cannot check it before it has started")
             }
             Stranger::Denied => f.write_str("no user has this name and this password"),
             Stranger::Wait(wait) => {
@@ -155,8 +163,36 @@ impl Visitors {
             self.keep(key, visitor.clone()).await;
             return Ok(visitor);
         }
-        let session = self.session(&head.headers).ok_or(Stranger::Unnamed)?;
-        self.known(&Key::Session(session)).await.ok_or(Stranger::Unnamed)
+        if let Some(session) = self.session(&head.headers)
+            && let Some(visitor) = self.known(&Key::Session(session)).await
+        {
+            return Ok(visitor);
+        }
+        // Nobody is asked for a password that no listener would take.
+        self.doors("")?;
+        Err(Stranger::Unnamed)
+    }
+
+    /// Shows a visitor's password once more: connections outlive their user, and so would a visit. It is over where the password
+    /// does not count any more.
+    pub(crate) async fn confirm(&self, visitor: &Arc<Visitor>) -> Result<(), Stranger> {
+        match visitor.reach.log_in_anew().await {
+            Ok(()) => Ok(()),
+            Err(error) if is_denial(&error) => {
+                self.visits.lock().await.retain(|_, visit| !Arc::ptr_eq(&visit.visitor, visitor));
+                Err(Stranger::Denied)
+            }
+            Err(error) => Err(Stranger::Trouble(error.to_string())),
+        }
+    }
+
+    /// Where `user` may prove a password: at one listener at least.
+    fn doors(&self, user: &str) -> Result<Vec<Door>, Stranger> {
+        let doors = self.node.doors(user);
+        if !doors.is_empty() {
+            return Ok(doors);
+        }
+        Err(if self.node.standing().state == State::NotRunning { Stranger::Early } else { Stranger::NoDoor })
     }
 
     /// Begins a visit of a browser's; what comes back is its cookie.
@@ -224,6 +260,7 @@ impl Visitors {
     /// Shows the password to the listeners where the user may be known.
     async fn prove(&self, authorization: &str, from: Peer) -> Result<Arc<Visitor>, Stranger> {
         let (user, password) = basic(authorization).ok_or(Stranger::Denied)?;
+        let doors = self.doors(&user)?;
         if !from.is_encrypted && !from.address.to_canonical().is_loopback() && self.node.tls().is_some() {
             return Err(Stranger::Overheard);
         }
@@ -233,10 +270,10 @@ impl Visitors {
         }
         let answered = Instant::now() + SLOW;
         let mut trouble = None;
-        for door in self.node.doors(&user) {
+        for door in doors {
             match enter(&door, &user, &password).await {
                 Ok(entered) => {
-                    self.attempts.lock().await.succeeded(from.address);
+                    self.attempts.lock().await.succeeded(from.address, &user);
                     let reach = Arc::new(Reach::of(self.node.clone(), self.readers.clone(), entered));
                     let (surveys, watches) = (Surveys::new(), Watches::default());
                     return Ok(Arc::new(Visitor { user: Some(user), reach, surveys, watches }));
@@ -249,17 +286,14 @@ impl Visitors {
         if let Some(trouble) = trouble {
             return Err(Stranger::Trouble(trouble));
         }
-        self.attempts.lock().await.failed(from.address, self.start.elapsed());
+        self.attempts.lock().await.failed(from.address, &user, self.start.elapsed());
         Err(Stranger::Denied)
     }
 }
 
 async fn enter(door: &Door, user: &str, password: &str) -> Result<Entered, ClusterError> {
     let properties = login(door, user, password);
-    let cluster = match door.is_controller {
-        true => Cluster::connect_controllers(&door.address, &properties).await?,
-        false => Cluster::connect(&door.address, &properties).await?,
-    };
+    let cluster = connect(&door.address, door.is_controller, &properties).await?;
     Ok(Entered { cluster, address: door.address.clone(), is_controller: door.is_controller, properties })
 }
 

@@ -13,7 +13,7 @@ use crate::collector::tests::connection;
 use crate::health::tests::standing;
 use crate::messages::WatchRequest;
 use crate::messages::cluster_client::ClusterClient;
-use crate::observed::{Figure, NodeStatus, Observed, WayIn};
+use crate::observed::{Door, Figure, NodeStatus, Observed, WayIn};
 use crate::port::{Bound, Ops};
 
 /// A node whose clients may have to log in, and that leads nowhere.
@@ -35,6 +35,10 @@ impl Observed for Node {
 
     fn asks(&self) -> bool {
         self.asks
+    }
+
+    fn doors(&self, _: &str) -> Vec<Door> {
+        vec![Door { address: String::new(), is_controller: false, mechanism: "PLAIN", settings: Vec::new() }]
     }
 }
 

@@ -6,13 +6,18 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::health::tests::standing;
-use crate::observed::{Figure, Kind, NodeStatus, Open, State, WayIn};
+use crate::observed::{Door, Figure, Kind, NodeStatus, Open, State, WayIn};
+use listener::Listener;
+
+mod listener;
 
 /// A node that nobody can be asked of.
 struct Alone(NodeStatus);
 
-/// A node whose clients have to log in, at a listener where nobody is.
-struct Asking(Open);
+/// A node whose clients have to say who they are, and where they can do so by a password.
+struct Asking(Open, Option<Door>);
+
+const OPEN: Open = Open { health: true, metrics: true };
 
 impl Observed for Asking {
     fn standing(&self) -> NodeStatus {
@@ -33,6 +38,10 @@ impl Observed for Asking {
 
     fn open(&self) -> Open {
         self.0
+    }
+
+    fn doors(&self, _: &str) -> Vec<Door> {
+        self.1.iter().cloned().collect()
     }
 }
 
@@ -193,9 +202,10 @@ async fn the_console_is_in_the_binary() {
 
 #[tokio::test]
 async fn a_node_that_asks_tells_strangers_what_it_may() {
+    let listener = Listener::start().await;
     let told = async |open: Open, path: &str| {
         let request = Request::get(path).header("host", "localhost");
-        let (answer, text) = asked_of(Arc::new(Asking(open)), request).await;
+        let (answer, text) = asked_of(Arc::new(Asking(open, Some(listener.door()))), request).await;
         (answer.status().as_u16(), answer.headers().contains_key(WWW_AUTHENTICATE), text)
     };
     let (open, shut) = (Open { health: true, metrics: true }, Open { health: false, metrics: false });
@@ -230,7 +240,8 @@ async fn where_nobody_logs_in_only_the_machine_itself_changes_something() {
 
 #[tokio::test]
 async fn passwords_are_guessed_slowly_and_not_for_long() {
-    let shared = Shared::new(Names::new([]), Arc::new(Asking(Open { health: true, metrics: true })));
+    let listener = Listener::start().await;
+    let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
     let guess = async |from: Peer| {
         let request = Request::post("/login").header("host", "localhost").header(CONSOLE, "1");
         let request = request.header("authorization", "Basic YWxpY2U6YTpi").body(()).expect("a request");
@@ -252,10 +263,47 @@ async fn passwords_are_guessed_slowly_and_not_for_long() {
 #[tokio::test]
 async fn who_leaves_loses_the_cookie() {
     let request = Request::post("/logout").header("host", "localhost");
-    let (answer, _) = asked_of(Arc::new(Asking(Open { health: true, metrics: true })), request).await;
+    let (answer, _) = asked_of(Arc::new(Asking(OPEN, None)), request).await;
     let cookie = answer.headers()[SET_COOKIE].to_str().expect("text");
     assert_eq!(
         (answer.status(), cookie),
         (StatusCode::NO_CONTENT, "ottla-1=; Path=/; Max-Age=0; HttpOnly; SameSite=Strict")
     );
+}
+
+#[tokio::test]
+async fn where_no_listener_takes_a_password_only_what_is_open_is_told() {
+    let told = async |metrics: bool, request: hyper::http::request::Builder| {
+        let node = Arc::new(Asking(Open { metrics, ..OPEN }, None));
+        let (answer, text) = asked_of(node, request.header("host", "localhost")).await;
+        assert!(!answer.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
+        (answer.status().as_u16(), text.contains("take no password"))
+    };
+    for path in ["/metrics", "/api/clients", "/api/overview", "/api/watch"] {
+        assert_eq!(told(false, Request::get(path)).await, (503, true), "{path}");
+    }
+    assert_eq!(told(true, Request::get("/metrics")).await, (200, false));
+    assert_eq!(told(true, Request::get("/api/clients")).await, (503, true));
+    assert_eq!(told(true, Request::post("/login").header("authorization", listener::ANN)).await, (503, true));
+}
+
+#[tokio::test]
+async fn nothing_is_changed_by_a_password_that_counts_no_more() {
+    let listener = Listener::start().await;
+    let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
+    let ask = async |request: hyper::http::request::Builder| {
+        let request = request.header("host", "localhost").header(CONSOLE, "1").body(()).expect("a request");
+        answer(&shared, &request.into_parts().0, HERE).await
+    };
+    let welcome = ask(Request::post("/login").header("authorization", listener::ANN)).await;
+    assert_eq!(welcome.status(), StatusCode::NO_CONTENT);
+    let cookie = welcome.headers()[SET_COOKIE].to_str().expect("text");
+    let look = || Request::get("/api/node").header("cookie", cookie);
+    let change = || Request::post("/api/groups/g/offsets?to=earliest").header("cookie", cookie);
+    // It is let through, to a node that does not serve yet.
+    assert_eq!(ask(change()).await.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(ask(look()).await.status(), StatusCode::OK);
+    listener.delete_ann();
+    assert_eq!(ask(change()).await.status(), StatusCode::UNAUTHORIZED);
+    assert_eq!(ask(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
 }

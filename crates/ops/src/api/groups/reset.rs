@@ -146,7 +146,13 @@ async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known
         ..Default::default()
     };
     let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    all_done(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|at| at.error_code))
+    let each = answer.topics.iter().flat_map(|topic| {
+        // Newer versions answer by id alone.
+        let name = known.names.get(&topic.topic_id).filter(|_| topic.name.is_empty());
+        let name = name.map_or(topic.name.as_str(), |name| &**name);
+        topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
+    });
+    all_done(each.collect())
 }
 
 async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), Problem> {
@@ -161,18 +167,52 @@ async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), 
     );
     let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
     let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    let each = answer.responses.iter().flat_map(|topic| &topic.partitions).map(|at| at.error_code);
-    all_done([answer.error_code].into_iter().chain(each))
+    if answer.error_code != 0 {
+        return all_done(offsets.keys().map(|at| (at.clone(), answer.error_code)).collect());
+    }
+    let each = answer.responses.iter().flat_map(|topic| {
+        let name = topic.topic_name.as_str();
+        topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
+    });
+    all_done(each.collect())
 }
 
-/// The first refusal among the answers for partitions.
-fn all_done(mut codes: impl Iterator<Item = i16>) -> Result<(), Problem> {
-    let Some(code) = codes.find(|code| *code != 0) else { return Ok(()) };
-    let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
+/// The first refusal among the answers for partitions. Each is decided alone, so it says which ones were moved all the same.
+fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), Problem> {
+    let Some(code) = codes.values().find(|code| **code != 0) else { return Ok(()) };
+    let code = ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError);
     let status = match code {
         ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed => StatusCode::FORBIDDEN,
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => StatusCode::CONFLICT,
         _ => StatusCode::BAD_GATEWAY,
     };
-    Err(Problem::new(status, format!("not every partition was moved: {code}")))
+    let named = |is_moved: bool| {
+        let those = codes.iter().filter(|(_, code)| (**code == 0) == is_moved);
+        those.map(|(at, _)| at.to_string()).collect::<Vec<_>>().join(", ")
+    };
+    let why = match named(true) {
+        moved if moved.is_empty() => format!("no partition was moved: {code}"),
+        moved => {
+            format!("not every partition was moved: {code}; moved: {moved}; not moved: {}", named(false))
+        }
+    };
+    Err(Problem::new(status, why))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_says_what_was_moved_all_the_same() {
+        let told = |codes: [i16; 3]| {
+            let partitions = [("a", 0), ("a", 1), ("b", 0)].map(|(topic, at)| TopicPartition::new(topic, at));
+            all_done(partitions.into_iter().zip(codes).collect())
+        };
+        assert_eq!(told([0; 3]), Ok(()));
+        let partly = told([0, 0, 29]).expect_err("one is denied");
+        assert_eq!(partly.status, StatusCode::FORBIDDEN);
+        assert!(partly.why.ends_with("; moved: a-0, a-1; not moved: b-0"), "{}", partly.why);
+        assert!(told([30; 3]).expect_err("all are denied").why.starts_with("no partition was moved"));
+    }
 }
