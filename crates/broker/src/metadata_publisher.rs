@@ -72,6 +72,9 @@ impl BrokerMetadataPublisher {
         for (topic, topic_id, index, topic_is_gone) in &roles.deletes {
             self.delete(topic, *topic_id, *index, *topic_is_gone);
         }
+        if !roles.deletes.is_empty() {
+            self.logs.movers.clear_away(&self.logs.replicas);
+        }
         self.take_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
         if !delta.changes().quotas.is_empty() {
@@ -187,4 +190,4 @@ impl BrokerMetadataPublisher {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

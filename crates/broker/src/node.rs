@@ -240,7 +240,7 @@ impl Node {
         controller.leave_cluster();
         life.enter(Phase::Stopping);
         services.fetchers.stop();
-        services.movers.stop();
+        services.movers.stop(&services.replicas);
         // From here on nobody waits for room on a full disk.
         services.volumes.stop();
         // While the connections live: a leader that resigns hears on them who follows it.
@@ -265,7 +265,7 @@ impl Node {
         services.volumes.stop();
         self.end_threads();
         services.fetchers.stop();
-        services.movers.stop();
+        services.movers.stop(&services.replicas);
         services.controller().abandon();
         self.end_services();
         housekeeping::abandon_all(&services.replicas);

@@ -74,9 +74,9 @@ impl Services {
         self.controller.get().expect("NODE-2 the controller host is there before anything is served")
     }
 
-    /// Moves a partition into another directory of this node.
-    pub(crate) fn begin_move(&self, partition: Arc<Partition>, relocation: Relocation, is_begun: bool) {
-        self.movers.begin((&self.replicas, self.controller()), partition, relocation, is_begun);
+    /// Moves a partition into another directory of this node, where its copy is made.
+    pub(crate) fn begin_move(&self, partition: Arc<Partition>, relocation: Relocation) {
+        self.movers.begin((&self.replicas, self.controller()), partition, relocation);
     }
 
     /// The partition of `__consumer_offsets` that has a group.

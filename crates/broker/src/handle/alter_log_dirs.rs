@@ -10,6 +10,8 @@ use ottla_protocol::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
 use ottla_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
+use tokio::sync::oneshot;
+use tracing::error;
 use uuid::Uuid;
 
 use crate::partition::Relocation;
@@ -20,8 +22,21 @@ use crate::services::Services;
 /// The longest name of a directory.
 const MAX_NAME: usize = 255;
 
+/// What is answered with 0 is on the disk, and goes on after a restart.
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: AlterReplicaLogDirsRequest = call.owned()?;
+    let (services, to) = (call.services().clone(), call.reply_to());
+    let (done, answer) = oneshot::channel();
+    call.services().replicas.disk().run(move || drop(done.send(relocate_all(&services, &request))));
+    Ok(Outcome::Alone(Box::pin(async move {
+        to.with(&answer.await.map_err(|_| Refusal::Told("this node stops"))?)
+    })))
+}
+
+fn relocate_all(
+    services: &Arc<Services>,
+    request: &AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
     // Of a replica that is named twice, the last directory is meant.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for dir in &request.dirs {
@@ -32,14 +47,15 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
     let results = wanted.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, path)| {
-            let moved = relocate(call.services(), path, topic, partition_index);
+            let moved = relocate(services, path, topic, partition_index);
             let error_code = moved.err().map_or(0, ErrorCode::code);
             AlterReplicaLogDirPartitionResult { partition_index, error_code }
         });
         AlterReplicaLogDirTopicResult { topic_name: topic.to_owned(), partitions: partitions.collect() }
     });
     let results = results.collect();
-    call.reply(&AlterReplicaLogDirsResponse { results, ..Default::default() })
+    services.movers.clear_away(&services.replicas);
+    AlterReplicaLogDirsResponse { results, ..Default::default() }
 }
 
 fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Result<(), ErrorCode> {
@@ -54,8 +70,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
     }
     let partition = services.replicas.partitions().by_name(topic, index);
     // Where a partition lies it may stay: so a move is taken back.
-    if let Some(partition) = partition.as_ref().filter(|partition| partition.dir() == to) {
-        partition.begin_relocation(None);
+    if partition.as_ref().is_some_and(|partition| partition.stay_in(to)) {
         return Ok(());
     }
     if dir.is_cordoned() {
@@ -79,7 +94,12 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
         return Err(ErrorCode::KafkaStorageError);
     }
     if partition.relocation().is_none_or(|now| now.to != to) {
-        services.begin_move(partition, Relocation::new(to, name), false);
+        let relocation = Relocation::new(to, name);
+        if let Err(why) = partition.make_copy(&relocation, dir) {
+            error!("{partition:?} is not moved to {path}: {why}; it stays where it is");
+            return Err(ErrorCode::KafkaStorageError);
+        }
+        services.begin_move(partition, relocation);
     }
     Ok(())
 }

@@ -48,6 +48,9 @@ impl LocalLogs {
             return;
         }
         let threads = self.replicas.config().log.recovery_threads_per_dir.max(1) as usize;
+        // Those that lie somewhere count before any is made: so a directory that was replaced gets what is missing.
+        let dirs = self.replicas.dirs();
+        fresh.sort_by_cached_key(|(local, ..)| !dirs.iter().any(|dir| dir.holds(&local.topic, local.index)));
         let mut held = self.held_by_dir();
         let (mut planned, mut unreachable) = (vec![Vec::new(); self.replicas.dirs().len()], 0);
         for (local, role, config) in fresh {
@@ -101,7 +104,7 @@ impl LocalLogs {
                 for (to, other) in self.replicas.dirs().iter().enumerate().filter(|(to, _)| *to != dir) {
                     if let Some(name) = other.take_copy(&local.topic, local.index) {
                         let ways = (&self.replicas, &self.controller);
-                        self.movers.begin(ways, partition.clone(), Relocation::new(to, name), true);
+                        self.movers.begin(ways, partition.clone(), Relocation::new(to, name));
                     }
                 }
                 Some(partition)
@@ -137,7 +140,9 @@ impl LocalLogs {
                 }
             }
             dir.forget_closed();
-            dir.doom_copies();
+            dir.discard_copies();
         }
+        // Of a partition with copies in several directories one counts.
+        self.movers.clear_away(&self.replicas);
     }
 }

@@ -1,4 +1,7 @@
 //! Compaction of one partition: its lock is held for moments only.
+//!
+//! A partition that moves to another directory is not compacted: its copy may have a record already, and would never get the
+//! tombstone or the marker that goes with it.
 
 use std::sync::Arc;
 
@@ -25,7 +28,8 @@ impl Holder for Held<'_> {
     fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let mut state = self.partition.state.lock();
         // In another directory lies another log of the same records.
-        Arc::ptr_eq(&state.dir, &self.dir).then(|| act(&mut state.replica))
+        let stays = Arc::ptr_eq(&state.dir, &self.dir) && state.relocation.is_none();
+        stays.then(|| act(&mut state.replica))
     }
 
     fn flush(&mut self, work: FlushWork) -> Result<Flushed, Error> {
@@ -42,15 +46,20 @@ impl Holder for Held<'_> {
 }
 
 impl Partition {
-    /// Whether its topic is compacted, and it is there.
+    /// Whether its topic is compacted, and it is there and does not move.
     pub(crate) fn is_compacted(&self) -> bool {
-        self.state.lock().replica.is_compacted()
+        let state = self.state.lock();
+        state.replica.is_compacted() && state.relocation.is_none()
     }
 
-    /// How much there is to compact; nothing where the topic is not compacted.
+    /// How much there is to compact; nothing where the topic is not compacted, or while it moves.
     pub(crate) fn backlog(&self, now_ms: i64) -> Result<Option<Backlog>, Error> {
         let is_coordinators = [topic_names::OFFSETS, topic_names::TRANSACTIONS].contains(&&*self.topic);
-        self.state.lock().replica.backlog(is_coordinators.then_some(COORDINATORS_BYTES), now_ms)
+        let mut state = self.state.lock();
+        if state.relocation.is_some() {
+            return Ok(None);
+        }
+        state.replica.backlog(is_coordinators.then_some(COORDINATORS_BYTES), now_ms)
     }
 
     /// Compacts it, as long as `pace` lets it. `None` if that ended it, or there was nothing to do.

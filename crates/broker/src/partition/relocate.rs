@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use ottla_log::room::Level;
-use ottla_log::{AppendError, Error, Log, OpenOptions, PartitionDir, ReadUpTo};
+use ottla_log::{AppendError, Error, Log, LogConfig, PartitionDir, ReadUpTo};
 use ottla_records::Entry;
 use ottla_replica::log_config;
 use ottla_replication::{Ends, compare_ends};
@@ -86,13 +86,32 @@ impl Partition {
         self.state.lock().relocation.clone()
     }
 
-    /// Moves from now on, and nowhere else.
-    pub(crate) fn begin_relocation(&self, relocation: Option<Arc<Relocation>>) {
+    /// Moves from now on, and nowhere else; not if it is gone, or has come to lie there meanwhile.
+    pub(crate) fn begin_relocation(&self, relocation: &Arc<Relocation>) {
         let mut state = self.state.lock();
-        let next = relocation.filter(|_| state.replica.log().is_some());
-        if let Some(former) = std::mem::replace(&mut state.relocation, next) {
+        if let Some(former) = state.relocation.take() {
             former.cancel();
         }
+        match state.replica.log().is_some() && relocation.to != self.dir() {
+            true => state.relocation = Some(relocation.clone()),
+            false => relocation.cancel(),
+        }
+    }
+
+    /// Ends this move, and no other that has begun since.
+    pub(crate) fn end_relocation(&self, relocation: &Arc<Relocation>) {
+        self.state.lock().relocation.take_if(|now| Arc::ptr_eq(now, relocation));
+        relocation.cancel();
+    }
+
+    /// Whether it lies in this directory. Then it stays there: a move is taken back.
+    pub(crate) fn stay_in(&self, dir: usize) -> bool {
+        let mut state = self.state.lock();
+        let lies_there = self.dir() == dir;
+        if let Some(relocation) = state.relocation.take_if(|_| lies_there) {
+            relocation.cancel();
+        }
+        lies_there
     }
 
     /// The directory that the controller is to know of.
@@ -101,21 +120,34 @@ impl Partition {
         relocation.map_or_else(|| self.dir(), |relocation| relocation.to)
     }
 
-    /// Opens the copy, which may be there from before, or makes it.
-    pub(crate) fn open_copy(&self, relocation: &Relocation, dir: &Dir, is_there: bool) -> Result<Log, Error> {
-        let config = {
-            let state = self.state.lock();
-            let log = state.replica.log();
-            let expiry_ms = log.map_or(i64::MAX, |log| log.config().producer_id_expiration_ms);
-            log_config(state.replica.config(), expiry_ms)
-        };
-        let options = OpenOptions::new(Arc::new(config), wall_ms(), dir.clean);
-        let copy = match is_there {
-            true => Log::open(dir.log(), &relocation.name, &options)?.0,
-            false => Log::create(dir.log(), &relocation.name, Some(self.topic_id), &options)?,
-        };
+    fn config_of_copy(&self) -> Arc<LogConfig> {
+        let state = self.state.lock();
+        let expiry_ms = state.replica.log().map_or(i64::MAX, |log| log.config().producer_id_expiration_ms);
+        Arc::new(log_config(state.replica.config(), expiry_ms))
+    }
+
+    /// Makes the copy, empty: from now on a start knows of the move.
+    pub(crate) fn make_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<(), Error> {
+        dir.make_copy(&relocation.name, self.topic_id, self.config_of_copy())
+    }
+
+    /// Opens the copy, which may be an earlier process's. `None` if it is that of another topic of this name.
+    pub(crate) fn open_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
+        let (name, config) = (&relocation.name, self.config_of_copy());
+        let mut copy = dir.open_copy(name, config.clone())?;
+        if copy.topic_id().is_some_and(|id| id != self.topic_id) {
+            return Ok(None);
+        }
+        // While the copy's disk was away the log may have been compacted, and have lost the tombstones and markers of records
+        // that the copy has. And in the copy of a compacted log nothing tells a gap from what a power cut took.
+        if copy.topic_id().is_none() || (config.compact && copy.size() > 0) {
+            drop(copy);
+            dir.discard_copy(name);
+            self.make_copy(relocation, dir)?;
+            copy = dir.open_copy(name, config)?;
+        }
         relocation.note(&copy);
-        Ok(copy)
+        Ok(Some(copy))
     }
 
     /// Brings the copy nearer: cuts off what the log has not, or appends what it has.
@@ -164,7 +196,8 @@ impl Partition {
         Ok(Copied::Bytes(appended.bytes))
     }
 
-    /// Puts the copy in the log's place, if it has everything at this moment; else gives it back.
+    /// Puts the copy in the log's place, if it has everything at this moment; else gives it back. What of it is not durable
+    /// yet becomes so while appends wait.
     pub(crate) fn move_in(
         self: &Arc<Self>,
         relocation: &Arc<Relocation>,
@@ -173,13 +206,11 @@ impl Partition {
     ) -> Result<Option<Log>, Error> {
         let mut state = self.state.lock();
         let is_whole = |log: &&Log| log.log_end() == copy.log_end() && parting(log, &copy).is_none();
-        if relocation.is_cancelled() || state.replica.log().filter(is_whole).is_none() {
+        let Some(source) = state.replica.log().filter(is_whole).filter(|_| !relocation.is_cancelled()) else {
             return Ok(Some(copy));
-        }
-        let current = PartitionDir::current(self.topic.as_ref(), self.index);
-        // What a former life here was durable up to says nothing of this one.
-        to.lower_checkpoints(&self.topic, self.index, 0, 0)?;
-        copy.rename(&current)?;
+        };
+        copy.follow_log_start(source.log_start());
+        to.adopt_copy(&relocation.name, &mut copy)?;
         let former = state.replica.replace_log(copy);
         let from = std::mem::replace(&mut state.dir, to.clone());
         self.dir.store(relocation.to, Ordering::Release);

@@ -1,10 +1,10 @@
 //! The log directories of this node: opened, locked, checked against each other, with their checkpoints.
 
+mod copies;
 mod ensemble;
 mod placement;
 mod volumes;
 
-use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::start_error::{FailedDir, StartError};
+use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
 pub(crate) use volumes::{DiskEvents, Volumes};
@@ -43,9 +44,9 @@ pub(crate) struct Dir {
     doomed: Mutex<Vec<(PartitionDir, i64)>>,
     checkpoints: Mutex<CheckpointFiles>,
     unopened: Mutex<Unopened>,
-    /// Copies of partitions that were on their way here.
-    copies: Mutex<HashMap<(Arc<str>, i32), PartitionDir>>,
-    /// What is known of them from when they were closed.
+    /// Copies of partitions that are on their way here.
+    copies: Mutex<Copies>,
+    /// What is known of the partitions here from when they were closed.
     closed: Mutex<Option<Arc<ClosedLogs>>>,
 }
 
@@ -99,32 +100,6 @@ impl Dir {
     /// Whether a partition of this name lies here and is not opened yet.
     pub(crate) fn holds(&self, topic: &Arc<str>, index: i32) -> bool {
         self.unopened.lock().holds(topic, index)
-    }
-
-    /// The copy of a partition that was on its way here, once.
-    pub(crate) fn take_copy(&self, topic: &Arc<str>, index: i32) -> Option<PartitionDir> {
-        let mut copies = self.copies.lock();
-        if copies.is_empty() { None } else { copies.remove(&(topic.clone(), index)) }
-    }
-
-    /// Makes the copy of a partition that lies nowhere else the partition: what it lacks the leader has. Returns whether
-    /// there was one.
-    pub(crate) fn promote(&self, topic: &Arc<str>, index: i32) -> Result<bool, Error> {
-        let Some(copy) = self.take_copy(topic, index) else { return Ok(false) };
-        let partition = PartitionDir::current(&**topic, index);
-        self.log.rename_partition(&copy, &partition)?;
-        tracing::warn!(
-            "{copy} in {} is {partition} from now on: the log that it was copied from is not there",
-            self.path().display()
-        );
-        Ok(true)
-    }
-
-    /// Copies of partitions that this node does not have are of no use.
-    pub(crate) fn doom_copies(&self) {
-        for (_, copy) in self.copies.lock().drain() {
-            self.doom(copy, 0);
-        }
     }
 
     /// What is known of the partitions here from when they were closed.
@@ -197,9 +172,10 @@ impl Dir {
     }
 
     /// Whether the next process may trust the files here once all that is open was closed. Partitions that came out
-    /// of an unclean stop and were not opened since have not been checked.
+    /// of an unclean stop and were not opened since have not been checked; nor have such copies.
     pub(crate) fn may_be_marked_clean(&self) -> bool {
-        self.is_online() && (self.clean || self.unopened.lock().is_empty())
+        let is_checked = self.clean || self.unopened.lock().is_empty();
+        self.is_online() && is_checked && self.copies.lock().are_closed()
     }
 
     /// Makes the checkpoints say no more than these offsets of a partition that was cut.
@@ -399,14 +375,10 @@ fn take_in(
         error @ Error::Corrupt { .. } => Unusable::Refused(StartError::storage(path, &error)),
         error => error.into(),
     })?;
+    let (copies, spare) = Copies::among(&log, &found, shutdown.is_some());
     // What an earlier process had put aside for deletion goes now.
-    let doomed =
-        found.iter().filter(|p| matches!(p.kind, DirKind::Delete(_))).map(|p| (p.clone(), 0)).collect();
-    let copies = found
-        .iter()
-        .filter(|p| matches!(p.kind, DirKind::Future(_)))
-        .map(|p| ((p.topic.as_str().into(), p.partition), p.clone()))
-        .collect();
+    let deleted = found.iter().filter(|p| matches!(p.kind, DirKind::Delete(_))).cloned();
+    let doomed = deleted.chain(spare).map(|p| (p, 0)).collect();
     let partitions = found.into_iter().filter(|p| p.kind == DirKind::Current && p.topic != METADATA);
     let (checkpoints, unopened) =
         CheckpointFiles::read(&log, partitions.map(|p| (p.topic.into(), p.partition)))?;
@@ -434,6 +406,16 @@ fn no_metadata_elsewhere(all: &[Arc<Dir>], metadata: &LogDir) -> Result<(), Star
         }
     }
     Ok(())
+}
+
+/// The directory `/data` of this disk, as a process finds it that starts.
+#[cfg(test)]
+pub(crate) fn simulated(disk: &ottla_log::fs::SimDisk) -> Arc<Dir> {
+    let options = DirOptions { disk: Arc::new(disk.clone()), lock: false, ..DirOptions::default() };
+    match take_in(Path::new("/data"), Uuid::from_u128(0x51), &options, true, false) {
+        Ok((_, Some(dir))) => Arc::new(dir),
+        _ => panic!("DIRS-2 the test has made its directory"),
+    }
 }
 
 #[cfg(test)]

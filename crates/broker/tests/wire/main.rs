@@ -11,6 +11,7 @@ mod figures;
 mod garbage;
 mod groups;
 mod hostile;
+mod moves;
 mod offsets;
 mod order;
 mod producers;

@@ -1,6 +1,7 @@
 //! A partition that moves to another directory of its node.
 
-use ottla_log::PartitionDir;
+use ottla_log::fs::{Disk, SimDisk};
+use ottla_log::{Compactor, PartitionDir};
 
 use super::*;
 
@@ -17,8 +18,30 @@ fn elsewhere() -> (TempDir, Arc<Dir>) {
 fn begin(partition: &Partition) -> Arc<Relocation> {
     let name = PartitionDir::current("t", 0).with_kind(DirKind::Future(Uuid::from_u128(5)));
     let relocation = Arc::new(Relocation::new(1, name));
-    partition.begin_relocation(Some(relocation.clone()));
+    partition.begin_relocation(&relocation);
     relocation
+}
+
+fn new_copy(partition: &Partition, relocation: &Relocation, to: &Dir) -> Log {
+    partition.make_copy(relocation, to).expect("made");
+    partition.open_copy(relocation, to).expect("opened").expect("its own")
+}
+
+/// Gives the partition another configuration, which it returns.
+fn configure(partition: &Arc<Partition>, change: impl FnOnce(&mut TopicConfig)) -> Arc<TopicConfig> {
+    let mut config = TopicConfig::clone(partition.state.lock().replica.config());
+    change(&mut config);
+    let config = Arc::new(config);
+    partition.configure(config.clone());
+    config
+}
+
+fn simulated() -> (SimDisk, Arc<Dir>) {
+    let disk = SimDisk::new();
+    disk.create_dir(Path::new("/data")).expect("made");
+    disk.sync_dir(Path::new("/")).expect("durable");
+    let dir = dirs::simulated(&disk);
+    (disk, dir)
 }
 
 fn catch_up(partition: &Partition, relocation: &Relocation, copy: &mut Log) {
@@ -34,7 +57,7 @@ fn a_partition_moves_while_it_is_written() {
         append(partition, 1, "before");
     }
     let relocation = begin(partition);
-    let mut copy = partition.open_copy(&relocation, &to, false).unwrap();
+    let mut copy = new_copy(partition, &relocation, &to);
     catch_up(partition, &relocation, &mut copy);
     let end = append(partition, 1, "meanwhile");
     assert_eq!(relocation.progress(end).1, 1);
@@ -66,7 +89,7 @@ fn a_copy_is_cut_with_its_log() {
     }
     one.append(1, "alone");
     let relocation = begin(&one.partition);
-    let mut copy = one.partition.open_copy(&relocation, &to, false).unwrap();
+    let mut copy = new_copy(&one.partition, &relocation, &to);
     catch_up(&one.partition, &relocation, &mut copy);
     assert_eq!(copy.log_end(), 2);
     two.lead(2, &[2, 3]);
@@ -86,11 +109,12 @@ fn a_move_onto_a_full_disk_waits_until_it_is_taken_back() {
     let (_from, partitions) = led(1);
     let (_path, to) = elsewhere();
     let relocation = begin(&partitions[0]);
-    let mut copy = partitions[0].open_copy(&relocation, &to, false).unwrap();
+    let mut copy = new_copy(&partitions[0], &relocation, &to);
     to.log().set_level(Level::Refuse);
     assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::NoRoom);
     assert_eq!(copy.log_end(), 0);
-    partitions[0].begin_relocation(None);
+    assert!(!partitions[0].stay_in(1) && !relocation.is_cancelled());
+    assert!(partitions[0].stay_in(0));
     assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::Over);
 }
 
@@ -99,11 +123,112 @@ fn a_move_that_is_taken_back_or_whose_partition_is_deleted_ends() {
     let (_from, partitions) = led(1);
     let (_path, to) = elsewhere();
     let first = begin(&partitions[0]);
-    let mut copy = partitions[0].open_copy(&first, &to, false).unwrap();
+    let mut copy = new_copy(&partitions[0], &first, &to);
     let second = begin(&partitions[0]);
     assert_eq!(partitions[0].copy(&first, &mut copy, 100).unwrap(), Copied::Over, "it goes elsewhere");
     assert_ne!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Over);
     partitions[0].delete(1).unwrap();
     assert_eq!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Over);
     assert!(second.is_cancelled());
+}
+
+/// Moves a log with a segment for each of these offsets, the last of which comes after the controller was asked, and cuts the
+/// power. Returns where the log begins and ends then.
+fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i64) {
+    let (_from, partitions) = partitions(1);
+    let partition = &partitions[0];
+    let config = configure(partition, |config| config.segment_bytes = 200);
+    let put = |offset: i64| {
+        let mut batch = BatchBuilder::new(offset);
+        for _ in 0..2 {
+            batch.append(&NewRecord::new(1, None, Some(&[0; 40])));
+        }
+        let mut state = partition.state.lock();
+        state.replica.log_mut().unwrap().append_as_follower(1, 0, &batch.build()).unwrap();
+    };
+    offsets[..3].iter().copied().for_each(put);
+    let (disk, to) = simulated();
+    let relocation = begin(partition);
+    let mut copy = new_copy(partition, &relocation, &to);
+    catch_up(partition, &relocation, &mut copy);
+    copy.flush(1).unwrap();
+    put(offsets[3]);
+    catch_up(partition, &relocation, &mut copy);
+    assert_eq!(copy.segments().len(), 4);
+    partition.state.lock().replica.log_mut().unwrap().follow_log_start(start);
+    assert!(partition.move_in(&relocation, copy, &to).unwrap().is_none());
+    disk.power_off();
+    disk.power_on(seed);
+    let dir = dirs::simulated(&disk);
+    let opened = Partition::open(&dir, 0, &"t".into(), TOPIC, 0, config, 86_400_000, 0, &brokers(1));
+    let figures = opened.unwrap().figures().unwrap();
+    (figures.log_start, figures.log_end)
+}
+
+#[test]
+fn what_has_moved_outlives_a_power_cut() {
+    for seed in 0..8 {
+        assert_eq!(moved_before_a_power_cut([0, 2, 4, 6], 0, seed), (0, 8), "seed {seed}");
+    }
+}
+
+#[test]
+fn gaps_of_a_log_that_was_once_compacted_are_no_lost_records_after_its_move() {
+    assert_eq!(moved_before_a_power_cut([0, 10, 20, 30], 0, 0), (0, 32));
+}
+
+#[test]
+fn deleted_records_do_not_come_back_with_a_move() {
+    assert_eq!(moved_before_a_power_cut([0, 2, 4, 6], 3, 0), (3, 8));
+}
+
+#[test]
+fn a_partition_is_not_compacted_while_it_moves() {
+    let (_from, partitions) = led(1);
+    let partition = &partitions[0];
+    configure(partition, |config| config.cleanup.compact = true);
+    partition.state.lock().replica.log_mut().unwrap().roll(1).unwrap();
+    let mut tools = Compactor::new(1 << 16, 0.9, 4096);
+    let mut begins_to_move = |_| {
+        begin(partition);
+        true
+    };
+    assert!(
+        partition.compact(&mut tools, &mut begins_to_move, &|_| ()).unwrap().is_none(),
+        "it is broken off"
+    );
+    assert!(partition.relocation().is_some());
+    assert!(!partition.is_compacted() && partition.backlog(2).unwrap().is_none());
+    assert!(partition.stay_in(0));
+    assert!(partition.is_compacted() && partition.backlog(2).unwrap().is_some());
+    assert!(partition.compact(&mut tools, &mut |_| true, &|_| ()).unwrap().is_some());
+}
+
+#[test]
+fn a_copy_from_before_goes_on_unless_its_log_is_compacted() {
+    let (_from, partitions) = led(1);
+    let (_path, to) = elsewhere();
+    let (partition, relocation) = (&partitions[0], begin(&partitions[0]));
+    let mut copy = new_copy(partition, &relocation, &to);
+    catch_up(partition, &relocation, &mut copy);
+    for (compact, end) in [(false, 1), (true, 0)] {
+        to.close_copy(&relocation.name, copy).unwrap();
+        configure(partition, |config| config.cleanup.compact = compact);
+        copy = partition.open_copy(&relocation, &to).unwrap().unwrap();
+        assert_eq!((copy.log_end(), copy.topic_id()), (end, Some(TOPIC)));
+    }
+}
+
+#[test]
+fn a_directory_with_a_copy_that_nobody_has_checked_is_not_clean() {
+    let (_from, partitions) = led(1);
+    let (disk, to) = simulated();
+    let relocation = begin(&partitions[0]);
+    drop(new_copy(&partitions[0], &relocation, &to));
+    assert!(!to.may_be_marked_clean(), "it was not closed");
+    let after_crash = dirs::simulated(&disk);
+    assert!(!after_crash.may_be_marked_clean(), "it waits for its turn");
+    let copy = partitions[0].open_copy(&relocation, &after_crash).unwrap().unwrap();
+    after_crash.close_copy(&relocation.name, copy).unwrap();
+    assert!(after_crash.may_be_marked_clean());
 }

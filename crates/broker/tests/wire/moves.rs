@@ -1,0 +1,262 @@
+//! Replicas that move between the two directories of a node: restarts at every stage, moves that are taken back or fail.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use ottla_log::MetaProperties;
+use ottla_log::fs::RealDisk;
+use ottla_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DeleteTopicsRequest, DescribeLogDirsRequest};
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use crate::fetch::{fetch, part, read};
+use crate::support::{CLUSTER, PATIENCE, Server, batch};
+
+/// The first move copies its records and then holds the only thread.
+const STUCK: &str = "replica.alter.log.dirs.io.max.bytes.per.second=1";
+
+/// The directories of a node, which outlive it.
+struct Disks {
+    dirs: [PathBuf; 2],
+    /// Where the test keeps things.
+    temp: TempDir,
+    /// Has formatted the first one.
+    _first: Server,
+}
+
+impl Disks {
+    fn new() -> Disks {
+        let (first, temp) = (Server::start(), tempfile::tempdir().unwrap());
+        first.node.stop();
+        let second = temp.path().join("second");
+        fs::create_dir(&second).unwrap();
+        MetaProperties::new(CLUSTER, 1, Uuid::new_v4()).write(&RealDisk, &second).unwrap();
+        Disks { dirs: [first.path().to_owned(), second], temp, _first: first }
+    }
+
+    fn start(&self, extra: &str) -> Server {
+        let [first, second] = self.dirs.each_ref().map(|dir| dir.display());
+        Server::with(&format!("log.dirs={first},{second}\nnum.replica.alter.log.dirs.threads=1\n{extra}"))
+    }
+
+    /// The next start takes the last stop for a crash.
+    fn crashed(&self) {
+        self.dirs.iter().for_each(|dir| fs::remove_file(dir.join(".kafka_cleanshutdown")).unwrap());
+    }
+
+    fn log(&self, dir: usize, index: i32) -> PathBuf {
+        self.dirs[dir].join(format!("t-{index}"))
+    }
+
+    fn lies_in(&self, dir: usize, index: i32) -> bool {
+        self.log(dir, index).exists() && !self.log(1 - dir, index).exists()
+    }
+
+    /// A name for a copy of partition 0 in the second directory.
+    fn future(&self) -> PathBuf {
+        self.dirs[1].join(format!("t-0.{}-future", Uuid::new_v4().simple()))
+    }
+
+    /// What lies in both under a name that ends so.
+    fn named(&self, suffix: &str) -> Vec<PathBuf> {
+        let all = self.dirs.iter().flat_map(|dir| fs::read_dir(dir).unwrap());
+        all.map(|entry| entry.unwrap().path())
+            .filter(|path| path.to_string_lossy().ends_with(suffix))
+            .collect()
+    }
+
+    fn send(&self, server: &Server, index: i32, to: usize) {
+        let topics = vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![index] }];
+        let dirs = vec![AlterReplicaLogDir { path: self.dirs[to].display().to_string(), topics }];
+        let answer = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
+        assert_eq!(answer.results[0].partitions[0].error_code, 0);
+    }
+
+    /// A node with partitions that have a record each; and where they lie.
+    fn with_topic(&self, extra: &str, count: i32) -> (Server, Vec<usize>) {
+        let server = self.start(extra);
+        server.topic("t", count, &[]);
+        let homes = (0..count).map(|index| {
+            server.client().append("t", index, batch(&["one"]));
+            usize::from(self.lies_in(1, index))
+        });
+        let homes = homes.collect();
+        (server, homes)
+    }
+
+    /// Partition 0 has moved to the second directory, the controller knows it, and the node has stopped. The log has the records
+    /// `one` and `two`; returns what it was before the second.
+    fn moved(&self) -> PathBuf {
+        let (server, homes) = self.with_topic("", 1);
+        assert_eq!(homes, [0]);
+        self.send(&server, 0, 1);
+        until("it has moved", || self.lies_in(1, 0));
+        let shorter = self.temp.path().join("shorter");
+        copy_dir(&self.log(1, 0), &shorter);
+        server.client().append("t", 0, batch(&["two"]));
+        shorter
+    }
+}
+
+fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for file in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), to.join(file.file_name())).unwrap();
+    }
+}
+
+fn until(what: &str, is_so: impl Fn() -> bool) {
+    let started = Instant::now();
+    while !is_so() {
+        assert!(started.elapsed() < 3 * PATIENCE, "{what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn values(server: &Server, index: i32) -> Vec<String> {
+    let ask = || server.client().ask(12, &fetch(&[part("t", index, 0)])).responses[0].partitions[0].clone();
+    until("it is led", || ask().error_code == 0);
+    read(&ask())
+}
+
+/// The bytes of each copy that the node tells of.
+fn copies(server: &Server) -> Vec<i64> {
+    let answer = server.client().ask(4, &DescribeLogDirsRequest { topics: None });
+    let all = answer.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
+    all.filter(|partition| partition.is_future_key).map(|partition| partition.partition_size).collect()
+}
+
+fn until_copied(server: &Server) {
+    until("a copy has records", || copies(server).iter().any(|bytes| *bytes > 0));
+}
+
+fn delete_topic(server: &Server) {
+    let request =
+        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 10_000, ..Default::default() };
+    assert_eq!(server.client().ask(5, &request).responses[0].error_code, 0);
+}
+
+#[test]
+fn moves_that_wait_for_a_thread_go_on_after_a_restart() {
+    let disks = Disks::new();
+    let (server, homes) = disks.with_topic(STUCK, 5);
+    (0..).zip(&homes).for_each(|(index, home)| disks.send(&server, index, 1 - home));
+    assert_eq!(disks.named("-future").len(), 5);
+    drop(server);
+    assert!((0..).zip(&homes).all(|(index, home)| disks.lies_in(*home, index)));
+    let server = disks.start("");
+    for (index, home) in (0..).zip(&homes) {
+        until("it has moved", || disks.lies_in(1 - home, index));
+        assert_eq!(values(&server, index), ["one"]);
+    }
+}
+
+#[test]
+fn a_move_that_is_taken_back_or_whose_topic_is_deleted_leaves_nothing() {
+    let disks = Disks::new();
+    let (server, homes) = disks.with_topic(STUCK, 3);
+    (0..).zip(&homes).for_each(|(index, home)| disks.send(&server, index, 1 - home));
+    until_copied(&server);
+    disks.send(&server, 1, homes[1]);
+    assert_eq!(disks.named("-future").len(), 2, "the one that waited is gone at once");
+    disks.send(&server, 0, homes[0]);
+    until("the one that ran is gone", || disks.named("-future").len() == 1);
+    assert!((0..).zip(&homes).all(|(index, home)| disks.lies_in(*home, index)));
+    assert_eq!(values(&server, 0), ["one"]);
+    disks.send(&server, 0, 1 - homes[0]);
+    delete_topic(&server);
+    until("all are gone", || disks.named("-future").is_empty());
+}
+
+#[test]
+fn a_move_that_fails_leaves_nothing() {
+    let disks = Disks::new();
+    let (server, homes) = disks.with_topic("", 1);
+    let file = disks.log(homes[0], 0).join("00000000000000000000.log");
+    let mut bytes = fs::read(&file).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&file, bytes).unwrap();
+    disks.send(&server, 0, 1 - homes[0]);
+    until("it is given up", || copies(&server).is_empty());
+    until("its copy is gone", || disks.named("-future").is_empty() && disks.named("-delete").is_empty());
+    assert!(disks.lies_in(homes[0], 0));
+    assert_eq!(server.client().append("t", 0, batch(&["two"])), 1);
+}
+
+#[test]
+fn the_copy_of_an_earlier_topic_of_that_name_is_removed() {
+    let disks = Disks::new();
+    let (server, _) = disks.with_topic(STUCK, 1);
+    disks.send(&server, 0, 1);
+    until_copied(&server);
+    let earlier = disks.temp.path().join("earlier");
+    copy_dir(&disks.named("-future")[0], &earlier);
+    delete_topic(&server);
+    server.topic("t", 1, &[]);
+    server.client().append("t", 0, batch(&["new"]));
+    drop(server);
+    assert!(disks.lies_in(0, 0) && disks.named("-future").is_empty());
+    copy_dir(&earlier, &disks.future());
+    disks.crashed();
+    let server = disks.start("");
+    until("the copy is gone", || disks.named("-future").is_empty());
+    assert_eq!(values(&server, 0), ["new"]);
+    assert!(disks.lies_in(0, 0));
+}
+
+#[test]
+fn a_crash_after_the_controller_has_accepted_loses_nothing_that_the_copy_lacks() {
+    let disks = Disks::new();
+    let shorter = disks.moved();
+    copy_dir(&disks.log(1, 0), &disks.log(0, 0));
+    fs::remove_dir_all(disks.log(1, 0)).unwrap();
+    // One of them is of a move that was taken back just before.
+    copy_dir(&shorter, &disks.future());
+    copy_dir(&shorter, &disks.future());
+    disks.crashed();
+    let server = disks.start("");
+    until("it has moved, and no copy is left", || disks.lies_in(1, 0) && disks.named("-future").is_empty());
+    assert_eq!(values(&server, 0), ["one", "two"]);
+}
+
+#[test]
+fn an_accepted_copy_is_the_partition_where_its_log_is_gone() {
+    let disks = Disks::new();
+    disks.moved();
+    fs::rename(disks.log(1, 0), disks.future()).unwrap();
+    disks.crashed();
+    let server = disks.start("");
+    assert_eq!(values(&server, 0), ["one", "two"]);
+    assert!(disks.lies_in(1, 0) && disks.named("-future").is_empty());
+}
+
+#[test]
+fn after_a_crash_between_the_two_renames_the_metadata_say_which_log_counts() {
+    let disks = Disks::new();
+    let shorter = disks.moved();
+    copy_dir(&shorter, &disks.log(0, 0));
+    disks.crashed();
+    let server = disks.start("");
+    assert_eq!(values(&server, 0), ["one", "two"]);
+    assert!(disks.lies_in(1, 0));
+    assert_eq!(disks.named("-stray").len(), 1);
+}
+
+#[test]
+fn a_directory_that_was_replaced_gets_what_is_missing() {
+    let disks = Disks::new();
+    let (server, homes) = disks.with_topic("", 2);
+    assert_eq!(homes, [0, 1]);
+    disks.send(&server, 0, 1);
+    disks.send(&server, 1, 0);
+    until("they have changed places", || disks.lies_in(1, 0) && disks.lies_in(0, 1));
+    drop(server);
+    fs::remove_dir_all(&disks.dirs[1]).unwrap();
+    fs::create_dir(&disks.dirs[1]).unwrap();
+    MetaProperties::new(CLUSTER, 1, Uuid::new_v4()).write(&RealDisk, &disks.dirs[1]).unwrap();
+    let server = disks.start("");
+    assert!(disks.lies_in(1, 0) && disks.lies_in(0, 1));
+    assert_eq!(values(&server, 1), ["one"]);
+}
