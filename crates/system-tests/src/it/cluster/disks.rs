@@ -1,6 +1,7 @@
 //! `cluster-disks`: nodes with several disks. What an operator asks of them holds: no new replicas in a cordoned directory, a
 //! replica in the directory that was named, on another broker too; a directory that vanishes takes what lies there and nothing
-//! else, in the middle of a move as well; `ottla rebalance` evens disks out, and goes on where it was interrupted.
+//! else, in the middle of a move as well, and another in its place fills itself; `ottla rebalance` evens disks out, and goes on
+//! where it was interrupted.
 
 use std::fs;
 use std::path::PathBuf;
@@ -36,9 +37,10 @@ pub fn run(tally: &mut Tally, system: System) {
     tally.check("the directory that a partition moves to vanishes: it stays as it was", || {
         vanished(system, true)
     });
-    tally.check("the directory that a partition moves from vanishes: the others go on", || {
-        vanished(system, false)
-    });
+    tally.check(
+        "the directory that a partition moves from vanishes: the others go on; replaced, it fills",
+        || vanished(system, false),
+    );
     if system == System::Ottla {
         tally.check("ottla rebalance: within and between nodes, interrupted, throttled", rebalanced);
     }
@@ -167,7 +169,8 @@ fn named(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// One of the two directories of node 1 is taken away while partition 0 moves from one to the other.
+/// One of the two directories of node 1 is taken away while partition 0 moves from one to the other. It comes back; the one
+/// that the partition came from is then replaced by an empty one.
 fn vanished(system: System, is_target: bool) -> Result<()> {
     let name = if is_target { "cluster-disks-target" } else { "cluster-disks-source" };
     let mut nodes = cluster(system, name, 2)?;
@@ -213,7 +216,38 @@ fn vanished(system: System, is_target: bool) -> Result<()> {
     nodes.start(1)?;
     nodes.ready()?;
     nodes.whole(TOPIC)?;
+    if !is_target {
+        replaced(&mut nodes, &big)?;
+    }
     nodes.no_panic()
+}
+
+/// The second directory of node 1 is replaced as the operations guide says: the node fetches what was there.
+fn replaced(nodes: &mut Nodes, records: &[u8]) -> Result<()> {
+    nodes.stop(1)?;
+    let (kept, new) = (first(nodes, 1), second(nodes, 1));
+    ensure!(count(&kept, TOPIC) < 4, "some partitions lie in {} alone", new.display());
+    fs::remove_dir_all(&new)?;
+    nodes.format_as(1, CLUSTER, &["-g"])?;
+    nodes.start(1)?;
+    nodes.ready()?;
+    nodes.whole(TOPIC)?;
+    let bytes = |id: i32, partition: i32| -> u64 {
+        let dirs = nodes.node(id).dirs().into_iter().map(|dir| dir.join(format!("{TOPIC}-{partition}")));
+        let files = dirs.flat_map(|dir| fs::read_dir(dir).into_iter().flatten().flatten());
+        let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+        logs.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
+    };
+    until("as much of each partition as the other node has", SOON, || {
+        Ok((0..4).all(|partition| bytes(1, partition) > 0 && bytes(1, partition) == bytes(2, partition)))
+    })?;
+    ensure!(count(&new, TOPIC) > 0, "{} is in use", new.display());
+    for partition in 0..4 {
+        let answer = produce(nodes, TOPIC, partition, records)?;
+        let next = if partition == 0 { 21 } else { 1 };
+        ensure!(answer == (0, next), "partition {partition} goes on, with all its records: {answer:?}");
+    }
+    Ok(())
 }
 
 /// Two nodes with two small disks each; everything lies on the first node, and the large partitions on one disk of it.
