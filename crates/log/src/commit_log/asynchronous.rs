@@ -100,7 +100,7 @@ impl AsyncCommitLog {
     }
 
     fn records(&self, from: Offset, has_no_end: bool) -> AsyncRecords {
-        let records = Arc::new(Mutex::new(self.log.read(from)));
+        let records = Arc::new(Mutex::new(Reading { records: self.log.read(from), untold: None }));
         AsyncRecords { records, threads: self.threads.clone(), has_no_end }
     }
 
@@ -117,21 +117,42 @@ impl AsyncCommitLog {
 /// Records that are read as they are asked for.
 #[derive(Debug)]
 pub struct AsyncRecords {
-    records: Arc<Mutex<Records>>,
+    records: Arc<Mutex<Reading>>,
     threads: Arc<Threads>,
     has_no_end: bool,
 }
 
+/// A reader, and the error that it has met: that is kept for the next call if this one is given up.
+#[derive(Debug)]
+struct Reading {
+    records: Records,
+    untold: Option<CommitLogError>,
+}
+
+impl Reading {
+    fn pop(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
+        self.untold.take().map(Err).or_else(|| self.records.pop())
+    }
+
+    /// Returns whether there is something to pop.
+    fn read_on(&mut self) -> bool {
+        let has_record = self.records.read_on().map_err(|error| self.untold = Some(error));
+        has_record == Ok(true) || self.untold.is_some()
+    }
+}
+
 impl AsyncRecords {
-    /// The next record; `None` at the end. No record is lost if the future is dropped before it is ready.
+    /// The next record; `None` at the end, and after an error. No record is lost if the future is dropped before it is ready.
     pub async fn next(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
         loop {
             // It is held by the thread when a call before this one was given up.
-            if let Some(record) = self.records.try_lock().and_then(|mut records| records.pop()) {
-                return Some(record);
+            match self.records.try_lock().and_then(|mut records| records.pop()) {
+                Some(Err(CommitLogError::Closed)) if self.has_no_end => return None,
+                Some(record) => return Some(record),
+                None => {}
             }
             let records = self.records.clone();
-            match self.threads.run(move || records.lock().read_on()).await {
+            match self.threads.run(move || Ok(records.lock().read_on())).await {
                 Ok(true) => {}
                 Ok(false) => {
                     if !self.has_no_end || !self.has_grown().await {
@@ -147,7 +168,11 @@ impl AsyncRecords {
     /// Waits for more than was read; `false` if there will never be.
     async fn has_grown(&self) -> bool {
         let (shared, next) = {
-            let records = self.records.lock();
+            let reading = self.records.lock();
+            let records = &reading.records;
+            if records.has_failed {
+                return false;
+            }
             (records.shared.clone(), records.next)
         };
         poll_fn(|context| {
@@ -284,6 +309,21 @@ mod tests {
             block_on(log.append("x")).unwrap();
             assert_eq!(block_on(tail.next()).unwrap().unwrap().offset, n);
         }
+    }
+
+    #[test]
+    fn a_tail_tells_its_error_once_and_ends() {
+        let place = tempdir().unwrap();
+        let log = block_on(AsyncCommitLog::open(place.path())).unwrap();
+        (0..9).for_each(|_| _ = block_on(log.append("x")).unwrap());
+        log.blocking().delete_before(5).unwrap();
+        let mut tail = log.tail(0);
+        // The call that meets it is given up before the thread gets to the log.
+        let given_up =
+            |_: &mut _| Ok(pin!(tail.next()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        assert!(log.blocking().shared.with_writer(given_up).unwrap());
+        assert!(matches!(block_on(tail.next()), Some(Err(CommitLogError::Storage(_)))));
+        assert!(block_on(tail.next()).is_none());
     }
 
     #[test]

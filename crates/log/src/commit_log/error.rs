@@ -47,6 +47,13 @@ pub enum CommitLogError {
     Closed,
 }
 
+impl CommitLogError {
+    /// Whether the disk has no room. That passes: [`CommitLog::delete_before`](crate::CommitLog::delete_before) makes some.
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, CommitLogError::Storage(Error::DiskFull { .. }))
+    }
+}
+
 impl From<AppendError> for CommitLogError {
     fn from(error: AppendError) -> CommitLogError {
         match error {

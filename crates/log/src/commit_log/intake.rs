@@ -35,6 +35,14 @@ impl Full {
             Full::Loose(batch) => batch.build_with(compressor),
         }
     }
+
+    /// Its bytes, for a reader.
+    pub(super) fn copy(&self) -> Vec<u8> {
+        match self {
+            Full::Sealed(bytes) => bytes.clone(),
+            Full::Loose(batch) => copy(batch),
+        }
+    }
 }
 
 /// The open batch, and who waits for its records.
@@ -140,6 +148,11 @@ impl Intake {
         }
     }
 
+    /// The bytes of the open batch so far, for a reader.
+    pub(super) fn copy(&self) -> Vec<u8> {
+        copy(&self.batch)
+    }
+
     /// Forgets the last record, which was the only one of its batch.
     pub(super) fn take_back(&mut self, offset: Offset) {
         (self.first, self.end) = (offset, offset);
@@ -156,6 +169,10 @@ impl Intake {
             self.wakers.drain(..).for_each(Waker::wake);
         }
     }
+}
+
+fn copy(batch: &BatchBuilder) -> Vec<u8> {
+    batch.clone().compression(Compression::None, None).build()
 }
 
 fn batch_at(offset: Offset, codec: Compression) -> BatchBuilder {

@@ -2,7 +2,10 @@
 
 #[cfg(any(test, feature = "async"))]
 mod asynchronous;
+mod chunk;
+mod directory;
 mod error;
+mod full_disk;
 mod intake;
 #[cfg(any(test, feature = "async"))]
 mod jobs;
@@ -25,6 +28,7 @@ use ottla_records::ids::{Offset, TimestampMs};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::dir::CheckpointKind;
+use crate::error::Error;
 use crate::log::LoadReport;
 
 #[cfg(any(test, feature = "async"))]
@@ -34,6 +38,7 @@ pub use options::CommitLogOptions;
 pub use records::{CommitLogRecord, Records};
 use shared::Handle;
 pub use tail::Tail;
+use writer::last_segment;
 
 /// An append-only log in a directory of its own. Clones are handles to the same log; the last one closes it.
 ///
@@ -57,10 +62,15 @@ pub struct CommitLog {
     shared: Arc<Handle>,
 }
 
-/// Each record asks for it: this is the quickest way to.
+/// The time of the system's last tick, which is had without a look at the hardware: each record asks for it.
+#[cfg(target_os = "linux")]
+const CLOCK: ClockId = ClockId::RealtimeCoarse;
+#[cfg(not(target_os = "linux"))]
+const CLOCK: ClockId = ClockId::Realtime;
+
 #[inline]
 fn now_ms() -> TimestampMs {
-    let now = clock_gettime(ClockId::Realtime);
+    let now = clock_gettime(CLOCK);
     now.tv_sec * 1000 + now.tv_nsec / 1_000_000
 }
 
@@ -74,11 +84,16 @@ impl CommitLog {
     ///
     /// Readers see it at once. It is durable after the next [`CommitLog::flush`]; until then it may be in this process
     /// alone ([`CommitLogOptions::buffer_bytes`]).
+    ///
+    /// The time is that of the system's last tick, 1 to 10 ms behind `SystemTime::now`. [`CommitLog::append_record`] takes an
+    /// exact one.
+    #[inline]
     pub fn append(&self, value: impl AsRef<[u8]>) -> Result<Offset, CommitLogError> {
         self.append_record(&NewRecord::new(now_ms(), None, Some(value.as_ref())))
     }
 
     /// Appends a record with key, time and headers of its own.
+    #[inline]
     pub fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
         let mut intake = self.shared.intake.lock();
         let offset = self.shared.append(&mut intake, record, false)?;
@@ -87,14 +102,16 @@ impl CommitLog {
     }
 
     /// Appends many records, nothing of anybody else's between them. Returns their offsets; an error names the first
-    /// one that was not taken, those before it are in the log.
+    /// one that was not taken, those before it are in the log. The iterator is run to its end before the first is taken.
     pub fn append_all<'a>(
         &self,
         records: impl IntoIterator<Item = NewRecord<'a>>,
     ) -> Result<Range<Offset>, CommitLogError> {
+        // It is the caller's code: it may be slow, or use the log.
+        let records: Vec<NewRecord<'a>> = records.into_iter().collect();
         let (mut intake, mut first) = (self.shared.intake.lock(), None);
-        let appended = records.into_iter().try_for_each(|record| {
-            let offset = self.shared.append(&mut intake, &record, first.is_some())?;
+        let appended = records.iter().try_for_each(|record| {
+            let offset = self.shared.append(&mut intake, record, first.is_some())?;
             first.get_or_insert(offset);
             Ok(())
         });
@@ -113,7 +130,7 @@ impl CommitLog {
         let flushed = self.shared.dir.flusher().flush(work)?;
         let noted = self.shared.with_writer(|writer| {
             writer.log.flushed(&flushed, now_ms());
-            let segment = writer.log.segments().last().map_or(0, |(base, _)| base);
+            let segment = last_segment(&writer.log);
             // After a crash all from here on is read again: once a segment is near enough.
             if writer.checkpointed < segment {
                 self.shared.checkpoint(CheckpointKind::RecoveryPoint, writer.log.recovery_point())?;
@@ -122,8 +139,8 @@ impl CommitLog {
             Ok(())
         });
         match noted {
-            // It was closed meanwhile, which flushes too.
-            Ok(()) | Err(CommitLogError::Closed) => Ok(end),
+            // It was closed meanwhile, or the checkpoint waits for room: the records are durable.
+            Ok(()) | Err(CommitLogError::Closed | CommitLogError::Storage(Error::DiskFull { .. })) => Ok(end),
             Err(error) => Err(error),
         }
     }
@@ -136,12 +153,23 @@ impl CommitLog {
 
     /// The records from the first one on that is of this time or later, in milliseconds since 1970.
     pub fn read_since(&self, timestamp_ms: TimestampMs) -> Result<Records, CommitLogError> {
-        let from = self.shared.with_writer(|writer| {
-            self.shared.write_all(writer)?;
+        let (found, written) = self.shared.with_writer(|writer| {
+            self.shared.write_if_room(writer)?;
             let found = writer.log.offset_for_timestamp(timestamp_ms, &mut Decompressor::new())?;
-            Ok(found.map_or(writer.log.log_end(), |found| found.offset))
+            Ok((found, writer.log.log_end()))
         })?;
-        Ok(self.read(from))
+        if let Some(found) = found {
+            return Ok(self.read(found.offset));
+        }
+        // It may be among those that wait for room.
+        let end = self.end()?;
+        for record in self.read(written).take((end - written) as usize) {
+            let record = record?;
+            if record.timestamp_ms >= timestamp_ms {
+                return Ok(self.read(record.offset));
+            }
+        }
+        Ok(self.read(end))
     }
 
     /// The records from this offset on, and then those to come.
@@ -161,24 +189,21 @@ impl CommitLog {
     }
 
     /// Deletes what the limits of [`CommitLogOptions`] do not keep, in whole segments. It happens by itself whenever a
-    /// segment is complete; this is for a log that nobody writes to. Returns how many went.
+    /// segment is complete or the disk is full; this is for a log that nobody writes to. Returns how many went.
     pub fn retain(&self) -> Result<usize, CommitLogError> {
         self.shared.with_writer(|writer| {
-            self.shared.write_all(writer)?;
-            writer.retain()
+            // First what makes room, then what may need it.
+            let deleted = writer.retain()?;
+            self.shared.write_if_room(writer)?;
+            Ok(deleted + writer.retain()?)
         })
     }
 
     /// Takes the records before this offset out of the log, durably; their files go when whole segments are free.
+    ///
+    /// On a full disk they go first. An error means that it is not durable yet: call it again.
     pub fn delete_before(&self, offset: Offset) -> Result<(), CommitLogError> {
-        self.shared.with_writer(|writer| {
-            self.shared.write_all(writer)?;
-            if writer.log.delete_records_before(offset)? {
-                self.shared.checkpoint(CheckpointKind::LogStart, offset)?;
-                writer.retain()?;
-            }
-            Ok(())
-        })
+        self.shared.with_writer(|writer| self.shared.delete_before(writer, offset))
     }
 
     /// What opening the log has found and mended.
@@ -188,6 +213,8 @@ impl CommitLog {
 
     /// Makes everything durable and ends the log, for all handles. Dropping the last one does the same, and cannot say
     /// whether it has worked.
+    ///
+    /// If the disk has no room for the last records, those before are made durable, and the log stays open for other handles.
     pub fn close(self) -> Result<(), CommitLogError> {
         self.shared.close()
     }

@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use ottla_records::Compression;
 
+use super::directory::{NAME, partition_in, prepare};
 use super::shared::{Handle, Shared};
 use super::writer::Writer;
 use super::{CommitLog, CommitLogError, now_ms};
 use crate::config::LogConfig;
-use crate::dir::{CheckpointKind, DirError, DirKind, DirOptions, LogDir, PartitionDir};
+use crate::dir::{CheckpointKind, DirOptions, LogDir, PartitionDir};
 use crate::log::{LoadReport, Log, OpenOptions};
-
-/// What the log is called in its directory, unless there is one already.
-const NAME: &str = "log";
 
 /// Settings of a [`CommitLog`].
 #[derive(Debug, Clone)]
@@ -75,15 +73,14 @@ impl CommitLogOptions {
         self
     }
 
-    /// Opens the log in this directory, which is made if it is not there. After a crash its end is checked, and cut off
-    /// at the first batch that is not whole.
+    /// Opens the log in this directory, which is made if it is not there; one with other files and no log is refused. After
+    /// a crash its end is checked, and cut off at the first batch that is not whole.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
         if !self.compression.is_built_in() {
             return Err(CommitLogError::CodecLeftOut { codec: self.compression });
         }
         let path = path.as_ref();
-        let made = std::fs::create_dir_all(path);
-        made.map_err(|source| DirError::Io { path: path.to_owned(), source })?;
+        prepare(path)?;
         self.open_in(LogDir::open(path, DirOptions::default())?)
     }
 
@@ -113,19 +110,5 @@ impl CommitLogOptions {
         let collect = (buffer_bytes, self.compression);
         let shared = Shared::new(dir, partition, report, Writer::new(log), collect);
         Ok(CommitLog { shared: Arc::new(Handle(Arc::new(shared))) })
-    }
-}
-
-/// The log that is there; an error if the directory is somebody else's.
-fn partition_in(dir: &LogDir) -> Result<Option<PartitionDir>, CommitLogError> {
-    let not_its_own = |what: String| CommitLogError::NotItsOwn { path: dir.path().to_owned(), what };
-    if !matches!(dir.meta_properties(), Ok(None)) {
-        return Err(not_its_own("the data of a Kafka node (meta.properties)".to_owned()));
-    }
-    let mut logs = dir.partitions()?;
-    logs.retain(|partition| partition.kind == DirKind::Current);
-    match logs.len() {
-        0 | 1 => Ok(logs.pop()),
-        count => Err(not_its_own(format!("{count} logs"))),
     }
 }

@@ -62,6 +62,10 @@ impl Queue {
         self.full.pop_front()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Full> {
+        self.full.iter()
+    }
+
     /// A buffer for the next batch.
     pub(super) fn buffer(&mut self) -> Vec<u8> {
         self.spare.pop().unwrap_or_default()

@@ -8,12 +8,9 @@ use ottla_records::ids::{Offset, TimestampMs};
 use ottla_records::{Batch, Compression, Decompressor, HEADER_SIZE, Record, RecordCursor};
 
 use super::CommitLogError;
-use super::shared::{Handle, Shared};
-use crate::error::Error;
-use crate::log::ReadUpTo;
+use super::chunk::Chunk;
+use super::shared::Handle;
 
-/// Bytes that are read at once: a processor's cache has room for them while they are checked and handed out.
-const CHUNK_BYTES: usize = 256 << 10;
 /// The most that a batch may become when it is decompressed: more than a writer collects.
 const MOST_BYTES: usize = 1 << 30;
 
@@ -81,11 +78,11 @@ pub struct Records {
     pub(super) shared: Arc<Handle>,
     /// Behind the last batch that was opened; the record that was asked for, before there was one.
     pub(super) next: Offset,
-    /// What was read last, in its first `filled` bytes. Nobody else has it once its records are dropped; then it is
-    /// read into again.
-    chunk: Arc<Vec<u8>>,
-    filled: usize,
-    /// Where the next batch begins in it.
+    /// The offset that the next batch has to begin with, where that is known.
+    expected: Option<Offset>,
+    /// What was read last, and where in it the open batch and the next one begin.
+    chunk: Chunk,
+    opened: usize,
     position: usize,
     /// The records to come of the open batch, and where they lie: in the chunk, or `unpacked` if it is compressed.
     cursor: RecordCursor,
@@ -93,7 +90,7 @@ pub struct Records {
     is_unpacked: bool,
     unpacked: Arc<Vec<u8>>,
     decompressor: Decompressor,
-    has_failed: bool,
+    pub(super) has_failed: bool,
 }
 
 impl Records {
@@ -101,8 +98,9 @@ impl Records {
         Records {
             shared,
             next: from,
-            chunk: Arc::default(),
-            filled: 0,
+            expected: None,
+            chunk: Chunk::default(),
+            opened: 0,
             position: 0,
             cursor: RecordCursor::default(),
             body: 0..0,
@@ -141,12 +139,12 @@ impl Records {
         if self.cursor.left() == 0 {
             return None;
         }
-        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk };
+        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk.bytes };
         match self.cursor.next(&bytes[self.body.clone()])? {
             Ok(record) => Some(Ok(record)),
             Err(error) => {
-                self.has_failed = true;
-                Some(Err(corrupt(&self.shared, self.next - 1, &error)))
+                (self.has_failed, self.cursor) = (true, RecordCursor::default());
+                Some(Err(self.chunk.corrupt(&self.shared, self.opened, &error)))
             }
         }
     }
@@ -154,7 +152,7 @@ impl Records {
     /// The same to be kept.
     #[inline]
     pub(super) fn pop(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
-        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk }.clone();
+        let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk.bytes }.clone();
         let record = match self.pop_borrowed()? {
             Ok(record) => record,
             Err(error) => return Some(Err(error)),
@@ -181,9 +179,16 @@ impl Records {
     /// Opens the next batch that has something. Returns whether there was one.
     fn advance(&mut self) -> Result<bool, CommitLogError> {
         loop {
-            match Batch::parse(&self.chunk[self.position..self.filled]) {
+            let at = self.position;
+            let corrupt = |error: &dyn Display| self.chunk.corrupt(&self.shared, at, error);
+            match Batch::parse(&self.chunk.bytes[at..self.chunk.filled]) {
                 Ok(batch) => {
-                    let corrupt = |error: &dyn Display| corrupt(&self.shared, batch.base_offset, error);
+                    if let Some(due) = self.expected.filter(|due| *due != batch.base_offset) {
+                        let found = batch.base_offset;
+                        return Err(corrupt(&format_args!(
+                            "a batch begins with offset {found} where {due} is due"
+                        )));
+                    }
                     batch.verify().map_err(|error| corrupt(&error))?;
                     self.is_unpacked = batch.compression() != Some(Compression::None);
                     let end = self.position + batch.size_in_bytes();
@@ -197,7 +202,7 @@ impl Records {
                             None => self.unpacked = Arc::new(body.to_vec()),
                         }
                     }
-                    let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk };
+                    let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk.bytes };
                     let mut cursor = RecordCursor::new(batch.header());
                     // The first batch may have records in front of the one that was asked for.
                     let mut ahead = cursor.clone();
@@ -208,7 +213,10 @@ impl Records {
                         cursor = ahead.clone();
                     }
                     self.next = self.next.max(batch.next_offset());
-                    self.position = end;
+                    // What was copied from memory may grow before it is written.
+                    let is_followed = self.chunk.is_from_file && !self.shared.may_have_gaps();
+                    self.expected = is_followed.then_some(batch.next_offset());
+                    (self.opened, self.position) = (at, end);
                     self.cursor = cursor;
                     if self.cursor.left() > 0 {
                         return Ok(true);
@@ -216,44 +224,16 @@ impl Records {
                 }
                 // The last batch of a chunk may be cut off.
                 Err(error) if error.is_torn() => {
-                    if !self.refill()? {
+                    self.position = 0;
+                    self.chunk.fill(&self.shared, self.next, self.expected.is_some())?;
+                    if self.chunk.filled == 0 {
                         return Ok(false);
                     }
                 }
-                Err(error) => return Err(corrupt(&self.shared, self.next, &error)),
+                Err(error) => return Err(corrupt(&error)),
             }
         }
     }
-
-    /// Reads on. Returns whether there was anything.
-    fn refill(&mut self) -> Result<bool, CommitLogError> {
-        let next = self.next;
-        let slice = self.shared.with_writer(|writer| {
-            if writer.log.log_end() <= next {
-                self.shared.write_all(writer)?;
-            }
-            Ok(writer.log.read(next, CHUNK_BYTES, true, ReadUpTo::LogEnd)?.slice)
-        })?;
-        (self.position, self.filled) = (0, slice.len());
-        if slice.is_empty() {
-            return Ok(false);
-        }
-        if Arc::get_mut(&mut self.chunk).is_none_or(|chunk| chunk.len() < slice.len()) {
-            self.chunk = Arc::new(vec![0; slice.len().next_power_of_two()]);
-        }
-        let chunk = Arc::get_mut(&mut self.chunk).expect("LOG-31: nobody else has it");
-        let path = || self.shared.dir.partition_path(&self.shared.partition);
-        let read = slice.read_at(0, &mut chunk[..slice.len()]);
-        read.map_err(|source| Error::io("read", &path(), source))?;
-        Ok(true)
-    }
-}
-
-/// That there is something wrong with the batch at this offset.
-#[cold]
-fn corrupt(shared: &Shared, offset: Offset, error: &dyn Display) -> CommitLogError {
-    let path = shared.dir.partition_path(&shared.partition);
-    Error::corrupt(&path, 0, format!("batch with offset {offset}: {error}")).into()
 }
 
 impl Iterator for Records {

@@ -13,6 +13,7 @@ use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::CommitLogError;
+use super::directory::NAME;
 use super::intake::{Intake, most};
 use super::queue::Queue;
 use super::writer::Writer;
@@ -34,7 +35,7 @@ pub(super) struct Shared {
     /// `None` once the log is closed.
     writer: Mutex<Option<Writer>>,
     pub(super) intake: Mutex<Intake>,
-    queue: Mutex<Queue>,
+    pub(super) queue: Mutex<Queue>,
     /// There is something new for a [`Tail`](super::Tail).
     pub(super) grown: Condvar,
     /// Somebody's row of records is through.
@@ -68,6 +69,11 @@ impl Shared {
             full: Condvar::new(),
             room: Condvar::new(),
         }
+    }
+
+    /// A log that was not begun here may have been compacted.
+    pub(super) fn may_have_gaps(&self) -> bool {
+        self.partition.topic != NAME
     }
 
     pub(super) fn with_writer<T>(
@@ -269,19 +275,26 @@ impl Shared {
         self.dir.write_checkpoint(kind, [entry])
     }
 
+    /// Whoever else closes waits for the writer, and is told how it went.
     pub(super) fn close(&self) -> Result<(), CommitLogError> {
         let mut guard = self.writer.lock();
-        let Some(writer) = guard.as_mut() else { return Ok(()) };
+        let Some(writer) = guard.as_mut() else { return Ok(self.dir.check()?) };
         let mut intake = self.intake.lock();
-        // What cannot be written now stays, for another try.
-        self.write_held(writer, &mut intake)?;
+        if let Err(error) = self.write_held(writer, &mut intake) {
+            // What cannot be written now stays, for another try. What is written is made durable: that needs no room.
+            drop(intake);
+            return self.dir.sync_closed_logs().map_err(Into::into).and(Err(error));
+        }
         let end = intake.end();
         let writer = guard.take().expect("LOG-30: it was there a moment ago");
-        drop(guard);
         self.end(intake);
-        writer.log.close()?;
-        self.dir.mark_clean_shutdown(0)?;
-        Ok(self.checkpoint(CheckpointKind::RecoveryPoint, end)?)
+        let closed = writer.log.close().and_then(|()| self.dir.mark_clean_shutdown(0));
+        let closed = match closed.and_then(|()| self.checkpoint(CheckpointKind::RecoveryPoint, end)) {
+            // No record is among what has no room: the next start reads them, and makes it anew.
+            Err(Error::DiskFull { .. }) => self.dir.sync_closed_logs(),
+            closed => closed,
+        };
+        Ok(closed.inspect_err(|error| self.dir.poison(|| error.to_string()))?)
     }
 
     /// Tells everybody that nothing comes any more.

@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use super::{CommitLogError, CommitLogRecord, Records};
 
-/// The records of a log from an offset on, without an end: it waits for the next one until the log is closed.
+/// The records of a log from an offset on, without an end: it waits for the next one until the log is closed. After an
+/// error it ends.
 #[derive(Debug)]
 pub struct Tail {
     records: Records,
@@ -15,7 +16,7 @@ impl Tail {
         Tail { records }
     }
 
-    /// The next record; `None` if there is none within this time, or never will be, because the log is closed.
+    /// The next record; `None` if there is none within this time, or never will be, because the log is closed or there was an error.
     pub fn next_within(&mut self, patience: Duration) -> Result<Option<CommitLogRecord>, CommitLogError> {
         self.next_until(Instant::now().checked_add(patience))
     }
@@ -23,7 +24,7 @@ impl Tail {
     fn next_until(&mut self, deadline: Option<Instant>) -> Result<Option<CommitLogRecord>, CommitLogError> {
         loop {
             match self.records.next().transpose() {
-                Ok(None) => {}
+                Ok(None) if !self.records.has_failed => {}
                 Err(CommitLogError::Closed) => return Ok(None),
                 record => return record,
             }

@@ -1,5 +1,7 @@
 //! What an owner sees: everything appended comes back, whoever reads, however it ended.
 
+mod damage;
+mod full;
 mod trouble;
 
 use std::time::Duration;
@@ -159,6 +161,35 @@ fn what_cannot_be_is_refused_with_its_reason() {
     std::fs::write(node.path().join("meta.properties"), "version=1\nnode.id=1\ncluster.id=x\n").unwrap();
     let error = CommitLog::open(node.path()).unwrap_err().to_string();
     assert!(error.contains("a Kafka node") && error.ends_with("a directory of its own"), "{error}");
+}
+
+#[test]
+fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
+    for (directory, file) in [("", "letter.txt"), ("photos-2024", "photos-2024/sea.jpg")] {
+        let place = tempdir().unwrap();
+        std::fs::create_dir_all(place.path().join(directory)).unwrap();
+        std::fs::write(place.path().join(file), "mine").unwrap();
+        let error = CommitLog::open(place.path()).unwrap_err();
+        assert!(matches!(error, CommitLogError::NotItsOwn { .. }), "{error}");
+        assert_eq!(std::fs::read_dir(place.path()).unwrap().count(), 1);
+    }
+    let volume = tempdir().unwrap();
+    std::fs::create_dir(volume.path().join("lost+found")).unwrap();
+    std::fs::write(volume.path().join(".keep"), "").unwrap();
+    CommitLog::open(volume.path()).unwrap().close().unwrap();
+    std::fs::write(volume.path().join("notes.txt"), "beside a log").unwrap();
+    CommitLog::open(volume.path()).unwrap();
+}
+
+#[test]
+fn what_gives_the_records_of_a_row_may_use_the_log() {
+    let place = tempdir().unwrap();
+    let log = CommitLog::open(place.path()).unwrap();
+    let records = (0..3).map(|_| {
+        assert!(!log.shared.intake.is_locked());
+        NewRecord::new(log.end().unwrap(), None, None)
+    });
+    assert_eq!(log.append_all(records).unwrap(), 0..3);
 }
 
 #[cfg(not(feature = "zstd"))]

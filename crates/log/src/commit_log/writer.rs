@@ -1,10 +1,13 @@
 //! The log's end: batches on their way into the file.
 
+use std::sync::Arc;
+
 use ottla_records::compress::Compressor;
 use ottla_records::ids::Offset;
 
 use super::intake::Full;
 use super::{CommitLogError, now_ms};
+use crate::config::LogConfig;
 use crate::log::Log;
 
 /// The log itself.
@@ -16,11 +19,21 @@ pub(super) struct Writer {
     compressor: Compressor,
     /// The segment that the recovery point on the disk was written in.
     pub(super) checkpointed: Offset,
+    /// The start that is known to be on the disk.
+    pub(super) durable_start: Offset,
+    /// The segment whose first batch retention has last looked at.
+    swept: Offset,
 }
 
 impl Writer {
     pub(super) fn new(log: Log) -> Writer {
-        Writer { log, held: None, compressor: Compressor::new(), checkpointed: 0 }
+        let swept = last_segment(&log);
+        Writer { log, held: None, compressor: Compressor::new(), checkpointed: 0, durable_start: 0, swept }
+    }
+
+    /// The batch that the disk has refused.
+    pub(super) fn refused(&self) -> Option<&[u8]> {
+        self.held.as_deref()
     }
 
     /// Whether the disk has refused the last batch.
@@ -40,19 +53,42 @@ impl Writer {
             assert!(self.held.is_none(), "LOG-32: a batch overtakes one that the disk has refused");
             self.held = Some(batch.seal(&mut self.compressor));
         }
+        match self.append_held() {
+            Err(error) if error.is_disk_full() && self.retain().is_ok_and(|gone| gone > 0) => {
+                self.append_held()?
+            }
+            appended => appended?,
+        }
+        let segment = last_segment(&self.log);
+        if std::mem::replace(&mut self.swept, segment) != segment {
+            // The records are in the log all the same; what could not be deleted goes with the next segment.
+            let _ = self.retain();
+        }
+        Ok(self.held.take().unwrap_or_default())
+    }
+
+    fn append_held(&mut self) -> Result<(), CommitLogError> {
         let bytes = self.held.as_ref().expect("LOG-33: what is not in the log yet waits to be written");
         let first = bytes.first_chunk().map(|first| Offset::from_be_bytes(*first));
         assert_eq!(first, Some(self.log.log_end()), "LOG-34: a batch follows the one before it");
         // It was built here, in epoch 0: nothing else is to be checked.
-        let appended = self.log.append_as_raft_leader(now_ms(), 0, bytes)?;
-        let buffer = self.held.take().unwrap_or_default();
+        self.log.append_as_raft_leader(now_ms(), 0, bytes)?;
         // Nobody else has a copy.
         self.log.set_high_watermark(Offset::MAX);
-        if appended.rolled {
-            // The records are in the log all the same; what could not be deleted goes with the next segment.
-            let _ = self.retain();
+        Ok(())
+    }
+
+    /// Raises the start, and deletes the segments before it: the last one too if nothing is left, which needs no room.
+    pub(super) fn delete_before(&mut self, offset: Offset) -> Result<(), CommitLogError> {
+        self.log.delete_records_before(offset)?;
+        if self.log.log_start() < self.log.log_end() {
+            return self.retain().map(drop);
         }
-        Ok(buffer)
+        let config = self.log.config().clone();
+        self.log.set_config(Arc::new(LogConfig { retention_bytes: 0, ..config.clone() }));
+        let deleted = self.retain();
+        self.log.set_config(Arc::new(config));
+        deleted.map(drop)
     }
 
     /// Deletes what retention does not keep. Returns how many segments.
@@ -62,4 +98,9 @@ impl Writer {
         self.log.dir().remove_doomed(now_ms)?;
         Ok(deleted.segments())
     }
+}
+
+/// Where the segment begins that is written to.
+pub(super) fn last_segment(log: &Log) -> Offset {
+    log.segments().last().map_or(0, |(base, _)| base)
 }

@@ -10,12 +10,12 @@ use crate::fs::{Disk, Fault, SimDisk};
 
 const DIR: &str = "/log";
 
-fn open(disk: &SimDisk, options: &CommitLogOptions) -> Result<CommitLog, CommitLogError> {
+pub(super) fn open(disk: &SimDisk, options: &CommitLogOptions) -> Result<CommitLog, CommitLogError> {
     let disk = Arc::new(disk.clone());
     options.open_in(LogDir::open(Path::new(DIR), DirOptions { disk, ..DirOptions::default() })?)
 }
 
-fn disk() -> SimDisk {
+pub(super) fn disk() -> SimDisk {
     let disk = SimDisk::new();
     disk.create_dir(Path::new(DIR)).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();

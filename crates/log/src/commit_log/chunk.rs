@@ -1,0 +1,156 @@
+//! What a reader takes out of the log at once, and where that lay.
+//!
+//! A batch's checksum leaves out its offset and its length: these are held against what lies around it.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use ottla_records::batch::{BatchHeader, FRAME_SIZE, peek};
+use ottla_records::ids::Offset;
+
+use super::CommitLogError;
+use super::shared::Shared;
+use crate::error::Error;
+use crate::log::{Log, ReadUpTo};
+use crate::slice::Slice;
+
+/// Bytes that are read at once: a processor's cache has room for them while they are checked and handed out.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// Batches, of which the first is whole and the last may be cut off.
+#[derive(Debug, Default)]
+pub(super) struct Chunk {
+    /// They are its first `filled`. Nobody else has it once its records are dropped; then it is read into again.
+    pub(super) bytes: Arc<Vec<u8>>,
+    pub(super) filled: usize,
+    /// Not a copy of what waits for room on the disk.
+    pub(super) is_from_file: bool,
+    /// The segment, and where in its file they begin.
+    segment: Offset,
+    position: u64,
+}
+
+enum Source {
+    /// All from a batch on to the end of its segment.
+    Segment {
+        slice: Slice,
+        base: Offset,
+        end: Offset,
+    },
+    Memory(Vec<u8>),
+    /// The segment ends at this position, and has not had the offset.
+    Missing {
+        base: Offset,
+        position: u64,
+    },
+}
+
+impl Chunk {
+    /// Reads from the batch on that holds `next`; nothing at the log's end. `knows_start` if the reader can tell by itself
+    /// where that batch has to begin.
+    pub(super) fn fill(
+        &mut self,
+        shared: &Shared,
+        next: Offset,
+        knows_start: bool,
+    ) -> Result<(), CommitLogError> {
+        self.filled = 0;
+        let source = shared.with_writer(|writer| {
+            if writer.log.log_end() <= next {
+                shared.write_if_room(writer)?;
+            }
+            let is_waiting = writer.has_refused() && writer.log.log_end() <= next;
+            match is_waiting.then(|| shared.unwritten(writer, next)).flatten() {
+                Some(batch) => Ok(Source::Memory(batch)),
+                None => Ok(locate(&writer.log, next)?),
+            }
+        })?;
+        match source {
+            Source::Memory(batch) => {
+                *self = Chunk { filled: batch.len(), bytes: Arc::new(batch), ..Chunk::default() };
+                Ok(())
+            }
+            Source::Missing { base, position } => {
+                (self.segment, self.position) = (base, position);
+                Err(self.corrupt(shared, 0, &format_args!("no batch holds offset {next}")))
+            }
+            Source::Segment { slice, .. } if slice.is_empty() => Ok(()),
+            Source::Segment { slice, base, end } => {
+                (self.is_from_file, self.segment, self.position) = (true, base, slice.position());
+                let first = self.read_first(shared, &slice)?;
+                let (from, to) = (first.base_offset, first.next_offset());
+                let is_placed = shared.may_have_gaps()
+                    || (from <= next && (knows_start || self.is_between_neighbours(&first, end)));
+                if is_placed && next < to {
+                    return Ok(());
+                }
+                let why = format!("a batch with offsets {from}..{to} is out of place where {next} is due");
+                Err(self.corrupt(shared, 0, &why))
+            }
+        }
+    }
+
+    /// Reads at least the first batch and the frame behind it.
+    fn read_first(&mut self, shared: &Shared, slice: &Slice) -> Result<BatchHeader, CommitLogError> {
+        self.read(shared, slice, CHUNK_BYTES)?;
+        let first = BatchHeader::parse(&self.bytes[..self.filled]);
+        let first = first.map_err(|error| self.corrupt(shared, 0, &error))?;
+        let size = first.size_in_bytes();
+        if size > slice.len() {
+            return Err(self.corrupt(shared, 0, &format_args!("a batch of {size} bytes runs over the end")));
+        }
+        if size + FRAME_SIZE > CHUNK_BYTES {
+            self.read(shared, slice, size + FRAME_SIZE)?;
+        }
+        Ok(first)
+    }
+
+    fn read(&mut self, shared: &Shared, slice: &Slice, most: usize) -> Result<(), Error> {
+        let len = most.min(slice.len());
+        if Arc::get_mut(&mut self.bytes).is_none_or(|bytes| bytes.len() < len) {
+            self.bytes = Arc::new(vec![0; len.next_power_of_two()]);
+        }
+        let bytes = Arc::get_mut(&mut self.bytes).expect("LOG-31: nobody else has it");
+        let read = slice.read_at(0, &mut bytes[..len]);
+        read.map_err(|source| Error::io("read", &self.path(shared), source))?;
+        self.filled = len;
+        Ok(())
+    }
+
+    /// Whether the first batch begins with its segment, or ends where the next batch begins, or with the segment.
+    fn is_between_neighbours(&self, first: &BatchHeader, end: Offset) -> bool {
+        match &self.bytes[first.size_in_bytes()..self.filled] {
+            _ if self.position == 0 => first.base_offset == self.segment,
+            [] => first.next_offset() == end,
+            behind => peek(behind).is_ok_and(|frame| frame.base_offset == first.next_offset()),
+        }
+    }
+
+    fn path(&self, shared: &Shared) -> PathBuf {
+        shared.dir.partition_path(&shared.partition).join(format!("{:020}.log", self.segment))
+    }
+
+    /// That there is something wrong with the batch that begins at this byte of it.
+    #[cold]
+    pub(super) fn corrupt(&self, shared: &Shared, at: usize, why: &dyn Display) -> CommitLogError {
+        Error::corrupt(&self.path(shared), self.position + at as u64, why.to_string()).into()
+    }
+}
+
+/// Where the batch lies that holds this offset.
+fn locate(log: &Log, offset: Offset) -> Result<Source, Error> {
+    let slice = log.read(offset, usize::MAX, true, ReadUpTo::LogEnd)?.slice;
+    if offset == log.log_end() {
+        return Ok(Source::Segment { slice, base: offset, end: offset });
+    }
+    let ends = log.segments().skip(1).map(|(base, _)| base).chain([log.log_end()]);
+    let mut segments = log.segments().zip(ends).skip_while(|(_, end)| *end <= offset).peekable();
+    let (base, size) = segments.peek().map_or((offset, 0), |(segment, _)| *segment);
+    // The log goes on to a later segment by itself.
+    let file_end = slice.position() + slice.len() as u64;
+    Ok(match segments.find(|((_, size), _)| !slice.is_empty() && u64::from(*size) == file_end) {
+        Some(((base, _), end)) => Source::Segment { slice, base, end },
+        None => Source::Missing { base, position: size.into() },
+    })
+}
