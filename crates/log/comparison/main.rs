@@ -1,7 +1,7 @@
 //! `CommitLog`, commitlog, fjall, redb and a plain buffered file, in turn, on the same disk.
 //!
-//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). The median of three rounds is shown. `-- NAME`
-//! leaves the others out.
+//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). A first round warms up; the median of the
+//! next five is shown, each in another order. `-- NAME` leaves the others out.
 
 mod stores;
 
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use stores::{ALL, Done, Kind};
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 /// Records that are made durable at once.
 const BATCH: usize = 100;
 
@@ -24,9 +24,17 @@ fn main() -> Done {
     let mut kinds = ALL.to_vec();
     kinds.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
     let mut rounds = vec![Vec::new(); kinds.len()];
-    for _ in 0..ROUNDS {
-        for (kind, rounds) in kinds.iter().zip(&mut rounds) {
-            rounds.push(measure(kind, time)?);
+    for kind in &kinds {
+        measure(kind, time)?;
+    }
+    for round in 0..ROUNDS {
+        // Whoever comes behind another finds the memory and the disk as that one has left them: every other round goes backwards.
+        let mut order: Vec<usize> = (0..kinds.len()).map(|turn| (turn + round) % kinds.len()).collect();
+        if round % 2 == 1 {
+            order.reverse();
+        }
+        for at in order {
+            rounds[at].push(measure(&kinds[at], time)?);
         }
     }
     println!(
@@ -45,7 +53,6 @@ fn main() -> Done {
     println!(
         "\nottla-log, records that are flushed one by one: {alone:.0} a second from 1 thread, {together:.0} from 16"
     );
-    println!("ottla-log, records of 100 B that get the time of the clock: {:.0} MB/s", timed(time)?);
     Ok(())
 }
 
@@ -69,20 +76,6 @@ fn durable(threads: usize, time: Duration) -> Done<f64> {
     Ok(f64::from(count) / start.elapsed().as_secs_f64())
 }
 
-/// MB/s of `CommitLog::append`, which asks the clock for each record.
-fn timed(time: Duration) -> Done<f64> {
-    let directory = tempfile::tempdir()?;
-    let log = ottla_log::CommitLog::open(directory.path())?;
-    let (start, mut bytes) = (Instant::now(), 0);
-    while start.elapsed() < time {
-        for _ in 0..1_000 {
-            log.append([7; 100])?;
-            bytes += 100;
-        }
-    }
-    Ok(rate(bytes, start))
-}
-
 fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
     let mut figures = Figures::default();
     for (figure, size) in SIZES.into_iter().enumerate() {
@@ -90,10 +83,9 @@ fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
         let mut store = open(directory.path())?;
         let (record, start, mut bytes) = (vec![7; size], Instant::now(), 0);
         while start.elapsed() < time {
-            for _ in 0..100_000 / size {
-                store.append(&record)?;
-                bytes += size;
-            }
+            let count = 100_000 / size;
+            store.append_many(&record, count)?;
+            bytes += count * size;
         }
         store.write()?;
         figures[figure] = rate(bytes, start);
@@ -107,9 +99,7 @@ fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
     let mut store = open(directory.path())?;
     let (start, mut batches) = (Instant::now(), 0);
     while start.elapsed() < time {
-        for _ in 0..BATCH {
-            store.append(&[7; 100])?;
-        }
+        store.append_many(&[7; 100], BATCH)?;
         store.sync()?;
         batches += 1;
     }

@@ -1,7 +1,8 @@
-//! The places: each is given records one by one, in the way that is fastest with it.
+//! The places: each is given records one by one, in the way that is fastest with it; `ottla-log` in its other ways too.
 
 use std::error::Error;
 use std::fs::File;
+use std::hint::black_box;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -15,6 +16,10 @@ pub type Done<T = ()> = Result<T, Box<dyn Error>>;
 /// A place for records.
 pub trait Store {
     fn append(&mut self, record: &[u8]) -> Done;
+    /// The same record so many times. Each store has its own copy of this loop: no call through a table is measured.
+    fn append_many(&mut self, record: &[u8], count: usize) -> Done {
+        (0..count).try_for_each(|_| self.append(black_box(record)))
+    }
     /// Everything is with the operating system.
     fn write(&mut self) -> Done;
     /// Everything is on the disk.
@@ -26,9 +31,11 @@ pub trait Store {
 /// Name, and how it is opened in an empty directory.
 pub type Kind = (&'static str, fn(&Path) -> Done<Box<dyn Store>>);
 
-pub const ALL: [Kind; 5] = [
+pub const ALL: [Kind; 7] = [
     ("plain file", |path| Plain::open(path)),
     ("ottla-log", |path| Ok(Box::new(ottla_log::CommitLog::open(path)?))),
+    ("ottla-log, append and iterator", |path| Ok(Box::new(Plainly(ottla_log::CommitLog::open(path)?)))),
+    ("ottla-log, append_all", |path| Ok(Box::new(InRows(ottla_log::CommitLog::open(path)?)))),
     ("commitlog", |path| Segments::open(path)),
     ("fjall", |path| Fjall::open(path)),
     ("redb", |path| Redb::open(path)),
@@ -75,7 +82,7 @@ impl Store for Plain {
         while file.read_exact(&mut length).is_ok() {
             record.resize(u32::from_le_bytes(length) as usize, 0);
             file.read_exact(&mut record)?;
-            bytes += std::hint::black_box(&record).len();
+            bytes += black_box(&record).len();
         }
         Ok(bytes)
     }
@@ -103,9 +110,61 @@ impl Store for ottla_log::CommitLog {
     fn read(&mut self) -> Done<usize> {
         let (mut records, mut bytes) = (ottla_log::CommitLog::read(self, 0), 0);
         while let Some(record) = records.next_borrowed() {
-            bytes += std::hint::black_box(record?.value.unwrap_or_default()).len();
+            bytes += black_box(record?.value.unwrap_or_default()).len();
         }
         Ok(bytes)
+    }
+}
+
+/// As the first page has it: each record gets the time of the clock, and is read as one that may be kept.
+struct Plainly(ottla_log::CommitLog);
+
+impl Store for Plainly {
+    fn append(&mut self, record: &[u8]) -> Done {
+        self.0.append(record)?;
+        Ok(())
+    }
+
+    fn write(&mut self) -> Done {
+        Store::write(&mut self.0)
+    }
+
+    fn sync(&mut self) -> Done {
+        Store::sync(&mut self.0)
+    }
+
+    fn read(&mut self) -> Done<usize> {
+        let mut bytes = 0;
+        for record in ottla_log::CommitLog::read(&self.0, 0) {
+            bytes += black_box(record?.value().unwrap_or_default()).len();
+        }
+        Ok(bytes)
+    }
+}
+
+/// Records that are there at once are appended at once.
+struct InRows(ottla_log::CommitLog);
+
+impl Store for InRows {
+    fn append(&mut self, record: &[u8]) -> Done {
+        self.append_many(record, 1)
+    }
+
+    fn append_many(&mut self, record: &[u8], count: usize) -> Done {
+        self.0.append_all((0..count).map(|_| NewRecord::new(TIME_MS, None, Some(black_box(record)))))?;
+        Ok(())
+    }
+
+    fn write(&mut self) -> Done {
+        Store::write(&mut self.0)
+    }
+
+    fn sync(&mut self) -> Done {
+        Store::sync(&mut self.0)
+    }
+
+    fn read(&mut self) -> Done<usize> {
+        Store::read(&mut self.0)
     }
 }
 
@@ -153,7 +212,7 @@ impl Store for Segments {
             let read = self.log.read(next, commitlog::ReadLimit::max_bytes(READ))?;
             let before = next;
             for message in read.iter() {
-                bytes += std::hint::black_box(message.payload()).len();
+                bytes += black_box(message.payload()).len();
                 next = message.offset() + 1;
             }
             if next == before {
@@ -197,7 +256,7 @@ impl Store for Fjall {
     fn read(&mut self) -> Done<usize> {
         let mut bytes = 0;
         for record in self.records.iter() {
-            bytes += std::hint::black_box(record.value()?).len();
+            bytes += black_box(record.value()?).len();
         }
         Ok(bytes)
     }
@@ -248,7 +307,7 @@ impl Store for Redb {
     fn read(&mut self) -> Done<usize> {
         let mut bytes = 0;
         for record in self.database.begin_read()?.open_table(RECORDS)?.range::<u64>(..)? {
-            bytes += std::hint::black_box(record?.1.value()).len();
+            bytes += black_box(record?.1.value()).len();
         }
         Ok(bytes)
     }
