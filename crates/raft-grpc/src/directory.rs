@@ -18,6 +18,11 @@ pub(crate) fn open(settings: &Settings) -> Result<Opened, Error> {
     let path = &settings.directory;
     let failed = |error: &dyn std::fmt::Display| Error::Directory(format!("{}: {error}", path.display()));
     make(settings, path).map_err(|error| failed(&error))?;
+    if let Some(name) = foreign_file(settings, path).map_err(|error| failed(&error))? {
+        return Err(failed(&format_args!(
+            "it holds '{name}' and is no member's; give the member an empty directory"
+        )));
+    }
     let options = DirOptions { disk: settings.disk.clone(), ..DirOptions::default() };
     let log_dir = LogDir::open(path, options).map_err(|error| Error::Directory(error.to_string()))?;
     let id = match log_dir.meta_properties().map_err(|error| Error::Directory(error.to_string()))? {
@@ -30,6 +35,21 @@ pub(crate) fn open(settings: &Settings) -> Result<Opened, Error> {
         Some(found) => identity(settings, &found).map_err(|why| failed(&why))?,
     };
     Ok(Opened { log_dir, id })
+}
+
+/// Something that lies in a directory which no member has taken into use.
+fn foreign_file(settings: &Settings, path: &Path) -> std::io::Result<Option<String>> {
+    let entries = settings.disk.list(path)?;
+    let names = entries.iter().map(|entry| entry.name.to_string_lossy().into_owned());
+    if names.clone().any(|name| name == "meta.properties") {
+        return Ok(None);
+    }
+    // The second is left by a first start that was cut short.
+    Ok(names
+        .filter(|name| {
+            !name.starts_with('.') && !["lost+found", "meta.properties.tmp"].contains(&name.as_str())
+        })
+        .min())
 }
 
 fn identity(settings: &Settings, found: &MetaProperties) -> Result<Uuid, String> {

@@ -26,7 +26,7 @@ pub enum Error {
     /// Not applied: there was no leader, or no way to it, for as long as [`crate::Settings::patience`].
     #[error("no leader could be reached: a majority of the members must be up and see each other")]
     NoLeader,
-    /// Perhaps applied: the leader, or the way to it, was lost before the command's fate was known.
+    /// Perhaps applied: the leader, or the way to it, was lost before the fate of the command, or of the removal of a member, was known.
     #[error("the leader was lost before it could say whether the command was applied")]
     Unknown,
     /// The state machine panicked at this command, as it does on every member.

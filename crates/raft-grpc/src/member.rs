@@ -173,15 +173,20 @@ impl Member {
         if self.status().is_some_and(|status| !status.voters.is_empty() && status.voters.get(id).is_none()) {
             return Err(Error::Members(format!("there is no member {id}")));
         }
-        let mut search = self.search();
+        let (mut search, mut may_be_out) = (self.search(), false);
         loop {
-            let removed = match search.next().await? {
-                Leader::Here => self.remove_here(id, force).await,
-                Leader::At(at) => self.peers.remove(&at, id, force).await,
+            let removed = match search.next().await {
+                Ok(Leader::Here) => self.remove_here(id, force).await,
+                Ok(Leader::At(at)) => self.peers.remove(&at, id, force).await,
+                Err(error) => return Err(if may_be_out { Error::Unknown } else { error }),
             };
-            // Another change is under way, or another member leads.
-            if removed != Err(Error::NoLeader) {
-                return removed;
+            match removed {
+                // Another member leads.
+                Err(Error::NoLeader) => {}
+                // Who is out already can be taken out once more.
+                Err(Error::Unknown) => may_be_out = true,
+                Err(_) if may_be_out => return Err(Error::Unknown),
+                removed => return removed,
             }
         }
     }
@@ -202,12 +207,13 @@ impl Member {
         }
         let cluster_id = Some(self.cluster_id.clone());
         let request = Request::RemoveVoter(RemoveVoterRequest { cluster_id, voter });
-        match self.exchange_here(request).await? {
+        match self.exchange_here(request).await.map_err(|_| Error::Unknown)? {
             Response::RemoveVoter(ChangeResponse { error: Fault::None, .. }) => Ok(()),
             Response::RemoveVoter(ChangeResponse { error: Fault::VoterNotFound, message }) => {
                 Err(Error::Members(message.unwrap_or_else(|| format!("there is no member {id}"))))
             }
-            _ => Err(Error::NoLeader),
+            // A change that is in the log, and not committed in time or by this leader, is answered like one that was refused.
+            _ => Err(Error::Unknown),
         }
     }
 

@@ -10,7 +10,7 @@ use ottla_quorum::{Driver, DriverConfig};
 use ottla_raft::VoterSet;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 use uuid::Uuid;
 
 use crate::apply::Feed;
@@ -32,11 +32,18 @@ pub struct Node<M> {
     member: Arc<Member>,
     machine: Arc<RwLock<M>>,
     running: Arc<Running>,
+    /// Room for commands on their way to a leader: each is a task of the threads that carry Raft's messages too.
+    forwards: Arc<Semaphore>,
 }
 
 impl<M> Clone for Node<M> {
     fn clone(&self) -> Node<M> {
-        Node { member: self.member.clone(), machine: self.machine.clone(), running: self.running.clone() }
+        Node {
+            member: self.member.clone(),
+            machine: self.machine.clone(),
+            running: self.running.clone(),
+            forwards: self.forwards.clone(),
+        }
     }
 }
 
@@ -78,9 +85,10 @@ impl<M: StateMachine> Node<M> {
             runtime,
         });
         let quorum = running.quorum.clone();
+        let forwards = Arc::new(Semaphore::new(settings.max_waiting_commands.min(Semaphore::MAX_PERMITS)));
         let opening = Opening::new(settings, members, directory);
         Start { member: member.clone(), opening, feed, quorum }.begin(&running.runtime.handle)?;
-        Ok(Node { member, machine, running })
+        Ok(Node { member, machine, running, forwards })
     }
 
     /// Has a command applied on every member, and returns what [`StateMachine::apply`] said to it. By then it is on the disks
@@ -98,7 +106,12 @@ impl<M: StateMachine> Node<M> {
             }
         }
         let member = self.member.clone();
-        self.on_runtime(async move { member.propose(command).await }).await
+        let room = self.forwards.clone().try_acquire_owned().map_err(|_| Error::Busy)?;
+        self.on_runtime(async move {
+            let _room = room;
+            member.propose(command).await
+        })
+        .await
     }
 
     /// Reads the state. Linearizable: it knows every command that was answered, by any member, before this call.
@@ -128,6 +141,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// [`Error::NoMajority`] if those that answer could commit nothing without it: take the dead ones out first.
     /// [`Error::Members`] if there is no such member, or it is the last one.
+    /// [`Error::Unknown`] if the leader was lost meanwhile, and the member may or may not be out.
     pub async fn remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
         self.on_runtime(async move { member.remove(id, false).await }).await
@@ -137,7 +151,7 @@ impl<M: StateMachine> Node<M> {
     /// enough of the others are back: for those that are sure to come back. If one of them does not, the cluster is lost.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] if the others were not back for as long as [`Settings::patience`]; the member goes when they are, or stays.
+    /// [`Error::Unknown`] if the others were not back for as long as [`Settings::patience`]; the member goes when they are, or stays.
     /// [`Error::Members`] if there is no such member, or it is the last one.
     pub async fn force_remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();

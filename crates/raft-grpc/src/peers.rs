@@ -138,13 +138,7 @@ impl Peers {
         let mut client = StateMachineClient::new(way).max_decoding_message_size(usize::MAX);
         match client.propose(ProposeRequest { command, forwarded: true }).await {
             Ok(answer) => Ok(answer.into_inner().answer),
-            Err(status) if was_refused(&status) => Err(Error::NoLeader),
-            Err(status) => Err(match Error::from_status(&status) {
-                // That one has; another may lead soon.
-                Some(Error::Stopped(_)) => Error::NoLeader,
-                Some(error) => error,
-                None => Error::Unknown,
-            }),
+            Err(status) => Err(failure(&status)),
         }
     }
 
@@ -154,10 +148,7 @@ impl Peers {
         let request = RemoveMemberRequest { id, force, forwarded: true };
         match StateMachineClient::new(way).remove_member(request).await {
             Ok(_) => Ok(()),
-            // Whatever else went wrong: who is out already can be taken out once more.
-            Err(status) => Err(Error::from_status(&status)
-                .filter(|error| matches!(error, Error::Members(_) | Error::NoMajority { .. }))
-                .unwrap_or(Error::NoLeader)),
+            Err(status) => Err(failure(&status)),
         }
     }
 
@@ -168,6 +159,17 @@ impl Peers {
             Some(error) => matches!(error, Error::Stopped(_)),
             None => was_refused(status) || self.network.refuses(at).await,
         }
+    }
+}
+
+/// What became of a change that was handed to the leader: [`Error::NoLeader`] only if it surely was not made.
+fn failure(status: &Status) -> Error {
+    match Error::from_status(status) {
+        // That one has; another may lead soon.
+        Some(Error::Stopped(_)) => Error::NoLeader,
+        Some(error) => error,
+        None if was_refused(status) => Error::NoLeader,
+        None => Error::Unknown,
     }
 }
 

@@ -13,7 +13,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, HealthService};
 
@@ -88,6 +88,19 @@ pub(crate) fn routes(member: &Arc<Member>) -> Routes {
     Routes::default()
         .with(PeerServer::new(ForPeers(member.clone())).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
         .with(StateMachineServer::new(ForPrograms(member.clone())).max_decoding_message_size(largest))
+        .telling_limit(member.max_command_bytes)
+}
+
+/// What tonic answers to a message that it does not even read, in our words. No service here is out of range otherwise.
+fn too_large(status: &Status, limit: usize) -> Option<Error> {
+    if status.code() != Code::OutOfRange {
+        return None;
+    }
+    let message: usize = status.message().split(' ').find_map(|word| word.parse().ok()).unwrap_or(limit + 1);
+    // A tag and a length are in front of the command.
+    let mut sizes = (0..message).rev().take(ENVELOPE_BYTES);
+    let size = sizes.find(|size| 1 + prost::length_delimiter_len(*size) + size == message);
+    Some(Error::TooLarge { size: size.unwrap_or(message), limit })
 }
 
 /// Well is a member that knows a leader, for then it can do what it is asked.
@@ -120,6 +133,22 @@ impl Routes {
     {
         // What tonic generates is always ready.
         self.0.push((S::NAME, Arc::new(move |request| Box::pin(service.clone().call(request)))));
+        self
+    }
+
+    /// The service that was added last answers [`Error::TooLarge`] to a message of any size above its limit.
+    fn telling_limit(mut self, limit: usize) -> Routes {
+        let Some((name, route)) = self.0.pop() else { return self };
+        let telling: Route = Arc::new(move |request| {
+            let answer = route(request);
+            Box::pin(async move {
+                let Ok(answer) = answer.await;
+                let refusal =
+                    Status::from_header_map(answer.headers()).and_then(|status| too_large(&status, limit));
+                Ok::<_, Infallible>(refusal.map_or(answer, |refusal| Status::from(refusal).into_http()))
+            })
+        });
+        self.0.push((name, telling));
         self
     }
 }

@@ -23,7 +23,7 @@ pub struct Settings {
     pub id: i32,
     /// `host:port` where the others and clients reach it, and where it listens unless [`Self::listener`] is there.
     pub address: String,
-    /// Where its log, votes and snapshots are. Made if it is not there; of no use to two members at once.
+    /// Where its log, votes and snapshots are. Made if it is not there, refused if it holds other files; of no use to two members at once.
     pub directory: PathBuf,
     /// The members that the cluster begins with, the same on each of them; see the method of this name.
     pub members: Vec<(i32, String)>,

@@ -88,7 +88,7 @@ async fn a_member_is_taken_out_by_force_and_the_rest_waits_for_the_dead_one() {
     let leader = cluster.leader();
     let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.drop(dead);
-    assert_eq!(cluster.node(leader).force_remove(other).await, Err(Error::NoLeader));
+    assert_eq!(cluster.node(leader).force_remove(other).await, Err(Error::Unknown), "it is in the log");
     cluster.up(dead);
     cluster.node(dead).propose("b").await.expect("it is back");
     cluster.everybody_has(&["a", "b"]).await;
@@ -123,4 +123,24 @@ async fn a_newcomer_begins_with_a_snapshot_and_a_member_leaves() {
     let rest = cluster.up_ids();
     cluster.node(rest[0]).propose("after").await.expect("applied");
     eventually("two members", || rest.iter().all(|id| cluster.node(*id).metrics().members.len() == 2));
+}
+
+/// A piece has 1 MiB.
+#[tokio::test]
+async fn a_large_snapshot_comes_in_pieces() {
+    let mut cluster = Cluster::new(2);
+    let founders = cluster.members[..1].to_vec();
+    let mut first = cluster.settings(1).members(founders.clone());
+    first.snapshot_after_bytes = 3 << 20;
+    cluster.up_with(1, first);
+    let lines: Vec<String> = (0..34).map(|i| format!("{i:04} ").repeat(20_000)).collect();
+    for line in &lines {
+        cluster.node(1).propose(line.clone()).await.expect("applied");
+    }
+    eventually("a snapshot", || cluster.node(1).metrics().snapshot > 0);
+    let settings = cluster.settings(2).members(founders);
+    cluster.up_with(2, settings);
+    assert_eq!(cluster.node(2).read(|journal| journal.0 == lines).await, Ok(true));
+    let metrics = cluster.node(2).metrics();
+    assert!(metrics.log_start > 0 && metrics.commands_applied < 4, "it was given the snapshot: {metrics:?}");
 }

@@ -30,6 +30,18 @@ async fn programs_elsewhere_propose_and_ask() {
 }
 
 #[tokio::test]
+async fn a_command_of_any_size_above_the_limit_is_too_large() {
+    let cluster = Cluster::start(1);
+    let client = Client::new([&cluster.members[0].1]).expect("an address");
+    let limit = 1 << 20;
+    // The last is more than may be on its way at once.
+    for size in [limit + 1, 2 * limit, 10 * limit] {
+        assert_eq!(client.propose(vec![b'x'; size]).await, Err(Error::TooLarge { size, limit }));
+    }
+    assert_eq!(client.propose("a").await.expect("applied"), "1");
+}
+
+#[tokio::test]
 async fn health_and_reflection_are_served() {
     let cluster = Cluster::start(1);
     cluster.node(1).propose("a").await.expect("applied");

@@ -1,10 +1,12 @@
 //! What goes wrong is a typed error; the rest goes on, and nothing that was acknowledged is lost.
 
+use std::io::Write;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ottla_log::fs::SimDisk;
-use ottla_raft_grpc::{Error, Node, Settings};
+use ottla_raft_grpc::{Client, Error, Node, Settings};
 
 use crate::cluster::{Cluster, Journal, eventually};
 
@@ -61,6 +63,20 @@ async fn a_flood_is_refused_and_costs_no_leader() {
         let lines = cluster.node(id).read(|journal| journal.0.len()).await.expect("readable");
         assert_eq!(lines, applied, "every command that was answered, and no other, at {id}");
     }
+}
+
+#[tokio::test]
+async fn commands_on_their_way_to_a_leader_are_bounded_too() {
+    let mut cluster = Cluster::new(2);
+    let mut settings = cluster.settings(1);
+    settings.max_waiting_commands = 2;
+    cluster.up_with(1, settings);
+    let mut proposals = tokio::task::JoinSet::new();
+    for _ in 0..3 {
+        let node = cluster.node(1).clone();
+        proposals.spawn(async move { node.propose("a").await });
+    }
+    assert_eq!(proposals.join_next().await.expect("one of three").expect("no panic"), Err(Error::Busy));
 }
 
 #[tokio::test]
@@ -124,4 +140,63 @@ async fn a_member_of_another_cluster_is_not_taken_in() {
     });
     assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
     cluster.node(2).propose("b").await.expect("the other cluster goes on");
+}
+
+#[tokio::test]
+async fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
+    let mut cluster = Cluster::new(2);
+    for id in [1, 2] {
+        std::fs::create_dir_all(cluster.directory(id).join("lost+found")).expect("made");
+        std::fs::write(cluster.directory(id).join(".keep"), "").expect("written");
+    }
+    std::fs::write(cluster.directory(2).join("letter.txt"), "mine").expect("written");
+    let refused = Node::start(cluster.settings(2), Journal::default()).expect_err("it is somebody else's");
+    assert!(matches!(&refused, Error::Directory(why) if why.contains("holds 'letter.txt'")), "{refused}");
+    assert_eq!(std::fs::read_dir(cluster.directory(2)).expect("listed").count(), 3);
+    cluster.up(1);
+}
+
+/// Something else has the port of a member for a while.
+#[tokio::test]
+async fn a_peer_that_speaks_another_protocol_is_told_of_and_waited_for() {
+    let web = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n".to_vec();
+    for answer in [web, (0..=255).cycle().skip(7).step_by(37).take(4_000).collect()] {
+        let mut cluster = Cluster::new(2);
+        let second = cluster.settings(2);
+        let listener = second.listener.as_ref().expect("its own").try_clone().expect("cloned");
+        listener.set_nonblocking(true).expect("set");
+        let shared = Arc::new((AtomicBool::new(false), AtomicUsize::new(0)));
+        let (is_over, answered) = &*shared;
+        let stranger = std::thread::spawn({
+            let shared = shared.clone();
+            move || {
+                // They stay open: it is the answer that is wrong.
+                let mut connections = Vec::new();
+                while !shared.0.load(Ordering::Relaxed) {
+                    if let Ok((mut connection, _)) = listener.accept() {
+                        let _ = connection.write_all(&answer);
+                        connections.push(connection);
+                        shared.1.fetch_add(1, Ordering::Relaxed);
+                    }
+                    std::thread::sleep(Duration::from_millis(2));
+                }
+            }
+        });
+        let patience = Duration::from_millis(100);
+        let mut first = cluster.settings(1);
+        first.patience = patience;
+        cluster.up_with(1, first);
+        eventually("the trouble is told, and it is tried again", || {
+            answered.load(Ordering::Relaxed) > 1
+                && cluster.node(1).metrics().troubles.contains_key(&second.address)
+        });
+        assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
+        let client = Client::new([&second.address]).expect("an address").patience(patience);
+        assert_eq!(client.query("last").await, Err(Error::Unknown));
+
+        is_over.store(true, Ordering::Relaxed);
+        stranger.join().expect("no panic");
+        cluster.up_with(2, second);
+        assert_eq!(cluster.node(2).read(|journal| journal.0.len()).await, Ok(0), "the cluster begins");
+    }
 }
