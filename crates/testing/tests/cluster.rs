@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use ottla_client::{Consumer, Polled, Producer, Properties, ToSend};
+use ottla_local_cluster::{View, view};
 use ottla_testing::{Cluster, Error};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -45,6 +46,25 @@ async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec
         }
     }
     Ok((consumer, values))
+}
+
+/// What a node says of the cluster, if it answers.
+fn seen_by(cluster: &Cluster, id: i32) -> Option<View> {
+    let servers = cluster.bootstrap_servers();
+    let (_, port) = servers.split(',').nth(id as usize - 1)?.rsplit_once(':')?;
+    view(port.parse().ok()?, LIMIT).ok()
+}
+
+/// Waits until what a node says of the cluster has what is looked for.
+fn until<T>(cluster: &Cluster, id: i32, what: &str, look: impl Fn(&View) -> Option<T>) -> Result<T> {
+    let begun = Instant::now();
+    while begun.elapsed() < LIMIT {
+        if let Some(found) = seen_by(cluster, id).as_ref().and_then(&look) {
+            return Ok(found);
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Err(format!("never: {what}; node {id} says {:?}", seen_by(cluster, id)).into())
 }
 
 #[test]
@@ -135,9 +155,13 @@ fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
     let cluster = Cluster::builder().nodes(3).property("ottla.disk.hold.bytes", 0).start()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
-    cluster.fill_disk(2)?;
+    let leader =
+        |view: &View| view.partition(TOPIC, 0).map(|partition| partition.leader).filter(|id| *id > 0);
+    let full = until(&cluster, 1, "a leader", leader)?;
+    cluster.fill_disk(full)?;
+    until(&cluster, 1, "it hands over", |view| leader(view).filter(|id| *id != full))?;
     run(send(&servers, "two"))?;
-    cluster.free_disk(2)?;
+    cluster.free_disk(full)?;
     let (_, values) = run(read(&servers, "readers", 2))?;
     assert_eq!(values, ["one", "two"]);
     Ok(())
@@ -204,8 +228,13 @@ fn a_node_that_is_cut_off_is_missed_and_comes_back() -> Result<()> {
     run(send(&servers, "one"))?;
     for id in [1, 2] {
         cluster.cut(id)?;
+        until(&cluster, 3, "it is missed", |view| (!view.brokers.contains(&id)).then_some(()))?;
+        assert_eq!(seen_by(&cluster, id), None, "no client reaches it");
         run(send(&servers, "more"))?;
         cluster.heal(id)?;
+        for asked in [3, id] {
+            until(&cluster, asked, "it is back", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
+        }
     }
     let (_, values) = run(read(&servers, "readers", 3))?;
     assert_eq!(values, ["one", "more", "more"]);
