@@ -1,5 +1,5 @@
-//! The crates as a registry and a git server give them away: outside this checkout the examples are built and run, and so are the programs
-//! of the READMEs that end by themselves, twice.
+//! The crates as a registry and a git server give them away: outside this checkout each library is checked on its own, the examples
+//! are built and run, and so are the programs of the READMEs that need nothing but an empty directory, twice.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,21 +12,25 @@ use ottla_system_tests::tally::Tally;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
-/// Crates whose README begins with such a program.
-const FRONT_PAGES: [&str; 3] = ["log", "quorum", "raft-grpc"];
-/// What those programs use.
+/// What serves this project alone is neither given away nor documented for others.
+const OWN: [&str; 3] = ["ottla-sim", "ottla-system-tests", "xtask"];
+/// Crates whose READMEs' programs are only built: they want a configuration, a cluster, the program or input, or never end.
+const ONLY_BUILT: [&str; 5] = ["broker", "client", "local-cluster", "ops", "record-tools"];
+/// Crates that are taken from a git URL too: the files are the same, so a few will do.
+const FROM_GIT: [&str; 5] = ["log", "quorum", "raft", "raft-grpc", "records"];
+/// Crates that need no C compiler.
+const PURE_RUST: [&str; 3] = ["raft", "replication", "metadata"];
+/// What the programs use beside our crates.
 const FRONT_PAGES_USE: &str = r#"
+anyhow.workspace = true
 bytes.workspace = true
-ottla-log.workspace = true
-ottla-quorum.workspace = true
-ottla-raft.workspace = true
-ottla-raft-grpc.workspace = true
+tempfile.workspace = true
 tokio = { workspace = true, features = ["rt-multi-thread"] }
 uuid.workspace = true
 "#;
 const PATIENCE: Duration = Duration::from_secs(600);
 
-/// Packs every crate that is given away.
+/// Packs every crate that is given away; [`run`] builds them.
 pub fn pack() -> Result<()> {
     let mut cargo = process::cargo();
     cargo.args(["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]);
@@ -34,9 +38,9 @@ pub fn pack() -> Result<()> {
     process::stream(&mut cargo)
 }
 
-/// What serves this project alone is neither given away nor documented for others.
+/// Leaves out what is not given away.
 pub fn leave_out_own(cargo: &mut Command) {
-    for own in ["ottla-sim", "ottla-system-tests", "xtask"] {
+    for own in OWN {
         cargo.args(["--exclude", own]);
     }
 }
@@ -53,15 +57,21 @@ pub fn run() -> Result<()> {
         pack()?;
         unpack(&crates)
     });
-    let packaged =
-        Outside { place: place.join("from-packages"), source: String::new(), patches: patches(&crates)? };
+    let packaged = Outside {
+        place: place.join("from-packages"),
+        source: String::new(),
+        patches: patches(&crates)?,
+        libraries: libraries()?,
+    };
     packaged.check("a package", &mut tally);
+    packaged.check_each_alone(&mut tally);
     let head = process::checked(
         Command::new("git").args(["rev-parse", "HEAD"]).current_dir(process::root()),
         PATIENCE,
     )?;
     let source = format!(r#", git = "file://{}", rev = "{}""#, process::root().display(), head.trim());
-    let from_git = Outside { place: place.join("from-git"), source, patches: String::new() };
+    let libraries = FROM_GIT.map(str::to_owned).to_vec();
+    let from_git = Outside { place: place.join("from-git"), source, patches: String::new(), libraries };
     from_git.check("a git URL", &mut tally);
     fs::remove_dir_all(&place)?;
     tally.close()
@@ -73,10 +83,45 @@ fn unpack(to: &Path) -> Result<()> {
     for entry in fs::read_dir(process::target().join("package"))? {
         let entry = entry?;
         if entry.file_name().to_str().is_some_and(|name| name.starts_with("ottla-") && name.ends_with(&end)) {
-            process::checked(Command::new("tar").arg("-xzf").arg(entry.path()).arg("-C").arg(to), PATIENCE)?;
+            // With the time of now: a package's files all have one time, by which cargo would take them for unchanged.
+            process::checked(Command::new("tar").arg("-xmzf").arg(entry.path()).arg("-C").arg(to), PATIENCE)?;
         }
     }
     Ok(())
+}
+
+/// The libraries that are given away, by their directories.
+fn libraries() -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(process::root().join("crates"))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.path().join("src/lib.rs").exists() && !OWN.contains(&format!("ottla-{name}").as_str()) {
+            names.push(name);
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// The programs of a README as rustdoc makes them: with their hidden lines, and a `main` around those that have none.
+fn programs_of(page: &str) -> Vec<String> {
+    let blocks =
+        page.split("\n```rust").skip(1).filter_map(|rest| rest.split_once('\n')?.1.split("\n```").next());
+    let program = |block: &str| {
+        let lines: Vec<&str> = block.lines().map(|line| line.strip_prefix("# ").unwrap_or(line)).collect();
+        match lines.join("\n") {
+            text if text.contains("fn main(") => text,
+            text => format!("fn main() -> impl std::process::Termination {{\n{text}\n}}"),
+        }
+    };
+    blocks.map(program).collect()
+}
+
+/// The programs of a crate's README, each with a name.
+fn front_page(name: &str) -> Result<Vec<(String, String)>> {
+    let page = fs::read_to_string(process::root().join("crates").join(name).join("README.md"))?;
+    Ok((1..).zip(programs_of(&page)).map(|(n, program)| (format!("readme-{name}-{n}"), program)).collect())
 }
 
 /// Stands in for the registry, which does not have them.
@@ -97,6 +142,8 @@ struct Outside {
     /// Where our crates come from, as it stands behind their version.
     source: String,
     patches: String,
+    /// Those of our crates that they use.
+    libraries: Vec<String>,
 }
 
 impl Outside {
@@ -104,19 +151,50 @@ impl Outside {
         tally.check(&format!("from {from}: the examples and the programs of the READMEs are built"), || {
             self.write()?;
             let mut cargo = self.cargo();
-            process::stream(cargo.args(["build", "--quiet", "--workspace"]))
+            process::stream(cargo.args(["build", "--quiet", "--workspace", "--exclude", "uses-*"]))
         });
         for example in EXAMPLES {
             tally.check(&format!("from {from}: {example} runs"), || self.run(example, "empty"));
         }
-        for name in FRONT_PAGES {
-            tally.check(
-                &format!("from {from}: the program in the README of ottla-{name} runs, and once more"),
-                || {
-                    self.run(name, name)?;
-                    self.run(name, name)
-                },
-            );
+        tally.check(&format!("from {from}: embedded-log is killed, and loses nothing"), || {
+            let arguments = ["test", "--quiet", "--workspace", "--exclude", "uses-*", "--test", "killed"];
+            process::checked(self.cargo().args(arguments), PATIENCE).map(drop)
+        });
+        for name in self.libraries.iter().filter(|name| !ONLY_BUILT.contains(&name.as_str())) {
+            // One that cannot be read has failed above.
+            for (program, _) in front_page(name).unwrap_or_default() {
+                tally.check(&format!("from {from}: {program} runs, and once more"), || {
+                    self.run(&program, &program)?;
+                    self.run(&program, &program)
+                });
+            }
+        }
+    }
+
+    /// Each library as the only one that a program uses: no other turns a feature on for it.
+    fn check_each_alone(&self, tally: &mut Tally) {
+        for name in &self.libraries {
+            tally.check(&format!("ottla-{name} is enough on its own"), || {
+                process::stream(self.cargo().args(["check", "--quiet", "--package", &format!("uses-{name}")]))
+            });
+        }
+        for name in PURE_RUST {
+            tally.check(&format!("ottla-{name} needs no C compiler"), || {
+                let mut cargo = self.cargo();
+                cargo.args([
+                    "tree",
+                    "--edges",
+                    "normal,build",
+                    "--prefix",
+                    "none",
+                    "--package",
+                    &format!("uses-{name}"),
+                ]);
+                let tree = process::checked(&mut cargo, PATIENCE)?;
+                let has = |wanted: &str| tree.lines().any(|line| line.split(' ').next() == Some(wanted));
+                ensure!(has(&format!("ottla-{name}")) && !has("cc"), "it is built from\n{tree}");
+                Ok(())
+            });
         }
     }
 
@@ -149,17 +227,27 @@ impl Outside {
             let from = root.join("examples").join(example);
             process::checked(Command::new("cp").arg("-r").arg(from).arg(&self.place), PATIENCE)?;
         }
-        let programs = self.place.join("front-pages");
-        fs::create_dir_all(programs.join("src/bin"))?;
-        let head = "[package]\nname = \"front-pages\"\nversion = \"0.1.0\"\nedition.workspace = true\n\n[dependencies]";
-        fs::write(programs.join("Cargo.toml"), format!("{head}{FRONT_PAGES_USE}"))?;
-        for name in FRONT_PAGES {
-            let page = fs::read_to_string(root.join("crates").join(name).join("README.md"))?;
-            let program = page.split("```rust,no_run\n").nth(1).and_then(|rest| rest.split("```").next());
-            let program = program.with_context(|| format!("the README of ottla-{name} has no program"))?;
-            fs::write(programs.join("src/bin").join(format!("{name}.rs")), program)?;
+        let mut all = FRONT_PAGES_USE.to_owned();
+        let programs = self.place.join("front-pages/src/bin");
+        fs::create_dir_all(&programs)?;
+        for name in &self.libraries {
+            let dependency = format!("ottla-{name} = {{ version = \"{VERSION}\"{} }}\n", self.source);
+            let user = format!("uses-{name}");
+            self.write_package(&user, &dependency)?;
+            fs::write(self.place.join(user).join("src/lib.rs"), "")?;
+            all.push_str(&dependency);
+            for (name, program) in front_page(name)? {
+                fs::write(programs.join(format!("{name}.rs")), program)?;
+            }
         }
-        Ok(())
+        self.write_package("front-pages", &all)
+    }
+
+    fn write_package(&self, name: &str, dependencies: &str) -> Result<()> {
+        let directory = self.place.join(name);
+        fs::create_dir_all(directory.join("src"))?;
+        let head = format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition.workspace = true\n");
+        Ok(fs::write(directory.join("Cargo.toml"), format!("{head}\n[dependencies]\n{dependencies}"))?)
     }
 
     /// The workspace's manifest, with the examples alone and our crates from elsewhere.
@@ -173,7 +261,10 @@ impl Outside {
                     text.push_str(&format!("{before}{}{after}\n", self.source));
                 }
                 None if line.starts_with("members = ") => {
-                    text.push_str(&format!("members = {:?}\n", [EXAMPLES[0], EXAMPLES[1], "front-pages"]));
+                    text.push_str(&format!(
+                        "members = {:?}\n",
+                        [EXAMPLES[0], EXAMPLES[1], "front-pages", "uses-*"]
+                    ));
                 }
                 // Those that are not given away.
                 None if line.starts_with("default-members") || line.contains("path = ") => {}
@@ -182,5 +273,18 @@ impl Outside {
         }
         ensure!(text.contains("ottla-log"), "the manifest names no crate of ours");
         Ok(text + &self.patches)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_block_of_rust_is_a_program() {
+        let page =
+            "# A\n```rust,no_run\nfn main() {}\n```\n```text\nno\n```\n```rust\none();\n# two();\n```\n";
+        let wrapped = "fn main() -> impl std::process::Termination {\none();\ntwo();\n}";
+        assert_eq!(programs_of(page), ["fn main() {}", wrapped]);
     }
 }
