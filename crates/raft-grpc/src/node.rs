@@ -107,7 +107,7 @@ impl<M: StateMachine> Node<M> {
         }
         let member = self.member.clone();
         let room = self.forwards.clone().try_acquire_owned().map_err(|_| Error::Busy)?;
-        self.on_runtime(async move {
+        self.change(async move {
             let _room = room;
             member.propose(command).await
         })
@@ -144,7 +144,7 @@ impl<M: StateMachine> Node<M> {
     /// [`Error::Unknown`] if the leader was lost meanwhile, and the member may or may not be out.
     pub async fn remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
-        self.on_runtime(async move { member.remove(id, false).await }).await
+        self.change(async move { member.remove(id, false).await }).await
     }
 
     /// [`Self::remove`], even if those that answer are no majority without it. Nothing is committed then, this change among it, until
@@ -155,7 +155,7 @@ impl<M: StateMachine> Node<M> {
     /// [`Error::Members`] if there is no such member, or it is the last one.
     pub async fn force_remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
-        self.on_runtime(async move { member.remove(id, true).await }).await
+        self.change(async move { member.remove(id, true).await }).await
     }
 
     /// Takes this member out of the cluster, and stops it.
@@ -185,6 +185,15 @@ impl<M: StateMachine> Node<M> {
     /// How it is doing.
     pub fn metrics(&self) -> Metrics {
         metrics::read(&self.member)
+    }
+
+    /// As [`Self::on_runtime`], of work that the leader may have done although this member stops in the middle of it.
+    async fn change<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.member.check_open()?;
+        self.running.runtime.handle.spawn(work).await.unwrap_or(Err(Error::Unknown))
     }
 
     /// Timers and connections need the runtime, and the caller may have another, or none.
