@@ -28,8 +28,9 @@ impl Throttle {
         if self.target < 0.0 {
             return Some(Duration::ZERO);
         }
-        let elapsed = (now_ms - self.start_ms) as f64 / 1000.0;
-        if elapsed <= 0.0 || so_far as f64 / elapsed <= self.target {
+        // Thousands of records fit into the first millisecond.
+        let elapsed = (now_ms - self.start_ms).max(1) as f64 / 1000.0;
+        if so_far as f64 / elapsed <= self.target {
             return Some(Duration::ZERO);
         }
         if self.target == 0.0 {
@@ -47,7 +48,8 @@ mod tests {
     #[test]
     fn what_is_too_fast_is_slept_in_pieces() {
         let mut throttle = Throttle::new(1000.0, 0);
-        assert_eq!(throttle.pause(1, 0), Some(Duration::ZERO), "nothing is known before any time has passed");
+        assert_eq!(throttle.pause(1, 0), Some(Duration::ZERO), "the first millisecond has room for one");
+        assert_eq!(Throttle::new(100.0, 0).pause(1, 0), Some(Duration::from_millis(10)), "or for none");
         assert_eq!(throttle.pause(10, 10), Some(Duration::ZERO), "as fast as it may be");
         assert_eq!(throttle.pause(11, 10), Some(Duration::ZERO), "a millisecond is not slept yet");
         assert_eq!(throttle.pause(12, 10), Some(Duration::from_millis(2)));
