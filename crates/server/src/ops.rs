@@ -76,7 +76,7 @@ impl Port {
         let told = config.settings().list("ottla.ops.open");
         let is_told = |what: &str| told.iter().any(|entry| entry == what);
         let open = Open { health: is_told("health"), metrics: is_told("metrics") };
-        let asks = config.listeners.bound.iter().any(|listener| listener.protocol.uses_sasl());
+        let asks = config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
         let view = View { node: OnceLock::new(), before: before(config), asks, open };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
