@@ -40,6 +40,7 @@ const BROKER: &[Module] = &[
             "fetch",
             "lifecycle",
             "metadata",
+            "metrics",
             "partition",
             "quota",
             "reply",
