@@ -238,18 +238,14 @@ Failed in:
 
     #[test]
     fn what_is_kept_is_kept_item_by_item() {
-        let kept = KEPT.iter().find(|kept| kept.of == "records").expect("a row");
+        let kept = KEPT.iter().find(|kept| kept.of == "broker").expect("a row");
+        assert!(kept.covers(kept.lint, "variant StartError:Security in crates/broker/src/start_error.rs:43"));
         assert!(
-            kept.covers(kept.lint, "variant RecordFault:TooLarge in crates/records/src/record/mod.rs:43")
+            !kept.covers(kept.lint, "variant StartError:SecurityToo in crates/broker/src/start_error.rs:43")
         );
         assert!(
-            !kept.covers(kept.lint, "variant RecordFault:TooLargeToo in crates/records/src/record/mod.rs:43")
-        );
-        assert!(
-            !kept.covers(
-                "enum_missing",
-                "variant RecordFault:TooLarge in crates/records/src/record/mod.rs:43"
-            )
+            !kept
+                .covers("enum_missing", "variant StartError:Security in crates/broker/src/start_error.rs:43")
         );
     }
 }
