@@ -62,14 +62,14 @@ pub struct ShareMembers {
 impl ShareMembers {
     /// Two members of the usual release and one of 4.4; [`TOPIC`] is there, and the nodes' directories lie in `dir`.
     pub fn start(dir: &Path, bootstrap: &str) -> Result<ShareMembers> {
-        let (usual, newer) = (Java::of("groups", "Shares")?, peers::streams_jars_of("4.4.0")?);
+        let (usual, newer) = (Java::of("groups", "Members")?, peers::streams_jars_of("4.4.0")?);
         let newer = usual.running_with(newer);
         earliest(bootstrap, GROUP)?;
         let producer = Librdkafka::produce(dir, bootstrap, TOPIC, "p")?;
         let mut members = Vec::new();
         for (name, java) in [("member-1", &usual), ("member-2", &usual), ("member-3", &newer)] {
             let book = dir.join(format!("{name}.book"));
-            let command = java.command(bootstrap, &["member", TOPIC, GROUP, &book.display().to_string()]);
+            let command = java.command(bootstrap, &["share", TOPIC, GROUP, &book.display().to_string()]);
             members.push(Member { program: Some(Program::start(dir, name, command)?), book });
         }
         Ok(ShareMembers { dir: dir.to_owned(), bootstrap: bootstrap.to_owned(), producer, members })

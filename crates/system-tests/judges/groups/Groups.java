@@ -1,66 +1,32 @@
 // Groups of the consumer protocol (KIP-848), asked for over the wire, so that the same is said to every broker at the same times.
 //
 //   java -cp CLASSES:JARS Groups BOOTSTRAP script             every rule that writes records, one after the other
-//   java -cp CLASSES:JARS Groups BOOTSTRAP member TOPIC GROUP BOOK
 //
 // `script` prints what each request was answered, and `name ID WORD` for ids that another broker would have made differently.
-// `member` is Kafka's consumer; its BOOK holds `EPOCH PARTITION OFFSET` for each record that it was given, until standard input ends.
 
-import java.io.BufferedWriter;
 import java.nio.ByteBuffer;
-import java.nio.file.Files;
-import java.nio.file.Path;
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import java.util.Properties;
 import java.util.TreeMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.ConsumerPartitionAssignor.Assignment;
 import org.apache.kafka.clients.consumer.ConsumerPartitionAssignor.Subscription;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
-import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.internals.ConsumerProtocol;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.message.*;
-import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.requests.*;
-import org.apache.kafka.common.serialization.StringDeserializer;
 
 public class Groups {
     private static final Map<String, Uuid> topics = new TreeMap<>();
     private static Line line;
 
     public static void main(String[] args) throws Exception {
-        if (args[1].equals("member")) {
-            member(args[0], args[2], args[3], Path.of(args[4]));
-        } else {
-            script(args[0]);
-        }
+        script(args[0]);
         System.out.flush();
         Runtime.getRuntime().halt(0);
-    }
-
-    private static void member(String bootstrap, String topic, String group, Path file) throws Exception {
-        AtomicBoolean stop = Line.inputEnded();
-        Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
-        p.put("group.id", group);
-        p.put("group.protocol", "consumer");
-        p.put("auto.offset.reset", "earliest");
-        try (BufferedWriter book = Files.newBufferedWriter(file);
-                KafkaConsumer<String, String> consumer = new KafkaConsumer<>(p, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic));
-            while (!stop.get()) {
-                for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200)))
-                    book.write(consumer.groupMetadata().generationId() + " " + record.partition() + " " + record.offset() + "\n");
-                book.flush();
-            }
-        }
     }
 
     // ---- the script

@@ -2,15 +2,9 @@
 //
 //   java -cp CLASSES:JARS Shares BOOTSTRAP script             every rule that writes records, one after the other
 //   java -cp CLASSES:JARS Shares BOOTSTRAP cases              what members are given of transactions, of old records, of a topic made anew
-//   java -cp CLASSES:JARS Shares BOOTSTRAP member TOPIC GROUP BOOK
 //
 // `script` prints what each request was answered, and `name ID WORD` for ids that another broker would have made differently.
-// `member` is Kafka's share consumer; its BOOK holds `G TIME PARTITION OFFSET COUNT` for each record that it was given, and
-// `A TIME PARTITION OFFSET` for each whose acknowledgement counts, until standard input ends.
 
-import java.io.BufferedWriter;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -18,13 +12,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.TreeMap;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
-import org.apache.kafka.clients.consumer.AcknowledgeType;
-import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -39,46 +30,13 @@ public class Shares {
     private static Uuid topic;
 
     public static void main(String[] args) throws Exception {
-        if (args[1].equals("member")) {
-            member(args[0], args[2], args[3], Path.of(args[4]));
-        } else if (args[1].equals("cases")) {
+        if (args[1].equals("cases")) {
             cases(args[0]);
         } else {
             script(args[0]);
         }
         System.out.flush();
         Runtime.getRuntime().halt(0);
-    }
-
-    private static void member(String bootstrap, String topic, String group, Path file) throws Exception {
-        AtomicBoolean stop = Line.inputEnded();
-        Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
-        p.put("group.id", group);
-        p.put("share.acknowledgement.mode", "explicit");
-        try (BufferedWriter book = Files.newBufferedWriter(file);
-                KafkaShareConsumer<String, String> consumer = new KafkaShareConsumer<>(p, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic));
-            while (!stop.get()) {
-                List<ConsumerRecord<String, String>> given = new ArrayList<>();
-                consumer.poll(Duration.ofMillis(200)).forEach(given::add);
-                long now = System.currentTimeMillis();
-                for (var record : given) {
-                    book.write("G " + now + " " + record.partition() + " " + record.offset() + " " + record.deliveryCount().orElse((short) -1) + "\n");
-                    consumer.acknowledge(record, AcknowledgeType.ACCEPT);
-                }
-                book.flush();
-                if (given.isEmpty()) continue;
-                var outcome = consumer.commitSync();
-                now = System.currentTimeMillis();
-                for (var record : given) {
-                    boolean counts = outcome.entrySet().stream().anyMatch(it ->
-                        it.getKey().partition() == record.partition() && it.getValue().isEmpty());
-                    if (counts) book.write("A " + now + " " + record.partition() + " " + record.offset() + "\n");
-                }
-                book.flush();
-            }
-        }
     }
 
     // ---- what members are given

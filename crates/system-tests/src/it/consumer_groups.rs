@@ -119,7 +119,7 @@ fn console(system: System) -> Result<()> {
 // ---- members that die
 
 fn kills(system: System) -> Result<()> {
-    let java = Java::of("groups", "Groups")?;
+    let java = Java::of("groups", "Members")?;
     let python = python::newest_environment(&Need::Python.find().context("Python")?)?;
     let shape = Shape::Combined(3);
     let mut nodes =
@@ -137,7 +137,7 @@ fn kills(system: System) -> Result<()> {
         let book = dir.join(format!("{name}.book"));
         let shown = book.display().to_string();
         let program =
-            Program::start(&dir, name, java.command(&bootstrap, &["member", TOPIC, GROUP, &shown]))?;
+            Program::start(&dir, name, java.command(&bootstrap, &["consumer", TOPIC, GROUP, &shown]))?;
         members.push(Member { name, program: Some(program), book });
     }
     let book = dir.join("librdkafka.book");
