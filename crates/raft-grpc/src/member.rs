@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::apply::Progress;
 use crate::peers::Peers;
-use crate::proposals::{Answer, stopped};
+use crate::proposals::{ProposalResult, stopped};
 use crate::{Error, LISTENER};
 
 /// Between two looks for a leader, unless news of one comes first.
@@ -89,7 +89,7 @@ impl Member {
     }
 
     /// Has a command applied, whoever leads.
-    pub(crate) async fn propose(&self, command: Bytes) -> Answer {
+    pub(crate) async fn propose(&self, command: Bytes) -> ProposalResult {
         self.check_size(&command)?;
         let mut search = self.search();
         loop {
@@ -107,7 +107,7 @@ impl Member {
     }
 
     /// Has a command applied if this member leads.
-    pub(crate) async fn propose_here(&self, command: Bytes) -> Answer {
+    pub(crate) async fn propose_here(&self, command: Bytes) -> ProposalResult {
         self.check_size(&command)?;
         let answered = self.progress.proposals.add(self.quorum()?, command);
         answered.await.unwrap_or(Err(Error::Unknown))

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use crate::Error;
 
 /// What a command became.
-pub(crate) type Answer = Result<Bytes, Error>;
+pub(crate) type ProposalResult = Result<Bytes, Error>;
 
 /// Commands are put together into batches of about this size.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -66,14 +66,14 @@ struct Used {
 #[derive(Debug)]
 struct Waiting {
     command: Bytes,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<ProposalResult>,
 }
 
 #[derive(Debug)]
 struct Appended {
     at: Proposed,
     bytes: usize,
-    answers: Vec<oneshot::Sender<Answer>>,
+    answers: Vec<oneshot::Sender<ProposalResult>>,
 }
 
 impl Proposals {
@@ -82,7 +82,11 @@ impl Proposals {
     }
 
     /// Puts a command into the queue, and calls the quorum if it is not on its way already.
-    pub(crate) fn add(self: &Arc<Self>, quorum: &Handle, command: Bytes) -> oneshot::Receiver<Answer> {
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        quorum: &Handle,
+        command: Bytes,
+    ) -> oneshot::Receiver<ProposalResult> {
         let (answer, answered) = oneshot::channel();
         let mut queue = self.queue.lock();
         let refusal = queue.closed.clone().or_else(|| {
@@ -131,7 +135,7 @@ impl Proposals {
     }
 
     /// Those who wait for the commands of this batch, as it is applied; nobody if it is another leader's.
-    pub(crate) fn applied(&self, base_offset: i64, epoch: i32) -> Vec<oneshot::Sender<Answer>> {
+    pub(crate) fn applied(&self, base_offset: i64, epoch: i32) -> Vec<oneshot::Sender<ProposalResult>> {
         let mut queue = self.queue.lock();
         match queue
             .appended
@@ -179,7 +183,7 @@ impl Queue {
     }
 }
 
-fn refuse(answers: impl Iterator<Item = oneshot::Sender<Answer>>, why: &Error) {
+fn refuse(answers: impl Iterator<Item = oneshot::Sender<ProposalResult>>, why: &Error) {
     for answer in answers {
         // Who asked may have stopped waiting.
         let _ = answer.send(Err(why.clone()));
@@ -190,7 +194,7 @@ fn refuse(answers: impl Iterator<Item = oneshot::Sender<Answer>>, why: &Error) {
 struct Batch {
     proposals: Arc<Proposals>,
     quorum: Handle,
-    taken: Vec<(oneshot::Sender<Answer>, usize)>,
+    taken: Vec<(oneshot::Sender<ProposalResult>, usize)>,
     at: Option<Proposed>,
 }
 

@@ -30,11 +30,11 @@ pub(super) struct Reply<T>(Arc<Mutex<State<T>>>);
 
 /// The outcome, when it is there.
 #[derive(Debug)]
-pub(super) struct Answer<T>(Arc<Mutex<State<T>>>);
+pub(super) struct JobFuture<T>(Arc<Mutex<State<T>>>);
 
-fn promise<T>() -> (Reply<T>, Answer<T>) {
+fn promise<T>() -> (Reply<T>, JobFuture<T>) {
     let state = Arc::new(Mutex::new(State::Open(None)));
-    (Reply(state.clone()), Answer(state))
+    (Reply(state.clone()), JobFuture(state))
 }
 
 impl<T> Reply<T> {
@@ -59,7 +59,7 @@ impl<T> Drop for Reply<T> {
     }
 }
 
-impl<T> Future for Answer<T> {
+impl<T> Future for JobFuture<T> {
     type Output = Outcome<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome<T>> {
@@ -97,14 +97,14 @@ impl Threads {
     pub(super) fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Outcome<T> + Send + 'static,
-    ) -> Answer<T> {
+    ) -> JobFuture<T> {
         let (reply, answer) = promise();
         // Without a thread the reply is dropped, and says so.
         let _ = self.jobs.send(Box::new(move || reply.send(job())));
         answer
     }
 
-    pub(super) fn flush(&self, log: CommitLog) -> Answer<Offset> {
+    pub(super) fn flush(&self, log: CommitLog) -> JobFuture<Offset> {
         let (reply, answer) = promise();
         let _ = self.flushes.send((log, reply));
         answer
