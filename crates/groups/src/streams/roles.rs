@@ -14,11 +14,13 @@ pub(super) fn next(
     current: &Current<AssignedSubtopology>,
     is_free: impl Fn(&AssignedSubtopology, i32) -> bool,
 ) -> Result<Current<AssignedSubtopology>, Lost> {
+    let owned = aim.owned.map(|owned| with_promoted(owned, &current.assigned));
+    let aim = Aim { owned: owned.as_ref(), ..*aim };
     if aim.stays(current)? {
         return Ok(current.clone());
     }
     let target = with_copies(aim.target, &current.assigned);
-    let mut next = Aim { target: &target, ..*aim }.next(current, &is_free)?;
+    let mut next = Aim { target: &target, ..aim }.next(current, &is_free)?;
     if !mutant::is("copy-outlives-its-use") {
         drop_copies(&mut next.assigned);
     }
@@ -32,6 +34,20 @@ pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> boo
         let kept = [assigned.get(place), assigned.get(&as_role(place, TaskRole::Active))];
         tasks.iter().all(|task| kept.iter().flatten().any(|has| has.contains_key(task)))
     })
+}
+
+/// What a member says that it has. A copy that it is not to have may have become active by an answer that was lost: as long as it has the
+/// one, it has not given up the other.
+fn with_promoted(owned: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
+    let mut all = owned.clone();
+    for (place, copies) in owned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
+        for task in
+            copies.iter().filter(|task| !assigned.get(place).is_some_and(|has| has.contains_key(task)))
+        {
+            all.entry(as_role(place, TaskRole::Active)).or_default().insert(*task);
+        }
+    }
+    all
 }
 
 /// The same subtopology in another role.

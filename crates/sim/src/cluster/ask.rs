@@ -299,7 +299,7 @@ impl fmt::Display for Ask {
             }
             Ask::StreamsGroup { index, request: it } => {
                 let (group, member, epoch) = (&it.group_id, &it.member_id, it.member_epoch);
-                let has = [&it.active_tasks, &it.standby_tasks]
+                let has = [&it.active_tasks, &it.standby_tasks, &it.warmup_tasks]
                     .map(|tasks| tasks.iter().flatten().map(|it| &it.partitions).collect::<Vec<_>>());
                 write!(f, "-{index} StreamsGroupHeartbeat {group} {member} in {epoch}, has {has:?}")
             }
@@ -398,7 +398,7 @@ impl fmt::Display for NodeResponse {
                 write!(f, "Beat {code} in {epoch}, reads {:?}", reads.collect::<Vec<_>>())
             }
             NodeResponse::StreamsGroup(it) => {
-                let has = [&it.active_tasks, &it.standby_tasks]
+                let has = [&it.active_tasks, &it.standby_tasks, &it.warmup_tasks]
                     .map(|tasks| tasks.iter().flatten().map(|it| &it.partitions).collect::<Vec<_>>());
                 write!(f, "Beat {} in {}, has {has:?}", it.error_code, it.member_epoch)
             }

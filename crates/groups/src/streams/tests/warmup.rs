@@ -161,6 +161,22 @@ fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
 }
 
 #[test]
+fn nor_does_another_thread_of_its_process_get_the_task_before_it_has_heard() {
+    let mut stage = warming(2);
+    let unaware = stage.obeying("m2");
+    stage.beat(&heartbeat("m1", -1));
+    stage.now_ms += 1_000;
+    stage.beat(&unaware);
+    stage.now_ms += 1_000;
+    stage.beat(&StreamsGroupHeartbeatRequest { process_id: Some("process-of-m2".into()), ..newcomer("m3") });
+    stage.beat(&unaware);
+    stage.beat(&stage.obeying("m3"));
+    assert!(has(&stage, "m3", TaskRole::Active).is_empty());
+    stage.settle(&["m2", "m3"]);
+    assert_eq!(has(&stage, "m3", TaskRole::Active), [1, 2]);
+}
+
+#[test]
 fn a_topic_that_vanishes_takes_all_tasks_with_it_until_it_is_back() {
     let mut stage = warming(2);
     stage.cluster.0.remove("in");
