@@ -16,8 +16,12 @@ use crate::machine::Need;
 use crate::process;
 use crate::server::{Server, Site, System, cpu_seconds, peak_mib};
 
-/// Compacted before anything is measured, measured alone, and measured beside a producer.
-const TOPICS: [&str; 3] = ["warm", "alone", "beside"];
+/// Compacted before anything is measured.
+const WARM: &str = "warm";
+/// Measured one after the other. Each takes a second or two, in which the disk has its moods: the middle one counts.
+const ALONE: [&str; 5] = ["alone-1", "alone-2", "alone-3", "alone-4", "alone-5"];
+/// Compacted beside a producer.
+const BESIDE: &str = "beside";
 const VALUE_BYTES: usize = 1_000;
 /// Of so many records of a key the newest is left.
 const WRITES_OF_A_KEY: u64 = 4;
@@ -33,7 +37,7 @@ const LIMIT: Duration = Duration::from_secs(300);
 pub fn segments(load: &Load, scale: Scale) -> Result<Site> {
     let site = Site::fresh("bench-compaction")?.with("log.cleaner.enable", "false");
     let server = Server::start(System::Apache, &site)?;
-    for topic in TOPICS {
+    for topic in [WARM, BESIDE].into_iter().chain(ALONE) {
         let mut create = load.command("kafka-topics")?;
         create.args([
             "--bootstrap-server",
@@ -72,14 +76,23 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     let site = Site::fresh(&format!("bench-compaction-{system:?}").to_lowercase())?;
     let site = site.with("log.cleaner.backoff.ms", "10").with("log.segment.delete.delay.ms", "1000");
     process::checked(Command::new("cp").arg("-a").arg(segments.data()).arg(site.data()), LIMIT)?;
+    // Segments that are compacted have long been on the disk.
+    process::checked(&mut Command::new("sync"), LIMIT)?;
     let server = Server::start(system, &site)?;
     load.fill_cache()?;
-    compact(&site, TOPICS[0])?;
+    compact(&site, WARM)?;
 
     let before = cpu_seconds(server.pid())?;
-    let (mib, took) = compact(&site, TOPICS[1])?;
+    let (mut mib, mut rates) = (0.0, Vec::new());
+    for topic in ALONE {
+        let (size, took) = compact(&site, topic)?;
+        mib += size;
+        rates.push(size / took.as_secs_f64());
+    }
     let spent = cpu_seconds(server.pid())? - before;
-    figures.put("compaction: rate", "MiB/s", mib / took.as_secs_f64());
+    rates.sort_by(f64::total_cmp);
+    println!("compaction: rates {rates:.0?}");
+    figures.put("compaction: rate", "MiB/s", rates[rates.len() / 2]);
     figures.put("compaction: CPU", "s per GiB", spent / mib * 1024.0);
 
     let topic = load.topic(&Target::one(&server), 1)?;
@@ -90,7 +103,7 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
         let producer = scope.spawn(|| process::checked(&mut producer, LIMIT));
         // It sends when its JVM has started.
         std::thread::sleep(Duration::from_secs(3));
-        let compacted = compact(&site, TOPICS[2]);
+        let compacted = compact(&site, BESIDE);
         let said = producer.join().expect("it does not panic")?;
         compacted.map(|_| said)
     })?;
