@@ -163,7 +163,8 @@ fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
 #[test]
 fn nor_does_another_thread_of_its_process_get_the_task_before_it_has_heard() {
     let mut stage = warming(2);
-    let unaware = stage.obeying("m2");
+    // Nothing but its copies: a task without state that it has to give up would hold the others back, too.
+    let unaware = StreamsGroupHeartbeatRequest { active_tasks: Some(Vec::new()), ..stage.obeying("m2") };
     stage.beat(&heartbeat("m1", -1));
     stage.now_ms += 1_000;
     stage.beat(&unaware);
