@@ -4,7 +4,8 @@
 //!
 //! 1. [`Log::begin_compaction`], with the lock, notes which segments there are and what is known of their producers.
 //! 2. [`Compaction::step`], without it, first notes the newest offset of every key in the range that was not compacted
-//!    yet; then it writes groups of segments anew, under other names, and hands out one with each call.
+//!    yet; then it writes groups of segments anew, under other names, and hands out some with each call. A segment that
+//!    would stay as it is, alone, is only read.
 //! 3. [`Log::replace_segments`], with the lock, puts what was written in the place of what was read, if that is still
 //!    there.
 //! 4. [`Log::end_compaction`], with the lock, moves the log's [first dirty offset](Log::first_dirty).
@@ -40,6 +41,7 @@ use map::OffsetMap;
 use outdated::Outdated;
 use output::Output;
 pub use replace::Replaced;
+use rewrite::Outcome;
 use stretches::Stretches;
 use transactions::Transactions;
 use waiting::Waiting;
@@ -230,8 +232,11 @@ impl Compaction {
             }
             self.next = group.end;
             match self.rewrite(group, covered, tools, pace)? {
-                Some(rewritten) => self.waiting.push(rewritten)?,
-                None => return Ok(CompactionStep::Stopped),
+                Outcome::Rewritten(rewritten) => self.waiting.push(rewritten)?,
+                Outcome::Unchanged if self.waiting.is_empty() => {}
+                // Only neighbours get their names together.
+                Outcome::Unchanged => break,
+                Outcome::Stopped => return Ok(CompactionStep::Stopped),
             }
         }
         if let Some(rewritten) = self.waiting.take()? {

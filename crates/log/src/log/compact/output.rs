@@ -128,9 +128,9 @@ impl Output {
         Ok(())
     }
 
-    /// All files, to make them durable.
+    /// All files that hold anything, to make them durable.
     pub(super) fn files(&self) -> Result<Files, Error> {
-        let each = self.segments.iter().flat_map(|segment| {
+        let each = self.segments.iter().filter(|segment| segment.size > 0).flat_map(|segment| {
             let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
             files_of(segment).map(move |kind| Ok((place.file(kind)?, place.path_of(kind))))
         });

@@ -22,6 +22,8 @@ use crate::room::Level;
 use crate::segment::Segment;
 
 const FINISHED: &str = ".swap";
+/// Indexes are held open, too, until so many files are: giving back even one block may wait for the disk.
+const MOST_HELD: usize = 256;
 
 /// What is left to do when segments were replaced, without the log's lock.
 #[derive(Debug)]
@@ -91,8 +93,10 @@ impl Log {
         let mut held = Vec::new();
         for old in &self.segments[there.clone()] {
             let place = self.place_of(old, "");
-            held.extend(place.file(FileKind::Log).ok());
             for kind in files_of(old) {
+                if kind == FileKind::Log || held.len() < MOST_HELD {
+                    held.extend(place.file(kind).ok());
+                }
                 place.close(kind);
                 let is_replaced = |new: &Segment| new.base == old.base && files_of(new).any(|k| k == kind);
                 if !new.iter().any(is_replaced) {

@@ -48,32 +48,77 @@ impl Judge<'_> {
     }
 }
 
+/// What has become of a group of segments.
+pub(super) enum Outcome {
+    Rewritten(Rewritten),
+    /// It is one segment, which would be written as it is.
+    Unchanged,
+    /// The pace said no.
+    Stopped,
+}
+
+/// Where the batches of a segment go that stay.
+enum Sink<'a> {
+    Output(&'a mut Output),
+    /// Nowhere: each is only compared with what it was.
+    Probe(Vec<u8>),
+}
+
+/// How far a segment was read.
+enum Passed {
+    Whole(CompactionCounts),
+    /// A probe has come to a batch that changes.
+    ToChange,
+    Stopped,
+}
+
 impl Compaction {
-    /// Writes some segments anew, as one if they fit. `None` if the pace said no.
+    /// Writes some segments anew, as one if they fit.
     pub(super) fn rewrite(
         &mut self,
         group: Range<usize>,
         covered: Offset,
         tools: &mut Compactor,
         pace: Pace<'_>,
-    ) -> Result<Option<Rewritten>, Error> {
+    ) -> Result<Outcome, Error> {
         let sources = self.sources[group].to_vec();
+        if let [source] = &sources[..]
+            && self.may_stay(source)
+        {
+            let (mut transactions, probe) = (self.transactions.clone(), Sink::Probe(Vec::new()));
+            match self.sift_source(source, covered, &mut transactions, probe, tools, pace)? {
+                Passed::Whole(counts) => {
+                    (self.transactions, self.counts) = (transactions, counts);
+                    self.counts.bytes_written += u64::from(source.size);
+                    return Ok(Outcome::Unchanged);
+                }
+                Passed::ToChange => {}
+                Passed::Stopped => return Ok(Outcome::Stopped),
+            }
+        }
         let base = sources.first().expect("LOG-25: a group has a segment").base;
         let mut output = Output::create(&self.dir, &self.path, base, &self.config, self.now_ms)?;
         let mut transactions = std::mem::take(&mut self.transactions);
         let mut modified_ms = 0;
         for source in &sources {
-            transactions.announce(self.aborted_in(source, source.base)?);
             modified_ms = self.modified_ms(source)?;
-            if !self.rewrite_source(source, covered, &mut transactions, &mut output, tools, pace)? {
-                return Ok(None);
+            let sink = Sink::Output(&mut output);
+            match self.sift_source(source, covered, &mut transactions, sink, tools, pace)? {
+                Passed::Whole(counts) => self.counts = counts,
+                Passed::ToChange | Passed::Stopped => return Ok(Outcome::Stopped),
             }
         }
         self.transactions = transactions;
         output.finish(modified_ms)?;
         self.counts.bytes_written += output.bytes();
         let sources = sources.iter().map(|source| source.key).collect();
-        Ok(Some(Rewritten { sources, truncations: self.truncations, output }))
+        Ok(Outcome::Rewritten(Rewritten { sources, truncations: self.truncations, output }))
+    }
+
+    /// Whether it is worth a look if a segment stays as it is. An index of aborted transactions may change without its batches.
+    fn may_stay(&self, source: &Source) -> bool {
+        self.stretches.within(source.base..source.end).is_empty()
+            && self.aborted.iter().all(|aborted| aborted.key != source.key)
     }
 
     fn modified_ms(&self, source: &Source) -> Result<i64, Error> {
@@ -89,16 +134,19 @@ impl Compaction {
         Ok(self.modified_ms(source)? > horizon)
     }
 
-    /// Returns whether the pace lets it go on.
-    fn rewrite_source(
-        &mut self,
+    /// Hands on what stays of a segment.
+    fn sift_source(
+        &self,
         source: &Source,
         covered: Offset,
         transactions: &mut Transactions,
-        output: &mut Output,
+        mut sink: Sink<'_>,
         tools: &mut Compactor,
         pace: Pace<'_>,
-    ) -> Result<bool, Error> {
+    ) -> Result<Passed, Error> {
+        transactions.announce(self.aborted_in(source, source.base)?);
+        // What is written has been read, too.
+        let paced = if matches!(sink, Sink::Output(_)) { 2 } else { 1 };
         let now_ms = self.now_ms;
         let mut counts = self.counts;
         let mut judge = Judge { map: &self.map, outdated: &self.outdated, covered, counts: &mut counts };
@@ -145,7 +193,10 @@ impl Compaction {
             };
             let is_control = entry.as_batch().is_some_and(|batch| batch.is_control());
             let stays = is_control && !mutant::is("marker-by-key");
-            let out = output.begin();
+            let out = match &mut sink {
+                Sink::Output(output) => output.begin(),
+                Sink::Probe(batch) => batch,
+            };
             let start = out.len();
             let sifted = match goes {
                 true => Sifted::Empty,
@@ -163,18 +214,21 @@ impl Compaction {
             {
                 out.extend_from_slice(&empty_batch(batch.header()));
             }
-            if out.len() > start {
-                output.end(start, aborted)?;
+            let is_left = out.len() > start;
+            match &mut sink {
+                Sink::Output(output) if is_left => output.end(start, aborted)?,
+                Sink::Output(_) => {}
+                Sink::Probe(batch) if sifted == Sifted::Unchanged || batch == entry.bytes() => batch.clear(),
+                Sink::Probe(_) => return Ok(Passed::ToChange),
             }
             unpaced += size;
-            if unpaced >= tools.chunk_bytes && !pace(2 * std::mem::take(&mut unpaced)) {
-                return Ok(false);
+            if unpaced >= tools.chunk_bytes && !pace(paced * std::mem::take(&mut unpaced)) {
+                return Ok(Passed::Stopped);
             }
         }
         counts.records_read += outdated.iter().map(|stretch| stretch.records).sum::<u64>();
         counts.bytes_read += u64::from(source.size);
-        self.counts = counts;
-        Ok(pace(2 * unpaced))
+        Ok(if pace(paced * unpaced) { Passed::Whole(counts) } else { Passed::Stopped })
     }
 
     /// Whether a batch stays as a bare header when its records are gone: a producer is known by it, or the log ends

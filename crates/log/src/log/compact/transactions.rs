@@ -12,7 +12,7 @@ use ottla_records::{Batch, ControlRecord};
 
 use crate::index::AbortedTxn;
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Transactions {
     /// Aborted transactions whose first record is still to come, the next one last.
     announced: Vec<AbortedTxn>,

@@ -43,6 +43,10 @@ impl Waiting {
         self.0.len() < groups && bytes < WAITING_BYTES
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Takes in segments that are complete but for the disk.
     pub(super) fn push(&mut self, rewritten: Rewritten) -> Result<(), Error> {
         let files = rewritten.output.files()?;
@@ -79,7 +83,7 @@ impl Drop for Waiting {
 impl Syncing {
     fn begin(files: Files) -> Syncing {
         // What only plays a disk does one thing after the other.
-        if files.iter().any(|(file, _)| file.as_std().is_none()) {
+        if files.is_empty() || files.iter().any(|(file, _)| file.as_std().is_none()) {
             return Syncing::Ended(sync(files.iter()));
         }
         let files = Arc::new(files);

@@ -134,6 +134,40 @@ fn neighbours_are_joined_as_far_as_limits_allow() {
     assert_eq!(rows(&log), [format!("{} a=1", far + 20)]);
 }
 
+#[test]
+fn a_segment_in_which_nothing_changes_keeps_its_files() {
+    let bench = Bench::new(LogConfig { segment_bytes: 100, ..config() });
+    let mut log = bench.create();
+    let written: [&[(&str, &str)]; 5] = [
+        &[("a", "1"), ("b", "1")],
+        &[("c", "1"), ("d", "1")],
+        &[("e", "1"), ("f", "1")],
+        &[("g", "1"), ("h", "")],
+        &[("a", "2"), ("f", "2")],
+    ];
+    for rows in written {
+        put(&mut log, rows);
+        log.roll(NOW).unwrap();
+    }
+    let renewed = |log: &mut Log, now_ms| {
+        let before: Vec<u64> = log.segments.iter().map(|segment| segment.key).collect();
+        let counts = compact(log, now_ms);
+        assert_eq!(counts.bytes_written, log.size(), "what stays is counted");
+        let new = log.segments.iter().filter(|segment| !before.contains(&segment.key));
+        (new.map(|segment| segment.base).collect::<Vec<_>>(), counts.records_read)
+    };
+    assert_eq!(renewed(&mut log, NOW), (vec![0, 4, 6], 10), "a tombstone gets its horizon");
+    assert_eq!(rows(&log), ["1 b=1", "2 c=1", "3 d=1", "4 e=1", "6 g=1", "7 h=", "8 a=2", "9 f=2"]);
+    // Of those that were compacted before, the map alone knows what is out of date.
+    put(&mut log, &[("d", "2"), ("i", "1")]);
+    log.roll(NOW).unwrap();
+    assert_eq!(renewed(&mut log, NOW + 999), (vec![2], 10));
+    put(&mut log, &[("j", "1"), ("k", "1")]);
+    log.roll(NOW).unwrap();
+    assert_eq!(renewed(&mut log, NOW + 1000).0, [6], "the tombstone goes");
+    assert!(!rows(&log).contains(&"7 h=".to_owned()));
+}
+
 /// Compacts, and lets something happen in the middle. Returns whether the new segment was taken.
 fn interrupted(log: &mut Log, meanwhile: impl FnOnce(&mut Log)) -> bool {
     log.flush(NOW).unwrap();
