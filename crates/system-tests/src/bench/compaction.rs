@@ -1,8 +1,10 @@
 //! Compaction of the same segments by both: how fast, for how much processor time, and what a producer on the same disk feels
-//! meanwhile. A JVM has compacted as much before it is measured.
+//! meanwhile. A JVM has compacted as much before it is measured. Before each log the disk has come to rest, and the segments are
+//! all in the page cache, or none: a machine that forgets some of its own accord would decide the figure.
 
-use std::fs;
-use std::io::{BufWriter, Write as _};
+use std::fs::{self, File};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, BufWriter, Write as _};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -16,14 +18,39 @@ use crate::machine::Need;
 use crate::process;
 use crate::server::{Server, Site, System, cpu_seconds, peak_mib};
 
+/// In which order the keys of a log were written.
+#[derive(Clone, Copy)]
+enum Keys {
+    /// Every segment loses some of its records, and is written anew.
+    AtRandom,
+    /// Segments go or stay as a whole.
+    InTurn,
+}
+
+/// Where its segments are when a log is compacted.
+#[derive(Clone, Copy)]
+enum Place {
+    Cache,
+    Disk,
+}
+
 /// Compacted before anything is measured.
 const WARM: &str = "warm";
-/// Measured one after the other. Each takes a second or two, in which the disk has its moods: the middle one counts.
-const ALONE: [&str; 5] = ["alone-1", "alone-2", "alone-3", "alone-4", "alone-5"];
+/// Measured one after the other. Each log takes a second or two, in which the disk has its moods: the middle one counts.
+const ALONE: [(&str, Keys, Place, &[&str]); 3] = [
+    (
+        "compaction",
+        Keys::AtRandom,
+        Place::Cache,
+        &["random-1", "random-2", "random-3", "random-4", "random-5"],
+    ),
+    ("compaction, keys in turn", Keys::InTurn, Place::Cache, &["turn-1", "turn-2", "turn-3"]),
+    ("compaction, read from the disk", Keys::AtRandom, Place::Disk, &["cold-1", "cold-2", "cold-3"]),
+];
 /// Compacted beside a producer.
 const BESIDE: &str = "beside";
 const VALUE_BYTES: usize = 1_000;
-/// Of so many records of a key the newest is left.
+/// So many records have the same key, on average.
 const WRITES_OF_A_KEY: u64 = 4;
 const SEGMENT_BYTES: &str = "16777216";
 /// Records that the producer sends in a second, for ten seconds.
@@ -31,13 +58,16 @@ const PACE: u64 = 5_000;
 const INCREMENTAL_ALTER_CONFIGS: i16 = 44;
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
+/// Longer than `log.segment.delete.delay.ms`, as it is set here.
+const AFTERMATH: Duration = Duration::from_millis(1500);
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// Writes the segments, once for both.
 pub fn segments(load: &Load, scale: Scale) -> Result<Site> {
     let site = Site::fresh("bench-compaction")?.with("log.cleaner.enable", "false");
     let server = Server::start(System::Apache, &site)?;
-    for topic in [WARM, BESIDE].into_iter().chain(ALONE) {
+    let alone = ALONE.iter().flat_map(|(_, keys, _, topics)| topics.iter().map(|topic| (*topic, *keys)));
+    for (topic, keys) in [(WARM, Keys::AtRandom), (BESIDE, Keys::AtRandom)].into_iter().chain(alone) {
         let mut create = load.command("kafka-topics")?;
         create.args([
             "--bootstrap-server",
@@ -50,20 +80,24 @@ pub fn segments(load: &Load, scale: Scale) -> Result<Site> {
         ]);
         create.args(["--config", &format!("segment.bytes={SEGMENT_BYTES}")]);
         process::checked(&mut create, LIMIT)?;
-        write(&site, topic, scale.records / 6)?;
+        write(&site, topic, keys, scale.records / 6)?;
     }
     server.stop()?;
     Ok(site)
 }
 
-fn write(site: &Site, topic: &str, records: u64) -> Result<()> {
+fn write(site: &Site, topic: &str, keys: Keys, records: u64) -> Result<()> {
     let mut command = Command::new(Need::Kcat.find().with_context(|| Need::Kcat.how())?);
     command.args(["-P", "-q", "-b", &site.bootstrap(), "-t", topic, "-K", "\t"]);
     let mut child = command.stdin(Stdio::piped()).spawn()?;
     let mut lines = BufWriter::new(child.stdin.take().context("its input")?);
     let value = "x".repeat(VALUE_BYTES);
     for record in 0..records {
-        writeln!(lines, "key-{}\t{value}", record % (records / WRITES_OF_A_KEY))?;
+        let key = match keys {
+            Keys::AtRandom => BuildHasherDefault::<DefaultHasher>::new().hash_one(record),
+            Keys::InTurn => record,
+        };
+        writeln!(lines, "key-{}\t{value}", key % (records / WRITES_OF_A_KEY))?;
     }
     drop(lines);
     let status = process::wait(&mut child, LIMIT)?.context("kcat does not end")?;
@@ -76,25 +110,32 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     let site = Site::fresh(&format!("bench-compaction-{system:?}").to_lowercase())?;
     let site = site.with("log.cleaner.backoff.ms", "10").with("log.segment.delete.delay.ms", "1000");
     process::checked(Command::new("cp").arg("-a").arg(segments.data()).arg(site.data()), LIMIT)?;
-    // Segments that are compacted have long been on the disk.
-    process::checked(&mut Command::new("sync"), LIMIT)?;
     let server = Server::start(system, &site)?;
     load.fill_cache()?;
+    prepare(&site, WARM, Place::Cache)?;
     compact(&site, WARM)?;
 
-    let before = cpu_seconds(server.pid())?;
-    let (mut mib, mut rates) = (0.0, Vec::new());
-    for topic in ALONE {
-        let (size, took) = compact(&site, topic)?;
-        mib += size;
-        rates.push(size / took.as_secs_f64());
+    for (name, _, place, topics) in ALONE {
+        let (mut mib, mut spent, mut rates) = (0.0, 0.0, Vec::new());
+        for topic in topics {
+            prepare(&site, topic, place)?;
+            let before = cpu_seconds(server.pid())?;
+            let (size, took) = compact(&site, topic)?;
+            // Both get rid of the old files later; what a node takes that does nothing for so long is not counted.
+            std::thread::sleep(AFTERMATH);
+            let after = cpu_seconds(server.pid())?;
+            std::thread::sleep(AFTERMATH);
+            spent += after - before - (cpu_seconds(server.pid())? - after);
+            mib += size;
+            rates.push(size / took.as_secs_f64());
+        }
+        rates.sort_by(f64::total_cmp);
+        println!("{name}: rates {rates:.0?}");
+        figures.put(&format!("{name}: rate"), "MiB/s", rates[rates.len() / 2]);
+        figures.put(&format!("{name}: CPU"), "s per GiB", spent / mib * 1024.0);
     }
-    let spent = cpu_seconds(server.pid())? - before;
-    rates.sort_by(f64::total_cmp);
-    println!("compaction: rates {rates:.0?}");
-    figures.put("compaction: rate", "MiB/s", rates[rates.len() / 2]);
-    figures.put("compaction: CPU", "s per GiB", spent / mib * 1024.0);
 
+    prepare(&site, BESIDE, Place::Cache)?;
     let topic = load.topic(&Target::one(&server), 1)?;
     let mut producer = load.command("kafka-producer-perf-test")?;
     producer.args(["--topic", &topic, "--record-size", "1000", "--bootstrap-server", &site.bootstrap()]);
@@ -114,6 +155,23 @@ pub fn measure(system: System, load: &Load, segments: &Site, figures: &mut Figur
     figures.put("compaction: RSS at its peak", "MiB", peak_mib(server.pid())?);
     server.stop()?;
     Ok(fs::remove_dir_all(site.data())?)
+}
+
+/// Waits until the disk has nothing to do, and brings the topic's segments to their place.
+fn prepare(site: &Site, topic: &str, place: Place) -> Result<()> {
+    process::checked(&mut Command::new("sync"), LIMIT)?;
+    for entry in fs::read_dir(site.data().join(format!("{topic}-0")))? {
+        let mut file = File::open(entry?.path())?;
+        match place {
+            Place::Cache => drop(io::copy(&mut file, &mut io::sink())?),
+            Place::Disk => {
+                // Reads nothing, and has the cache forget its input.
+                let forget = Command::new("dd").args(["iflag=nocache", "count=0", "status=none"]).stdin(file).status()?;
+                ensure!(forget.success(), "dd: {forget}");
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Makes the topic a compacted one and waits until all but its last segment is. How much that was, and how long it took.

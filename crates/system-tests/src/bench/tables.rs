@@ -11,7 +11,7 @@ fn table(figure: &str) -> &'static str {
         f if f.contains(" partitions on three nodes: ") => "scale",
         f if f.contains(" group: ") => "groups",
         f if f.starts_with("three nodes: ") => "cluster",
-        f if f.starts_with("compaction: ") => "compaction",
+        f if f.starts_with("compaction") => "compaction",
         f if f.starts_with("TLS") || f.starts_with("SCRAM") => "security",
         f if f.starts_with("kafka-") => "tools",
         _ => "node",
