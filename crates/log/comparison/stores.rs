@@ -42,7 +42,7 @@ pub const ALL: [Kind; 7] = [
 ];
 
 /// Bytes that are collected before they are written: what `ottla-log` does by itself.
-const BUFFER: usize = 64 << 10;
+const BUFFER: usize = 256 << 10;
 /// Bytes that are read at once; also as there.
 const READ: usize = 256 << 10;
 const TIME_MS: i64 = 1_700_000_000_000;

@@ -30,6 +30,7 @@ pub struct NewRecord<'a> {
 
 impl<'a> NewRecord<'a> {
     /// A record without headers.
+    #[inline]
     pub fn new(timestamp: TimestampMs, key: Option<&'a [u8]>, value: Option<&'a [u8]>) -> NewRecord<'a> {
         NewRecord { timestamp, key, value, headers: &[] }
     }

@@ -23,7 +23,7 @@ pub struct CommitLogOptions {
 }
 
 impl Default for CommitLogOptions {
-    /// Segments of 1 GiB, nothing deleted, 64 KiB collected before they are written, no compression.
+    /// Segments of 1 GiB, nothing deleted, 256 KiB collected before they are written, no compression.
     fn default() -> CommitLogOptions {
         let config = LogConfig {
             retention_ms: -1,
@@ -31,7 +31,7 @@ impl Default for CommitLogOptions {
             file_delete_delay_ms: 0,
             ..LogConfig::default()
         };
-        CommitLogOptions { config, buffer_bytes: 64 << 10, compression: Compression::None }
+        CommitLogOptions { config, buffer_bytes: 256 << 10, compression: Compression::None }
     }
 }
 
@@ -57,7 +57,7 @@ impl CommitLogOptions {
         self
     }
 
-    /// Records are collected up to so many bytes, and then written while the next ones come in: half a megabyte of them may
+    /// Records are collected up to so many bytes, and then written while the next ones come in: a megabyte of them may
     /// wait for a slow disk. With 0, each append writes, and what was appended outlives the process even if nobody has
     /// flushed it.
     #[must_use]

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use super::intake::Full;
 
 /// Bytes of full batches that may wait, but at least one batch.
-const MOST_BYTES_WAITING: usize = 512 << 10;
+const MOST_BYTES_WAITING: usize = 1 << 20;
 
 /// See the module.
 #[derive(Debug)]

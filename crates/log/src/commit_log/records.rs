@@ -124,7 +124,7 @@ impl Records {
     /// # Ok(bytes)
     /// # }
     /// ```
-    #[inline]
+    #[inline(always)]
     pub fn next_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
         match self.read_on() {
             Ok(true) => self.pop_borrowed(),
@@ -133,8 +133,8 @@ impl Records {
         }
     }
 
-    /// The next record of the open batch.
-    #[inline]
+    /// The next record of the open batch. In the caller's loop its fields stay in registers, and those that nobody wants are not made.
+    #[inline(always)]
     fn pop_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
         if self.cursor.left() == 0 {
             return None;

@@ -15,6 +15,7 @@ use std::any::Any;
 use std::ffi::OsString;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -120,6 +121,11 @@ pub trait DiskFile: Send + Sync + Debug {
     fn allocate(&self, len: u64) -> io::Result<()> {
         let _ = len;
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Says that these bytes behind the file's end are about to be written: a file system that has found room for them at once
+    /// takes them in sooner. The length stays as it is.
+    fn will_write(&self, bytes: Range<u64>) {
+        let _ = bytes;
     }
     /// Makes the file's bytes and length durable.
     fn sync(&self) -> io::Result<()>;

@@ -2,13 +2,14 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
-use rustix::fs::FlockOperation;
+use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::process::{Flock, FlockType};
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
@@ -183,7 +184,13 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, len)?)
+        Ok(rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len)?)
+    }
+
+    fn will_write(&self, bytes: Range<u64>) {
+        // Where it is not offered, or there is no room, the writes themselves find out.
+        let _ =
+            rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, bytes.start, bytes.end - bytes.start);
     }
 
     fn sync(&self) -> io::Result<()> {

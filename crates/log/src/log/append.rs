@@ -179,6 +179,13 @@ impl Log {
         })
     }
 
+    /// Tells the file system that these bytes of the last segment will be written.
+    pub(crate) fn will_write(&self, bytes: std::ops::Range<u64>) {
+        if let Ok(file) = self.active().place(&self.dir, &self.path).file(FileKind::Log) {
+            file.will_write(bytes);
+        }
+    }
+
     fn append_numbered(
         &mut self,
         now_ms: i64,

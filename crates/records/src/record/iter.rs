@@ -69,7 +69,7 @@ impl RecordCursor {
     }
 
     /// The next record in `body`, which is the batch's plain or decompressed one, the same each time.
-    #[inline]
+    #[inline(always)]
     pub fn next<'a>(&mut self, body: &'a [u8]) -> Option<Result<Record<'a>, RecordError>> {
         if self.failed {
             return None;
@@ -83,7 +83,7 @@ impl RecordCursor {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn read<'a>(&mut self, body: &'a [u8]) -> Result<Option<Record<'a>>, RecordFault> {
         if self.index >= self.count {
             return match (self.count, body.len() - self.at) {

@@ -184,7 +184,7 @@ pub(crate) struct RawRecord<'a> {
 }
 
 /// Reads the record at `*at` and moves `*at` behind it; the whole record is checked.
-#[inline]
+#[inline(always)]
 pub(crate) fn read_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, RecordFault> {
     match skim::Short::find(body, *at) {
         Some(short) => {
