@@ -7,6 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ottla_system_tests::clients::python;
+use ottla_system_tests::machine::Need;
 use ottla_system_tests::process;
 use ottla_system_tests::tally::Tally;
 
@@ -65,6 +67,7 @@ pub fn run() -> Result<()> {
     };
     packaged.check("a package", &mut tally);
     packaged.check_each_alone(&mut tally);
+    tally.check("a program in Python proposes and reads, by the package's .proto", || in_python(&crates));
     let head = process::checked(
         Command::new("git").args(["rev-parse", "HEAD"]).current_dir(process::root()),
         PATIENCE,
@@ -75,6 +78,19 @@ pub fn run() -> Result<()> {
     from_git.check("a git URL", &mut tally);
     fs::remove_dir_all(&place)?;
     tally.close()
+}
+
+/// With `replicated-state` as it was built last.
+fn in_python(crates: &Path) -> Result<()> {
+    let judge = process::root().join("crates/system-tests/judges/grpc");
+    let python = Need::Python.find().with_context(|| Need::Python.how())?;
+    let python = python::environment("python-protoc", &python, &judge.join("requirements-protoc.txt"))?;
+    let mut command = Command::new(python);
+    command
+        .arg("-B")
+        .arg(judge.join("state_machine.py"))
+        .arg(process::target().join("debug/replicated-state"));
+    process::checked(command.arg(crates.join(format!("ottla-raft-grpc-{VERSION}/proto"))), PATIENCE).map(drop)
 }
 
 fn unpack(to: &Path) -> Result<()> {

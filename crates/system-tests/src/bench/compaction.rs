@@ -166,7 +166,10 @@ fn prepare(site: &Site, topic: &str, place: Place) -> Result<()> {
             Place::Cache => drop(io::copy(&mut file, &mut io::sink())?),
             Place::Disk => {
                 // Reads nothing, and has the cache forget its input.
-                let forget = Command::new("dd").args(["iflag=nocache", "count=0", "status=none"]).stdin(file).status()?;
+                let forget = Command::new("dd")
+                    .args(["iflag=nocache", "count=0", "status=none"])
+                    .stdin(file)
+                    .status()?;
                 ensure!(forget.success(), "dd: {forget}");
             }
         }
