@@ -238,14 +238,22 @@ Failed in:
 
     #[test]
     fn what_is_kept_is_kept_item_by_item() {
-        let kept = KEPT.iter().find(|kept| kept.of == "broker").expect("a row");
-        assert!(kept.covers(kept.lint, "variant StartError:Security in crates/broker/src/start_error.rs:43"));
+        let kept = KEPT
+            .iter()
+            .find(|kept| kept.items.contains(&"variant ApiKey:UnregisterController"))
+            .expect("a row");
         assert!(
-            !kept.covers(kept.lint, "variant StartError:SecurityToo in crates/broker/src/start_error.rs:43")
+            kept.covers(kept.lint, "variant ApiKey:UnregisterController in crates/protocol/src/api.rs:43")
         );
         assert!(
             !kept
-                .covers("enum_missing", "variant StartError:Security in crates/broker/src/start_error.rs:43")
+                .covers(kept.lint, "variant ApiKey:UnregisterControllerToo in crates/protocol/src/api.rs:43")
+        );
+        assert!(
+            !kept.covers(
+                "enum_missing",
+                "variant ApiKey:UnregisterController in crates/protocol/src/api.rs:43"
+            )
         );
     }
 }

@@ -33,4 +33,4 @@ pub use lifecycle::Phase;
 pub use metrics::{Family, FigureKind, Tell};
 pub use node::Node;
 pub use observe::{Door, Observation};
-pub use start_error::{FailedDir, Remedies, StartError};
+pub use start_error::{FailedDir, StartError};

@@ -13,8 +13,7 @@ use ottla_log::fs::RealDisk;
 use thiserror::Error;
 use uuid::Uuid;
 
-pub use remedies::Remedies;
-pub(crate) use remedies::VOTER_CHANGE;
+pub(crate) use remedies::{Remedies, VOTER_CHANGE};
 
 /// A directory that could not be taken into use when the node started. It stays out until the next start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +26,7 @@ pub struct FailedDir {
 
 /// What messages call a configuration file whose name they do not know.
 const FILE: &str = "FILE";
+const ANOTHER_CLUSTER: &str = "answers for another cluster (INCONSISTENT_CLUSTER_ID)";
 
 /// Why a node does not start. Nothing was changed on the disk.
 #[derive(Debug, Error)]
@@ -104,10 +104,10 @@ pub enum StartError {
         /// The id.
         id: Uuid,
     },
-    /// Files of a directory cannot be read.
+    /// Files of a directory cannot be read; or what the configuration file says of TLS, logins or access control cannot be done.
     #[error("{}: {why}", path.display())]
     Storage {
-        /// The directory.
+        /// The directory, or `FILE`.
         path: PathBuf,
         /// What is wrong.
         why: String,
@@ -126,24 +126,6 @@ pub enum StartError {
         /// What the resolver says.
         source: io::Error,
     },
-    /// Access control cannot be as it is written.
-    #[error("{FILE}: {key}: {why}")]
-    Authorizer {
-        /// The key that is wrong.
-        key: String,
-        /// Why, and what to do.
-        why: String,
-    },
-    /// What a listener asks of its clients cannot be done as it is written.
-    #[error("{FILE}: listener {listener}: {key}: {why}")]
-    Security {
-        /// The listener.
-        listener: String,
-        /// The key that is wrong.
-        key: String,
-        /// Why, and what to do. No secret is in it.
-        why: String,
-    },
     /// A listener's address is taken, or not one of this machine.
     #[error("Socket server failed to bind to {address} (listener {listener}): {source}")]
     Bind {
@@ -160,26 +142,11 @@ pub enum StartError {
     /// The metadata quorum cannot start.
     #[error("the metadata quorum cannot start: {0}")]
     Quorum(String),
-    /// The controllers that answer belong to another cluster, and no majority is left without them.
-    #[error(
-        "the metadata quorum cannot start: this node was formatted for cluster {own}, but {who} answers for another cluster (INCONSISTENT_CLUSTER_ID){}\n    next: fix {key}, or format this node with the id of that cluster (kafka-storage.sh format -t ID ...; what it has is lost then)",
-        .theirs.as_deref().map(|id| format!("\n    the controllers' cluster is {id}")).unwrap_or_default()
-    )]
-    AnotherCluster {
-        /// The id of this node's cluster.
-        own: String,
-        /// Which controllers.
-        who: String,
-        /// The key that names them.
-        key: &'static str,
-        /// The id of their cluster: they do not say it when they refuse another. Whoever finds it out puts it in.
-        theirs: Option<String>,
-    },
     /// The broker was not taken in by the controller.
     #[error("the controller refuses this broker: {0}")]
     Registration(String),
     /// `controller.quorum.voters` is not the list under which this controller has voted.
-    #[error("{}", other_voters(configured, stored, path, &remedies.of(FILE)))]
+    #[error("{}", other_voters(configured, stored, path, remedies))]
     Voters {
         /// The ids in the configuration.
         configured: Vec<i32>,
@@ -188,7 +155,7 @@ pub enum StartError {
         /// The state file.
         path: PathBuf,
         /// The ways out, with the commands.
-        remedies: Box<Remedies>,
+        remedies: String,
     },
     /// A thread cannot be started.
     #[error("cannot start a thread: {0}")]
@@ -246,12 +213,9 @@ impl StartError {
                 not_formatted(path, id.as_deref().map(|id| (id, flags)), file)
             }
             StartError::NodeId { path, stored, configured } => another_node(path, *stored, *configured, file),
-            StartError::Authorizer { key, why } => format!("{file}: {key}: {why}"),
-            StartError::Security { listener, key, why } => {
-                format!("{file}: listener {listener}: {key}: {why}")
-            }
+            StartError::Storage { path, why } if path == Path::new(FILE) => format!("{file}: {why}"),
             StartError::Voters { configured, stored, path, remedies } => {
-                other_voters(configured, stored, path, &remedies.of(file))
+                other_voters(configured, stored, path, &remedies::with_file(remedies, file))
             }
             other => other.to_string(),
         }
@@ -261,6 +225,29 @@ impl StartError {
     #[must_use]
     pub fn told(&self, config: &NodeConfig) -> String {
         self.told_of(config, FILE)
+    }
+
+    /// Where the controllers that answer belong to another cluster, names it: they do not say its id when they refuse a node,
+    /// so `ask` has to find it out.
+    pub fn name_other_cluster(&mut self, ask: impl FnOnce() -> Option<String>) {
+        if let StartError::Quorum(why) = self
+            && let Some(at) = why.find(ANOTHER_CLUSTER)
+            && let Some(id) = ask()
+        {
+            why.insert_str(at + ANOTHER_CLUSTER.len(), &format!("\n    the controllers' cluster is {id}"));
+        }
+    }
+
+    /// No majority is left without `who`, which `key` names.
+    pub(crate) fn another_cluster(own: &str, who: &str, key: &str) -> StartError {
+        StartError::Quorum(format!(
+            "this node was formatted for cluster {own}, but {who} {ANOTHER_CLUSTER}\n    next: fix {key}, or format this node with the id of that cluster (kafka-storage.sh format -t ID ...; what it has is lost then)"
+        ))
+    }
+
+    /// What the configuration file says cannot be done. No secret is in `why`.
+    pub(crate) fn setting(why: String) -> StartError {
+        StartError::Storage { path: FILE.into(), why }
     }
 
     pub(crate) fn storage(path: &Path, error: &dyn std::fmt::Display) -> StartError {
@@ -275,10 +262,10 @@ mod tests {
     #[test]
     fn the_other_cluster_is_named_where_its_id_is_known() {
         let told = |theirs: Option<&str>| {
-            let who = "a controller of controller.quorum.voters".to_owned();
-            let theirs = theirs.map(str::to_owned);
-            StartError::AnotherCluster { own: "ours".into(), who, key: "controller.quorum.voters", theirs }
-                .to_string()
+            let key = "controller.quorum.voters";
+            let mut error = StartError::another_cluster("ours", &format!("a controller of {key}"), key);
+            error.name_other_cluster(|| theirs.map(str::to_owned));
+            error.to_string()
         };
         let text = told(Some("theirs"));
         let lines: Vec<&str> = text.lines().map(str::trim_start).collect();
@@ -295,13 +282,11 @@ mod tests {
             controllers: "a:9093".into(),
             broker: "--bootstrap-server a:9092".into(),
             cluster: "c".into(),
-            directories: "/d".into(),
+            directories: "/d/PROFILES".into(),
             safe: true,
-            text: String::new(),
         };
-        let remedies = remedies.with_text();
+        let remedies = remedies.text();
         assert!(remedies.lines().any(|line| line.ends_with("start.sh -daemon FILE")), "{remedies}");
-        let remedies = Box::new(remedies);
         let error = StartError::Voters {
             configured: vec![1, 2],
             stored: vec![1],
@@ -316,7 +301,7 @@ mod tests {
             text.contains("start.sh -daemon a.properties --override ottla.voter.change.enable=true"),
             "{text}"
         );
-        assert!(!text.contains("FILE"), "{text}");
+        assert!(!text.contains(" FILE") && text.contains("rm -r /d/PROFILES\n"), "{text}");
         assert_eq!(error.told(&config), error.to_string());
         assert!(error.to_string().contains("write the old list back into FILE"), "{error}");
     }

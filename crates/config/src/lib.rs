@@ -41,4 +41,4 @@ pub use properties::Properties;
 pub use refusal::Refusal;
 pub use spelling::{look_alike, odd_spelling, unmeant_directory};
 pub use suggest::{edits, nearest};
-pub use topic::{Overrides, TopicConfig};
+pub use topic::{Overrides, TopicConfig, TopicRules};

@@ -1,12 +1,15 @@
 //! The configuration of one topic: typed, with the node's defaults under the topic's own values, and the rules
 //! that CreateTopics and AlterConfigs check.
 
+mod rules;
+
 use std::collections::BTreeMap;
 
 use crate::keys::{suggest_topic_key, topic_key, topic_keys, topic_synonyms};
 use crate::refusal::Refusal;
 use crate::settings::Settings;
 use crate::value::{Value, ValueError};
+pub use rules::TopicRules;
 
 /// Values that were set for one resource, by key.
 pub type Overrides = BTreeMap<String, String>;
@@ -72,8 +75,6 @@ pub struct TopicConfig {
     pub file_delete_delay_ms: i64,
     /// `max.message.bytes`
     pub max_message_bytes: i32,
-    /// `max.decompressed.message.bytes`
-    pub max_decompressed_message_bytes: i32,
     /// `cleanup.policy`
     pub cleanup: Cleanup,
     /// `delete.retention.ms`
@@ -102,8 +103,6 @@ pub struct TopicConfig {
     pub leader_throttled: Vec<String>,
     /// `follower.replication.throttled.replicas`
     pub follower_throttled: Vec<String>,
-    /// `errors.deadletterqueue.group.enable`
-    pub takes_dead_letters: bool,
     /// `remote.storage.enable`
     pub remote_storage: bool,
     /// `remote.log.copy.disable`
@@ -136,13 +135,7 @@ impl TopicConfig {
     /// # Errors
     /// A value its key refuses.
     pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<Self, ValueError> {
-        let mut own: BTreeMap<&str, Value> = BTreeMap::new();
-        for (name, text) in overrides {
-            if let Some(key) = topic_key(name) {
-                own.insert(key.name, key.parse(text)?);
-            }
-        }
-        Ok(Self::read(&|key| own.get(key).cloned().or_else(|| default_value(settings, key))))
+        TopicRules::of_topic(settings, overrides).map(|rules| rules.config)
     }
 
     fn read(value: &dyn Fn(&str) -> Option<Value>) -> Self {
@@ -159,7 +152,6 @@ impl TopicConfig {
             retention_ms: read.long("retention.ms"),
             file_delete_delay_ms: read.long("file.delete.delay.ms"),
             max_message_bytes: read.int("max.message.bytes"),
-            max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
             cleanup: {
                 let policy = read.list("cleanup.policy");
                 let has = |word: &str| policy.iter().any(|entry| entry == word);
@@ -190,7 +182,6 @@ impl TopicConfig {
             timestamp_after_max_ms: read.long("message.timestamp.after.max.ms"),
             leader_throttled: read.list("leader.replication.throttled.replicas"),
             follower_throttled: read.list("follower.replication.throttled.replicas"),
-            takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
             remote_storage: read.boolean("remote.storage.enable"),
             remote_copy_disabled: read.boolean("remote.log.copy.disable"),
             remote_delete_on_disable: read.boolean("remote.log.delete.on.disable"),

@@ -1,6 +1,6 @@
 //! Batches of clients: checked, and compressed as the topic asks. Without the replica, so that others append meanwhile.
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_config::topic::{Compression as TopicCompression, TimestampType as TopicTimestampType};
 use ottla_protocol::ErrorCode;
 use ottla_records::validate::{self, Accepted, Rejected, Rules};
@@ -34,7 +34,7 @@ pub struct ProduceRules {
 }
 
 impl ProduceRules {
-    pub(crate) fn of(config: &TopicConfig) -> ProduceRules {
+    pub(crate) fn of(config: &TopicRules) -> ProduceRules {
         let rules = Rules {
             max_batch_bytes: config.max_message_bytes.max(0) as usize,
             require_keys: config.cleanup.compact,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_replication::{Follower, Leader};
@@ -17,7 +17,7 @@ pub struct Replica {
     pub(crate) log: Option<Log>,
     pub(crate) role: Role,
     pub(crate) leader_epoch: i32,
-    pub(crate) config: Arc<TopicConfig>,
+    pub(crate) config: Arc<TopicRules>,
     pub(crate) effects: Effects,
     pub(crate) shown: Shown,
 }
@@ -25,7 +25,7 @@ pub struct Replica {
 impl Replica {
     /// A partition that nobody leads yet, as far as is known here.
     #[must_use]
-    pub fn new(log: Log, config: Arc<TopicConfig>) -> Replica {
+    pub fn new(log: Log, config: Arc<TopicRules>) -> Replica {
         let role = Role::Idle;
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
@@ -76,12 +76,12 @@ impl Replica {
 
     /// The topic's configuration.
     #[must_use]
-    pub fn config(&self) -> &Arc<TopicConfig> {
+    pub fn config(&self) -> &Arc<TopicRules> {
         &self.config
     }
 
     /// Takes another configuration of the topic over for the log.
-    pub(crate) fn apply_config(&mut self, config: Arc<TopicConfig>) {
+    pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>) {
         if let Some(log) = &mut self.log
             && !Arc::ptr_eq(&self.config, &config)
         {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
@@ -19,7 +19,7 @@ pub(crate) enum Role {
     Follows(Box<Follower>),
 }
 
-fn leader_settings(config: &TopicConfig, host: &impl Host) -> leader::Settings {
+fn leader_settings(config: &TopicRules, host: &impl Host) -> leader::Settings {
     leader::Settings {
         min_insync_replicas: config.min_insync_replicas.max(1) as usize,
         replica_lag_time_max_ms: host.replica_lag_time_max_ms(),
@@ -32,7 +32,7 @@ pub(crate) fn follower_ends(log: &Log) -> follower::LogEnds {
 
 impl Replica {
     /// Leads the partition as `assignment` says, which may be as before but for its replicas.
-    pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicConfig>, host: &impl Host) {
+    pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config);
         // A change of the metadata may come in while the node stops.
         let Some(log) = &mut self.log else { return };
@@ -65,13 +65,7 @@ impl Replica {
     }
 
     /// Follows another broker from now on.
-    pub fn follow(
-        &mut self,
-        leader: BrokerId,
-        leader_epoch: i32,
-        config: Arc<TopicConfig>,
-        host: &impl Host,
-    ) {
+    pub fn follow(&mut self, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>, host: &impl Host) {
         if leader_epoch < self.leader_epoch {
             return;
         }
@@ -104,7 +98,7 @@ impl Replica {
     }
 
     /// Takes another configuration of the topic.
-    pub fn configure(&mut self, config: Arc<TopicConfig>, host: &impl Host) {
+    pub fn configure(&mut self, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config);
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.configure(leader_settings(&self.config, host), host, host.now_ms());

@@ -215,9 +215,7 @@ pub(crate) fn start(
         return Ok(None);
     }
     let node = started_node.map_err(|mut error| {
-        if let StartError::AnotherCluster { theirs, .. } = &mut error {
-            *theirs = ottla_tools::cluster::id_of(&controllers.join(","));
-        }
+        error.name_other_cluster(|| ottla_tools::cluster::id_of(&controllers.join(",")));
         let mut text = error.told_of(&config, file);
         if let StartError::Bind { address, source, .. } = &error
             && source.kind() == std::io::ErrorKind::AddrInUse

@@ -32,28 +32,6 @@ const NEW_IN_KAFKA: &str =
 
 pub const KEPT: &[Kept] = &[
     Kept {
-        of: "broker",
-        lint: VARIANT,
-        why: "access control, TLS and foreign clusters have errors of their own, which a program prints",
-        items: &[
-            "variant StartError:Authorizer",
-            "variant StartError:Security",
-            "variant StartError:AnotherCluster",
-        ],
-    },
-    Kept {
-        of: "client",
-        lint: FIELD,
-        why: "View::ask makes it, of what a cluster tells",
-        items: &["field View.disks"],
-    },
-    Kept {
-        of: "config",
-        lint: FIELD,
-        why: "topics have more settings with each release of Apache Kafka; `..TopicConfig::default()` has them all",
-        items: &["field TopicConfig.max_decompressed_message_bytes", "field TopicConfig.takes_dead_letters"],
-    },
-    Kept {
         of: "groups",
         lint: METHOD,
         why: BY_DEREF,
@@ -81,7 +59,7 @@ pub const KEPT: &[Kept] = &[
             "field DescribedGroup.topology_description_status",
             "field StreamsGroupDescribeRequest.include_topology_description",
             "field StreamsGroupDescribeRequestView.include_topology_description",
-            "field StreamsGroupHeartbeatResponse.acceptable_recovery_lag_legacy",
+            "field StreamsGroupHeartbeatResponse.acceptable_recovery_lag_offsets",
             "field StreamsGroupHeartbeatResponse.topology_description_required",
             "field StreamsGroupMetadataValue.failed_description_topology_epoch",
             "field StreamsGroupMetadataValue.stored_description_topology_epoch",

@@ -34,7 +34,7 @@ pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> 
         );
         return Ok(());
     }
-    let remedies = Box::new(remedies(config, dirs, &stored, safe));
+    let remedies = remedies(config, dirs, &stored, safe).text();
     Err(StartError::Voters { configured, stored, path: metadata_log.join(state_file::FILE_NAME), remedies })
 }
 
@@ -82,7 +82,7 @@ fn remedies(config: &NodeConfig, dirs: &Dirs, stored: &[i32], safe: bool) -> Rem
         directories = format!("{directories} {metadata}");
     }
     let (old, cluster) = (old.join(","), dirs.cluster_id.clone());
-    Remedies { old, controllers, broker, cluster, directories, safe, text: String::new() }.with_text()
+    Remedies { old, controllers, broker, cluster, directories, safe }
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ impl ControllerHost {
     /// voter does not wait for longer than a registration may take: it only waits for itself.
     ///
     /// # Errors
-    /// [`StartError::Interrupted`]; [`StartError::AnotherCluster`]; [`StartError::Quorum`] for the only voter.
+    /// [`StartError::Interrupted`]; [`StartError::Quorum`] for the only voter, and where the controllers are another cluster's.
     pub(crate) fn wait_for_quorum(&self) -> Result<(), StartError> {
         let held = &self.replicas;
         let config = held.static_config();
@@ -138,7 +138,7 @@ fn of_another_cluster(held: &ReplicaManager, status: &Status) -> Option<StartErr
         .map(|voter| format!("controller {}@{}", voter.id, voter.address))
         .collect();
     let who = if names.is_empty() { format!("a controller of {key}") } else { names.join(", ") };
-    Some(StartError::AnotherCluster { own: held.life().cluster_id().to_owned(), who, key, theirs: None })
+    Some(StartError::another_cluster(held.life().cluster_id(), &who, key))
 }
 
 /// Without the strangers there is no majority of those that are known.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_controller::LocalRole;
 use ottla_metadata::Image;
 use ottla_metadata::delta::LocalPartition;
@@ -30,9 +30,9 @@ impl LocalLogs {
         &self,
         image: &Arc<Image>,
         locals: Vec<(LocalPartition, LocalRole)>,
-        act: impl Fn(&Arc<Partition>, &LocalPartition, LocalRole, Arc<TopicConfig>) + Send + Sync,
+        act: impl Fn(&Arc<Partition>, &LocalPartition, LocalRole, Arc<TopicRules>) + Send + Sync,
     ) {
-        let mut configs: HashMap<Arc<str>, Arc<TopicConfig>> = HashMap::new();
+        let mut configs: HashMap<Arc<str>, Arc<TopicRules>> = HashMap::new();
         let mut fresh = Vec::new();
         for (local, role) in locals {
             let config = configs
@@ -83,7 +83,7 @@ impl LocalLogs {
     }
 
     /// Opens one partition and puts it into the table.
-    fn open(&self, local: &LocalPartition, config: Arc<TopicConfig>, dir: usize) -> Option<Arc<Partition>> {
+    fn open(&self, local: &LocalPartition, config: Arc<TopicRules>, dir: usize) -> Option<Arc<Partition>> {
         let opened = Partition::open(
             &self.replicas.dirs()[dir],
             dir,

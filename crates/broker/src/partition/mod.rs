@@ -24,7 +24,7 @@ pub(crate) mod wait;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_log::Log;
 use ottla_replica::Replica;
 use parking_lot::{Mutex, MutexGuard};
@@ -167,7 +167,7 @@ impl Partition {
     }
 
     /// Gives the partition another configuration.
-    pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicConfig>) {
+    pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.configure(config, around));
     }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize};
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_log::PartitionDir;
 use ottla_replica::{Checkpoints, Opened, Opening, Replica, log_config};
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ impl Partition {
         topic: &Arc<str>,
         topic_id: Uuid,
         index: i32,
-        config: Arc<TopicConfig>,
+        config: Arc<TopicRules>,
         producer_expiry_ms: i64,
         now_ms: i64,
         brokers: &Arc<BrokerRegistry>,

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_config::{NodeConfig, TopicConfig};
+use ottla_config::{NodeConfig, TopicRules};
 use ottla_metadata::Image;
 use ottla_metadata::image::{self, ConfigResource};
 use ottla_protocol::ErrorCode;
@@ -195,19 +195,17 @@ impl ReplicaManager {
     }
 
     /// The configuration of a topic: its own values over those of the broker.
-    pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicConfig> {
+    pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
         let config = self.config();
-        let resource = ConfigResource::topic(topic);
-        let Some(overrides) = image.configs.of(&resource) else {
-            return Arc::new(config.topic_defaults.clone());
-        };
+        let of_node = || Arc::new(TopicRules::of_node(config.settings(), config.topic_defaults.clone()));
+        let Some(overrides) = image.configs.of(&ConfigResource::topic(topic)) else { return of_node() };
         let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
-        match TopicConfig::of_topic(config.settings(), &overrides) {
+        match TopicRules::of_topic(config.settings(), &overrides) {
             Ok(config) => Arc::new(config),
             Err(error) => {
                 // A record of a node with other rules: what cannot be understood is not applied.
                 warn!("configuration of topic {topic} is not applied: {error}");
-                Arc::new(config.topic_defaults.clone())
+                of_node()
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_protocol::ErrorCode;
 use ottla_replication::BrokerId;
 use ottla_replication::leader::{AlterPartitionAnswer, Assignment, Proposal};
@@ -11,12 +11,12 @@ use super::Partition;
 
 impl Partition {
     /// Leads the partition as `assignment` says, which may be as before but for its replicas.
-    pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicConfig>) {
+    pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.lead(assignment, config, around));
     }
 
     /// Follows another broker from now on.
-    pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicConfig>) {
+    pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.follow(leader, leader_epoch, config, around));
     }
 

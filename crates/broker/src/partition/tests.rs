@@ -27,7 +27,7 @@ struct Replica {
     id: i32,
     dir: Arc<Dir>,
     partition: Arc<Partition>,
-    config: Arc<TopicConfig>,
+    config: Arc<TopicRules>,
 }
 
 fn epoch_of(id: i32) -> i64 {
@@ -68,7 +68,7 @@ fn open(path: &Path, id: i32, topic_id: Uuid) -> Replica {
     }
     let node = config(path, id);
     let dir = dirs::open(&node).expect("the directories").all.remove(0);
-    let config = Arc::new(node.topic_defaults.clone());
+    let config = Arc::new(node.topic_defaults.clone().into());
     let opened =
         Partition::open(&dir, 0, &"t".into(), topic_id, 0, config.clone(), 86_400_000, 0, &brokers(id));
     Replica { id, partition: Arc::new(opened.expect("opened")), dir, config }
@@ -90,21 +90,21 @@ pub(crate) fn partitions(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
 /// The same, led by this node alone, each with a record.
 pub(crate) fn led(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     let (path, partitions) = partitions(count);
-    let config = Arc::new(config(path.path(), 1).topic_defaults);
+    let config = Arc::new(config(path.path(), 1).topic_defaults.into());
     partitions.iter().for_each(|partition| lead_alone(partition, &config));
     (path, partitions)
 }
 
 /// A partition in a directory that is there, led by this node alone, with a record.
 pub(crate) fn led_in(dir: &Arc<Dir>, topic: &str) -> Arc<Partition> {
-    let config = Arc::new(config(dir.path(), 1).topic_defaults);
+    let config = Arc::new(config(dir.path(), 1).topic_defaults.into());
     let opened = Partition::open(dir, 0, &topic.into(), TOPIC, 0, config.clone(), 86_400_000, 0, &brokers(1));
     let partition = Arc::new(opened.expect("opened"));
     lead_alone(&partition, &config);
     partition
 }
 
-fn lead_alone(partition: &Arc<Partition>, config: &Arc<TopicConfig>) {
+fn lead_alone(partition: &Arc<Partition>, config: &Arc<TopicRules>) {
     let assignment = Assignment {
         leader_epoch: 1,
         partition_epoch: 1,
@@ -277,8 +277,9 @@ fn a_throttle_holds_back_whoever_is_not_in_sync() {
     three.follow(&one, 1);
     let lists = |leader: &str, follower: &str| {
         let list = |entry: &str| vec![entry.to_owned()];
-        let config = (*one.config).clone();
-        Arc::new(TopicConfig { leader_throttled: list(leader), follower_throttled: list(follower), ..config })
+        let mut rules = (*one.config).clone();
+        (rules.config.leader_throttled, rules.config.follower_throttled) = (list(leader), list(follower));
+        Arc::new(rules)
     };
     let end = one.append(1, "a");
     let sending = &one.partition.brokers.sending;

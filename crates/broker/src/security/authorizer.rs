@@ -39,7 +39,7 @@ impl Authorization {
         if class.is_empty() {
             return Ok(None);
         }
-        let wrong = |key: &str, why: String| StartError::Authorizer { key: key.to_owned(), why };
+        let wrong = |key: &str, why: String| StartError::setting(format!("{key}: {why}"));
         if class != STANDARD_AUTHORIZER {
             return Err(wrong(
                 "authorizer.class.name",

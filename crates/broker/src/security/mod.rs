@@ -147,7 +147,7 @@ impl Keys<'_> {
     }
 
     fn wrong(&self, key: &str, why: impl std::fmt::Display) -> StartError {
-        StartError::Security { listener: self.listener.to_owned(), key: key.to_owned(), why: why.to_string() }
+        StartError::setting(format!("listener {}: {key}: {why}", self.listener))
     }
 }
 

@@ -1,15 +1,12 @@
 //! What to do when the voters have changed in the configuration file alone.
 
-use std::fmt;
-use std::ops::Deref;
+use super::FILE;
 
 /// The key that allows an only voter to get one more beside it.
 pub(crate) const VOTER_CHANGE: &str = "ottla.voter.change.enable";
 
-/// The ways out of a list of voters that changed in the file alone, with what to type. Used as a string it is the text in which `FILE` stands
-/// for the configuration file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remedies {
+/// The ways out of a list of voters that changed in the file alone, with what to type.
+pub(crate) struct Remedies {
     /// The stored list, as the key has it.
     pub(crate) old: String,
     /// The addresses of its controllers.
@@ -20,30 +17,21 @@ pub struct Remedies {
     pub(crate) directories: String,
     /// Whether [`VOTER_CHANGE`] may allow the change.
     pub(crate) safe: bool,
-    /// See [`Remedies::with_text`].
-    pub(crate) text: String,
 }
 
 impl Remedies {
-    /// The same, with the text that stands for it where it is used as a string.
-    pub(crate) fn with_text(mut self) -> Remedies {
-        self.text = self.of(super::FILE);
-        self
-    }
-
-    /// The lines for a node whose configuration file is `file`.
-    #[must_use]
-    pub fn of(&self, file: &str) -> String {
-        let Remedies { old, controllers, broker, cluster, directories, safe, .. } = self;
+    /// The lines, in which `FILE` stands for the configuration file.
+    pub(crate) fn text(&self) -> String {
+        let Remedies { old, controllers, broker, cluster, directories, safe } = self;
         let typed = |line: String| format!("           {line}");
         let text = |line: &str| format!("       {line}");
         let mut lines = vec![
             "    three ways out:".to_owned(),
             format!(
-                "    1. keep the cluster, and add controllers while it runs: write the old list back into {file}, start this node"
+                "    1. keep the cluster, and add controllers while it runs: write the old list back into {FILE}, start this node"
             ),
             typed(format!("controller.quorum.voters={old}")),
-            typed(format!("bin/kafka-server-start.sh -daemon {file}")),
+            typed(format!("bin/kafka-server-start.sh -daemon {FILE}")),
             typed(format!("bin/kafka-features.sh {broker} upgrade --feature kraft.version=1")),
             text(
                 "in the new controller's file, NEW, name CONTROLLER in advertised.listeners, and in place of the voters write",
@@ -59,7 +47,7 @@ impl Remedies {
             lines.extend([
                 "    2. this node was the only voter, and may get one more beside it: leave the new list, and start this node once"
                     .to_owned(),
-                typed(format!("bin/kafka-server-start.sh -daemon {file} --override {VOTER_CHANGE}=true")),
+                typed(format!("bin/kafka-server-start.sh -daemon {FILE} --override {VOTER_CHANGE}=true")),
                 text("then start the new controller, with the same list, as always; from then on both are needed"),
             ]);
         } else {
@@ -72,23 +60,15 @@ impl Remedies {
             "    3. throw away everything that this cluster has: stop its nodes, then".to_owned(),
             typed(format!("rm -r {directories}")),
             typed("KAFKA_CLUSTER_ID=$(bin/kafka-storage.sh random-uuid)".to_owned()),
-            typed(format!("bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {file}")),
+            typed(format!("bin/kafka-storage.sh format -t $KAFKA_CLUSTER_ID -c {FILE}")),
             text("and the same for every other node, with that id"),
         ]);
         lines.join("\n")
     }
 }
 
-impl Deref for Remedies {
-    type Target = str;
-
-    fn deref(&self) -> &str {
-        &self.text
-    }
-}
-
-impl fmt::Display for Remedies {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self)
-    }
+/// Their text for a node whose configuration file is `file`. Directories and hosts keep their names, whatever they are.
+pub(super) fn with_file(text: &str, file: &str) -> String {
+    let named = |text: String, before| text.replace(&format!("{before} {FILE}"), &format!("{before} {file}"));
+    ["back into", "-daemon", " -c"].into_iter().fold(text.to_owned(), named)
 }

@@ -1,6 +1,6 @@
 //! How well a cluster is: the one place where it is decided, for everybody who tells it.
 
-use super::{Broker, Disk, Member, Quorum, Trouble, View};
+use super::{Broker, Member, Quorum, Trouble, View};
 
 /// A voter that had everything longer ago than this, by the leader's own clock, is away: it asks every half second, and
 /// a leader that hears of no majority for as long gives up.
@@ -97,7 +97,6 @@ impl View {
             let ids = ids.join(", ");
             out.push((health, format!("controller{s} {ids} {are} away: the metadata quorum {left}")));
         }
-        out.extend(self.disks.iter().filter_map(Disk::complaint));
         out.sort_by_key(|(health, _)| std::cmp::Reverse(*health));
         out
     }

@@ -3,6 +3,7 @@
 
 mod disk;
 mod judge;
+mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 
 pub use disk::Disk;
 pub use judge::Health;
+pub use survey::Survey;
 
 use crate::{CallError, Cluster, ClusterError};
 
@@ -96,8 +98,6 @@ pub struct View {
     pub quorum: Option<Quorum>,
     /// Why it does not tell, where that is trouble: there is no active controller.
     pub no_quorum: Option<String>,
-    /// The log directories of the brokers that told of them.
-    pub disks: Vec<Disk>,
     /// Topics, internal ones included.
     pub topics: usize,
     /// Partitions of all of them.
@@ -167,9 +167,6 @@ impl View {
                 broker.is_fenced |= silent.contains(&broker.broker_id);
             }
             view = View { no_quorum: view.no_quorum, ..View::of(&nodes, &metadata, told, &least) };
-        }
-        if !cluster.of_controllers() {
-            view.disks = disk::ask(cluster, &view.brokers).await;
         }
         Ok(view)
     }
@@ -246,7 +243,6 @@ impl View {
             brokers: brokers.into_values().collect(),
             quorum: quorum.and_then(quorum_of),
             no_quorum: None,
-            disks: Vec::new(),
             topics: metadata.topics.len(),
             partitions,
             troubles,

@@ -103,7 +103,7 @@ impl StreamsGroup {
             member_epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
             task_offset_interval_ms: config.task_offset_interval_ms,
-            acceptable_recovery_lag: config.acceptable_recovery_lag,
+            acceptable_recovery_lag_offsets: config.acceptable_recovery_lag,
             // Null would leave what the client was told before standing.
             status: Some(told),
             active_tasks: tasks(TaskRole::Active),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use ottla_client::overview::{self, Trouble, View};
+use ottla_client::overview::{self, Survey, Trouble};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -112,12 +112,12 @@ pub(super) async fn told(shared: &Shared, visitor: &Visitor) -> Overview {
 
 /// Asks the cluster. What was asked of a quorum that was just lost holds up whatever else is asked on its connection: the
 /// next question takes another one.
-async fn asked(shared: &Shared, reach: &Reach) -> Result<(View, bool), Problem> {
+async fn asked(shared: &Shared, reach: &Reach) -> Result<(Survey, bool), Problem> {
     let is_led = shared.node.standing().leader.is_some();
     let cluster = reach.cluster().await?;
-    let view = timeout(PATIENCE, View::ask_of(&cluster, is_led)).await;
+    let view = timeout(PATIENCE, Survey::ask_of(&cluster, is_led)).await;
     // Who may not know of the quorum is told of none, without a complaint.
-    let is_whole = |view: &View| view.quorum.is_some() == is_led || view.no_quorum.is_none();
+    let is_whole = |view: &Survey| view.quorum.is_some() == is_led || view.no_quorum.is_none();
     if !matches!(&view, Ok(Ok(view)) if is_whole(view)) {
         reach.forget().await;
     }
@@ -126,7 +126,7 @@ async fn asked(shared: &Shared, reach: &Reach) -> Result<(View, bool), Problem> 
 }
 
 impl ClusterView {
-    fn of(view: &View, of_controllers: bool) -> ClusterView {
+    fn of(view: &Survey, of_controllers: bool) -> ClusterView {
         let of_brokers = |count: usize| (!of_controllers).then_some(count);
         let troubles = view.troubles.iter().take(NAMED).map(|((topic, partition), trouble)| {
             let trouble = match trouble {
@@ -192,16 +192,15 @@ mod tests {
     #[test]
     fn a_controller_cannot_tell_how_well_partitions_are() {
         let quorum = overview::Quorum { leader: 1, epoch: 1, high_watermark: 9, members: Vec::new() };
-        let view = View {
+        let view = Survey::from(overview::View {
             cluster_id: "c".to_owned(),
             brokers: Vec::new(),
             quorum: Some(quorum),
             no_quorum: None,
-            disks: Vec::new(),
             topics: 0,
             partitions: 0,
             troubles: Default::default(),
-        };
+        });
         assert_eq!(ClusterView::of(&view, false).health, Some("healthy"));
         let told = ClusterView::of(&view, true);
         assert_eq!((told.health, told.partitions), (None, None));

@@ -72,8 +72,8 @@ fn a_follower_flushes_as_often_as_the_topic_says_before_it_asks_for_more() {
     two.fetch(&mut one).unwrap();
     let recovery_point = |member: &Member| member.replica.log().unwrap().recovery_point();
     assert_eq!(recovery_point(&two), 0, "nobody asked for a flush");
-    let config = TopicConfig { flush_messages: 1, ..(*two.config).clone() };
-    two.replica.configure(Arc::new(config), &two.node);
+    let config = TopicConfig { flush_messages: 1, ..two.config.config.clone() };
+    two.replica.configure(Arc::new(config.into()), &two.node);
     one.append(1, "second");
     two.fetch(&mut one).unwrap();
     assert_eq!(recovery_point(&two), two.end());

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_log::{DirOptions, Error, Log, LogDir, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
@@ -68,11 +68,11 @@ impl Host for Node {
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) replica: Replica,
-    pub(crate) config: Arc<TopicConfig>,
+    pub(crate) config: Arc<TopicRules>,
     _path: TempDir,
 }
 
-fn open(path: &Path, config: &Arc<TopicConfig>) -> Replica {
+fn open(path: &Path, config: &Arc<TopicRules>) -> Replica {
     let dir = LogDir::open(path, DirOptions::default()).expect("a directory");
     let options = OpenOptions::new(Arc::new(log_config(config, 86_400_000)), 0, true);
     let log = Log::create(&dir, &PartitionDir::current("t", 0), None, &options);
@@ -81,7 +81,7 @@ fn open(path: &Path, config: &Arc<TopicConfig>) -> Replica {
 
 /// Replicas 1, 2 and 3, which nobody leads yet.
 pub(crate) fn three() -> [Member; 3] {
-    let config = Arc::new(TopicConfig::default());
+    let config = Arc::new(TopicRules::default());
     [1, 2, 3].map(|id| {
         let path = tempfile::tempdir().expect("a directory");
         let node = Node { id, now_ms: Cell::new(0), may_send: Cell::new(true), lowered: RefCell::default() };

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
-use ottla_config::TopicConfig;
+use ottla_config::TopicRules;
 use ottla_controller::{Backlog, MetadataLoader, QuorumController, QuorumListener, SnapshotRules};
 use ottla_log::fs::{Disk, Fault, SimDisk};
 use ottla_log::{CheckpointEntry, CheckpointKind, Compactor, DirKind, DirOptions, LogDir};
@@ -98,7 +98,7 @@ pub struct Process {
     pub life: Life,
     pub partitions: BTreeMap<Key, Partition>,
     /// The configuration of topics that are not compacted, and of those that are.
-    configs: [Arc<TopicConfig>; 2],
+    configs: [Arc<TopicRules>; 2],
     /// The compaction that is under way.
     pub cleaning: Option<Under>,
     pub compactor: Compactor,
@@ -301,7 +301,7 @@ impl Process {
     }
 
     /// The configuration of a topic.
-    pub fn config(&self, plan: &Plan, topic: &str) -> Arc<TopicConfig> {
+    pub fn config(&self, plan: &Plan, topic: &str) -> Arc<TopicRules> {
         self.configs[usize::from(plan.compacted.contains(&topic))].clone()
     }
 

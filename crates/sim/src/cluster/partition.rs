@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_config::TopicConfig;
 use ottla_config::topic::Cleanup;
+use ottla_config::{TopicConfig, TopicRules};
 use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{AppendRefusal, Asker, CheckpointFiles, Effects, Host, Moment, Reader, Replica, Tools};
@@ -122,8 +122,8 @@ pub struct Partition {
 }
 
 /// The configuration of every topic, or of those that are compacted.
-pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicConfig> {
-    Arc::new(TopicConfig {
+pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicRules> {
+    Arc::new(TopicRules::from(TopicConfig {
         segment_bytes: plan.segment_bytes as i32,
         index_interval_bytes: 500,
         retention_ms: -1,
@@ -133,11 +133,11 @@ pub fn topic_config(plan: &Plan, compact: bool) -> Arc<TopicConfig> {
         max_compaction_lag_ms: if compact { plan.most_lag_ms } else { i64::MAX },
         min_insync_replicas: plan.min_isr as i32,
         ..TopicConfig::default()
-    })
+    }))
 }
 
 impl Partition {
-    pub fn new(topic: Arc<str>, key: Key, log: Log, config: Arc<TopicConfig>) -> Partition {
+    pub fn new(topic: Arc<str>, key: Key, log: Log, config: Arc<TopicRules>) -> Partition {
         let (high_watermark, opened_end) = (log.high_watermark(), log.log_end());
         Partition {
             topic,

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
-use ottla_client::overview::{Health, View};
+use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 
 use super::{Form, Output, block_on, notices, own_properties, parse, unreachable};
@@ -65,17 +65,17 @@ async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
     Cluster::connect(bootstrap, &properties).await
 }
 
-async fn look(bootstrap: &str) -> Result<View, ClusterError> {
+async fn look(bootstrap: &str) -> Result<Survey, ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let view = View::ask(&cluster).await;
+    let view = Survey::ask(&cluster).await;
     cluster.close();
     view
 }
 
 /// As [`look`], and what the nodes say of themselves: how long a disk lasts, which log cannot be compacted.
-async fn look_closely(bootstrap: &str) -> Result<(View, Vec<String>), ClusterError> {
+async fn look_closely(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
     let cluster = connect(bootstrap).await?;
-    let view = View::ask(&cluster).await;
+    let view = Survey::ask(&cluster).await;
     let notices = match &view {
         Ok(view) => notices::of_all(&cluster, &view.complaints()).await,
         Err(_) => Vec::new(),
@@ -127,7 +127,7 @@ pub(super) fn health(args: &[OsString]) -> ExitCode {
         let end = tokio::time::Instant::now() + Duration::from_secs_f64(wanted.wait.clamp(0.0, 86_400.0));
         loop {
             let found = look(&wanted.bootstrap).await;
-            let health = found.as_ref().map_or(Health::Unreachable, View::health);
+            let health = found.as_ref().map_or(Health::Unreachable, Survey::health);
             if health != Health::Healthy && tokio::time::Instant::now() < end {
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
@@ -165,7 +165,7 @@ fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn text(view: &View, notices: &[String], now_ms: i64) -> String {
+fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
     let mut out = String::new();
     let health = view.health();
     let _ = writeln!(out, "cluster {}: {}", view.cluster_id, coloured(health));

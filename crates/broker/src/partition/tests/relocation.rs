@@ -28,9 +28,12 @@ fn new_copy(partition: &Partition, relocation: &Relocation, to: &Dir) -> Log {
 }
 
 /// Gives the partition another configuration, which it returns.
-fn configure(partition: &Arc<Partition>, change: impl FnOnce(&mut TopicConfig)) -> Arc<TopicConfig> {
-    let mut config = TopicConfig::clone(partition.state.lock().replica.config());
-    change(&mut config);
+fn configure(
+    partition: &Arc<Partition>,
+    change: impl FnOnce(&mut ottla_config::TopicConfig),
+) -> Arc<TopicRules> {
+    let mut config = TopicRules::clone(partition.state.lock().replica.config());
+    change(&mut config.config);
     let config = Arc::new(config);
     partition.configure(config.clone());
     config

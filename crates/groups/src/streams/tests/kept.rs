@@ -66,7 +66,7 @@ fn members_say_how_far_they_are() {
         ..heartbeat("m1", 3)
     };
     let told = stage.send(&said).unwrap().response;
-    assert_eq!((told.task_offset_interval_ms, told.acceptable_recovery_lag), (60_000, 10_000));
+    assert_eq!((told.task_offset_interval_ms, told.acceptable_recovery_lag_offsets), (60_000, 10_000));
     assert_eq!(stage.written(), "", "no record has it");
     let offsets = |stage: &Stage| {
         let member = stage.group.describe().members.remove(0);

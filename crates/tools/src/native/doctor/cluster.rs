@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ottla_client::Cluster;
-use ottla_client::overview::{Health, View};
+use ottla_client::overview::{Health, Survey};
 use ottla_config::node::fault_tolerance;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -32,7 +32,7 @@ pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
         findings.know(format_args!("{address}: {error}"));
     }
     let mut health = Health::Unreachable;
-    match View::ask(&cluster).await {
+    match Survey::ask(&cluster).await {
         Ok(view) => {
             health = view.health();
             for broker in view.brokers.iter().filter(|broker| !broker.fenced) {
@@ -99,7 +99,7 @@ async fn advertised(findings: &mut Findings, id: i32, host: &str, port: u16, boo
 }
 
 /// What works today and will hurt.
-fn voters(findings: &mut Findings, view: &View) {
+fn voters(findings: &mut Findings, view: &Survey) {
     let Some(quorum) = &view.quorum else { return };
     let voters = quorum.members.iter().filter(|member| member.votes).count();
     // One node for trying out is what it is; several brokers are meant to survive something.

@@ -1,6 +1,6 @@
 //! A cluster as programs are told of it.
 
-use ottla_client::overview::{Health, View};
+use ottla_client::overview::{Health, Survey};
 use serde::Serialize;
 
 /// What `ottla health -o json` prints.
@@ -78,7 +78,7 @@ struct Trouble<'a> {
 }
 
 impl<'a> StatusAnswer<'a> {
-    pub(super) fn of(view: &'a View, notices: &'a [String]) -> StatusAnswer<'a> {
+    pub(super) fn of(view: &'a Survey, notices: &'a [String]) -> StatusAnswer<'a> {
         let brokers = view.brokers.iter().map(|broker| Broker {
             id: broker.id,
             address: &broker.address,
@@ -116,7 +116,7 @@ impl<'a> StatusAnswer<'a> {
     }
 }
 
-fn quorum(view: &View) -> Option<Quorum> {
+fn quorum(view: &Survey) -> Option<Quorum> {
     let quorum = view.quorum.as_ref()?;
     let members = quorum.members.iter().map(|member| Member {
         id: member.id,

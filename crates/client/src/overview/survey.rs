@@ -1,0 +1,67 @@
+//! A cluster with its disks.
+
+use std::cmp::Reverse;
+use std::ops::Deref;
+
+use super::{Disk, Health, View, disk};
+use crate::{Cluster, ClusterError};
+
+/// A [`View`], and what the brokers tell of themselves. It dereferences to the view.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Survey {
+    /// Nodes, quorum and partitions.
+    pub view: View,
+    /// The log directories of the brokers that told of them.
+    pub disks: Vec<Disk>,
+}
+
+impl Survey {
+    /// Asks the cluster.
+    ///
+    /// # Errors
+    /// As [`View::ask`].
+    pub async fn ask(cluster: &Cluster) -> Result<Survey, ClusterError> {
+        Survey::ask_of(cluster, true).await
+    }
+
+    /// As [`View::ask_of`].
+    ///
+    /// # Errors
+    /// As [`View::ask`].
+    pub async fn ask_of(cluster: &Cluster, quorum: bool) -> Result<Survey, ClusterError> {
+        let mut survey = Survey::from(View::ask_of(cluster, quorum).await?);
+        if !cluster.of_controllers() {
+            survey.disks = disk::ask(cluster, &survey.view.brokers).await;
+        }
+        Ok(survey)
+    }
+
+    /// Those of the view and of the disks, the worst first.
+    pub fn complaints(&self) -> Vec<(Health, String)> {
+        let mut all = self.view.complaints();
+        all.extend(self.disks.iter().filter_map(Disk::complaint));
+        all.sort_by_key(|(health, _)| Reverse(*health));
+        all
+    }
+
+    /// The worst of the complaints.
+    pub fn health(&self) -> Health {
+        self.complaints().first().map_or(Health::Healthy, |(health, _)| *health)
+    }
+}
+
+impl From<View> for Survey {
+    /// With no disk that is known.
+    fn from(view: View) -> Survey {
+        Survey { view, disks: Vec::new() }
+    }
+}
+
+impl Deref for Survey {
+    type Target = View;
+
+    fn deref(&self) -> &View {
+        &self.view
+    }
+}

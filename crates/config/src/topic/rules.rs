@@ -1,0 +1,75 @@
+//! All that holds for a topic.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+
+use super::{Overrides, Reader, TopicConfig, default_value};
+use crate::keys::topic_key;
+use crate::settings::Settings;
+use crate::value::{Value, ValueError};
+
+/// A [`TopicConfig`], to which it dereferences, and the keys that came after Kafka 4.3. Programs name all fields of the former;
+/// this one may grow.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct TopicRules {
+    /// The keys of Kafka 4.3.
+    pub config: TopicConfig,
+    /// `max.decompressed.message.bytes`
+    pub max_decompressed_message_bytes: i32,
+    /// `errors.deadletterqueue.group.enable`
+    pub takes_dead_letters: bool,
+}
+
+impl TopicRules {
+    /// As [`TopicConfig::of_node`], which `config` is: it is not read again.
+    #[must_use]
+    pub fn of_node(settings: &Settings, config: TopicConfig) -> TopicRules {
+        TopicRules::read(config, &|key| default_value(settings, key))
+    }
+
+    /// As [`TopicConfig::of_topic`].
+    ///
+    /// # Errors
+    /// A value its key refuses.
+    pub fn of_topic(settings: &Settings, overrides: &Overrides) -> Result<TopicRules, ValueError> {
+        let mut own: BTreeMap<&str, Value> = BTreeMap::new();
+        for (name, text) in overrides {
+            if let Some(key) = topic_key(name) {
+                own.insert(key.name, key.parse(text)?);
+            }
+        }
+        let value = |key: &str| own.get(key).cloned().or_else(|| default_value(settings, key));
+        Ok(TopicRules::read(TopicConfig::read(&value), &value))
+    }
+
+    fn read(config: TopicConfig, value: &dyn Fn(&str) -> Option<Value>) -> TopicRules {
+        let read = Reader(value);
+        TopicRules {
+            config,
+            max_decompressed_message_bytes: read.int("max.decompressed.message.bytes"),
+            takes_dead_letters: read.boolean("errors.deadletterqueue.group.enable"),
+        }
+    }
+}
+
+impl From<TopicConfig> for TopicRules {
+    /// With Kafka's defaults for the later keys.
+    fn from(config: TopicConfig) -> TopicRules {
+        TopicRules::of_node(&Settings::default(), config)
+    }
+}
+
+impl Default for TopicRules {
+    fn default() -> TopicRules {
+        TopicConfig::default().into()
+    }
+}
+
+impl Deref for TopicRules {
+    type Target = TopicConfig;
+
+    fn deref(&self) -> &TopicConfig {
+        &self.config
+    }
+}
