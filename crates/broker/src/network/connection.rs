@@ -86,6 +86,11 @@ impl Connection {
         }
     }
 
+    /// The same, of whose requests so much was read with its login.
+    pub(crate) fn beginning_with(self, held: Vec<u8>) -> Connection {
+        Connection { held, ..self }
+    }
+
     /// Serves the client until it leaves, breaks the protocol or the node stops.
     pub(crate) async fn serve(mut self, open: Rc<Open>) {
         let end = self.run(&open).await;
@@ -124,7 +129,7 @@ impl Connection {
     }
 
     async fn run(&mut self, open: &Open) -> Result<(), End> {
-        let mut drained = Drained::Dry;
+        let mut drained = self.drain_held()?;
         loop {
             self.stream.flush(&mut self.outbox, || open.touch(&self.thread)).await?;
             if self.turn_bytes >= TURN_BYTES {

@@ -31,7 +31,7 @@ const HANDSHAKE: u8 = 0x16;
 /// How long a client that logs in by SCRAM waits for this broker to know its users.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Room for a frame before it has come: most messages of logins are shorter, and are read by one call.
+/// Room for what has not come yet: most messages of logins are shorter, and are read by one call.
 const FRAME_BYTES: usize = 512;
 
 /// Why a client does not come in.
@@ -51,19 +51,22 @@ impl From<io::Error> for Denied {
 }
 
 /// Lets a client in, whose name is known then; `None` for one that is refused, which is told to it and to the log.
+/// The bytes are what it has sent behind its login.
 pub(crate) async fn enter(
     thread: &Rc<NetThread>,
     stream: TcpStream,
     security: &Arc<ListenerSecurity>,
     context: RequestContext,
-) -> Option<(Transport, RequestContext)> {
+) -> Option<(Transport, RequestContext, Vec<u8>)> {
     let peer = Rc::new(context);
     let rules = security.now.load_full();
-    match pass(thread, stream, &rules, &peer).await {
+    let mut ahead = Vec::new();
+    match pass(thread, (stream, &mut ahead), &rules, &peer).await {
         Ok((stream, principal, login)) => {
             thread.services.quotas.arrivals.authenticated(&peer.listener_name, true);
             let session = login.map(|login| Session::new(rules.clone(), login, thread.now_ms()));
-            return Some((stream, peer.known_as(&principal, session)));
+            ahead.shrink_to_fit();
+            return Some((stream, peer.known_as(&principal, session), ahead));
         }
         Err(Denied::Gone | Denied::Noted) => {}
         Err(Denied::Because(why)) => note_failure((&thread.services, thread.now_ms()), &peer, &why),
@@ -73,7 +76,7 @@ pub(crate) async fn enter(
 
 async fn pass(
     thread: &Rc<NetThread>,
-    mut stream: TcpStream,
+    (mut stream, ahead): (TcpStream, &mut Vec<u8>),
     rules: &Rules,
     peer: &Rc<RequestContext>,
 ) -> Result<(Transport, Principal, Option<Login>), Denied> {
@@ -81,7 +84,7 @@ async fn pass(
         let Some(sasl) = &rules.sasl else {
             return Ok((Transport::Plain(stream), Principal::anonymous(), None));
         };
-        let (principal, login) = log_in(thread, &mut stream, sasl, peer).await?;
+        let (principal, login) = log_in(thread, (&mut stream, ahead), sasl, peer).await?;
         return Ok((Transport::Plain(stream), principal, Some(login)));
     };
     let mut first = [0];
@@ -96,8 +99,8 @@ async fn pass(
     let shaken = shake(tls, stream).await;
     let mut stream = shaken.map_err(|error| Denied::Because(format!("SSL handshake failed: {error}")))?;
     if let Some(sasl) = &rules.sasl {
-        let (principal, login) = log_in(thread, &mut stream, sasl, peer).await?;
-        return Ok((Transport::Tls(Box::new(stream)), principal, Some(login)));
+        let (principal, login) = log_in(thread, (&mut stream, ahead), sasl, peer).await?;
+        return Ok((Transport::Tls(Box::new(stream.into())), principal, Some(login)));
     }
     let own = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
     let principal = match own {
@@ -108,7 +111,7 @@ async fn pass(
             Principal::user(&user.ok_or_else(|| Denied::Because(format!("No rules apply to {name}")))?)
         }
     };
-    Ok((Transport::Tls(Box::new(stream)), principal, None))
+    Ok((Transport::Tls(Box::new(stream.into())), principal, None))
 }
 
 /// The handshake, by the configuration that fits its client.
@@ -120,14 +123,14 @@ async fn shake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsStream<Tcp
 
 async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
     thread: &Rc<NetThread>,
-    stream: &mut S,
+    (stream, ahead): (&mut S, &mut Vec<u8>),
     sasl: &Sasl,
     peer: &Rc<RequestContext>,
 ) -> Result<(Principal, Login), Denied> {
     let services = &thread.services;
     let mut login = Authenticator::default();
     loop {
-        let frame = frame(stream, sasl.receive_bytes).await?;
+        let frame = frame(stream, ahead, sasl.receive_bytes).await?;
         // Users of SCRAM are in the metadata, which a broker that starts does not have yet.
         if matches!(login.mechanism(), Some(Mechanism::Scram(_)))
             && peer.listener == Listener::Broker
@@ -142,7 +145,7 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
         if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer) {
             bearer.prepare(&frame).await;
         }
-        match react(&mut login, &frame, (services, thread.now_ms()), sasl) {
+        match react(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {
             Reaction::Versions => {
                 let call = Call::read(thread, peer, &frame);
                 let answered = call.and_then(|call| forwarding::serve(&call));
@@ -159,9 +162,7 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
                 let principal = Principal::user(&who.user).by_token(who.by_token);
                 return Ok((principal, Login { mechanism, lifetime_ms }));
             }
-            Reaction::Refused { answer, why, is_late } => {
-                // At once: who guesses learns enough from the silence, and need not stay for the answer.
-                note_failure((services, thread.now_ms()), peer, &why);
+            Reaction::Refused { answer, is_late, .. } => {
                 if is_late {
                     sleep(sasl.failure_delay).await;
                 }
@@ -178,20 +179,33 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
     stream.flush().await
 }
 
-/// One frame without its length. Beyond [`FRAME_BYTES`] memory is taken as its bytes come.
-async fn frame<S: AsyncRead + Unpin>(stream: &mut S, most: usize) -> Result<Vec<u8>, Denied> {
-    let length = stream.read_i32().await?;
-    let size = usize::try_from(length).ok().filter(|size| *size <= most).ok_or_else(|| {
-        let looks_like_tls = length >> 16 == 0x1603;
-        let hint = if looks_like_tls { ": the client speaks TLS, and this listener does not" } else { "" };
-        Denied::Because(format!("Failing SASL authentication due to invalid receive size {length}{hint}"))
-    })?;
-    let mut frame = Vec::with_capacity(size.min(FRAME_BYTES));
-    let mut rest = stream.take(size as u64);
-    while frame.len() < size {
-        if rest.read_buf(&mut frame).await? == 0 {
+/// One frame without its length; what comes behind it stays in `ahead`. Beyond [`FRAME_BYTES`] memory is taken as bytes come.
+async fn frame<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    ahead: &mut Vec<u8>,
+    most: usize,
+) -> Result<Vec<u8>, Denied> {
+    loop {
+        if let Some((length, rest)) = ahead.split_first_chunk()
+            && let Some(frame) = rest.get(..size(i32::from_be_bytes(*length), most)?)
+        {
+            let frame = frame.to_vec();
+            ahead.drain(..4 + frame.len());
+            return Ok(frame);
+        }
+        if ahead.len() == ahead.capacity() {
+            ahead.reserve_exact(ahead.len().min(most.saturating_sub(ahead.len())).max(FRAME_BYTES));
+        }
+        if stream.read_buf(ahead).await? == 0 {
             return Err(Denied::Gone);
         }
     }
-    Ok(frame)
+}
+
+fn size(length: i32, most: usize) -> Result<usize, Denied> {
+    usize::try_from(length).ok().filter(|size| *size <= most).ok_or_else(|| {
+        let looks_like_tls = length >> 16 == 0x1603;
+        let hint = if looks_like_tls { ": the client speaks TLS, and this listener does not" } else { "" };
+        Denied::Because(format!("Failing SASL authentication due to invalid receive size {length}{hint}"))
+    })
 }

@@ -9,7 +9,8 @@ use ottla_client::Gate;
 use ottla_config::NodeConfig;
 use ottla_protocol::Listener;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::TcpListener;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tracing::{error, info, warn};
@@ -194,10 +195,12 @@ impl Door {
     /// Accepts until the network threads are gone.
     async fn accept(self, from: Accepting) -> io::Result<()> {
         let Accepting { listener_name, listener, security, socket } = from;
-        let socket = TcpListener::from_std(socket)?;
+        // Not tokio's listener, which would have this thread watch every connection until it is handed on.
+        #[expect(deprecated, reason = "for what may change its descriptor; this listener owns one for life")]
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         for to in self.threads.iter().cycle() {
             let (stream, address) = loop {
-                match socket.accept().await {
+                match socket.async_io(Interest::READABLE, std::net::TcpListener::accept).await {
                     Ok(accepted) => break accepted,
                     Err(error) => {
                         if let Some(leave) = self.lines.spend(wall_ms()) {
@@ -237,7 +240,6 @@ impl Door {
                     continue;
                 }
             };
-            let Ok(stream) = stream.into_std() else { continue };
             let (listener_name, security) = (listener_name.clone(), security.clone());
             let accepted = Accepted { stream, address, listener_name, listener, security, permit };
             if to.send(accepted).is_err() {

@@ -1,6 +1,7 @@
 //! Network threads: each one current-thread runtime that owns its connections for life.
 
 pub(crate) mod connection;
+mod encrypted;
 mod entrance;
 pub(crate) mod listen;
 mod transport;
@@ -164,9 +165,9 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
     let (thread, served) = (thread.clone(), open.clone());
     let entered = async move {
         // The handshake's state is gone once the client is in.
-        if let Some((stream, context)) = Box::pin(entrance::enter(&thread, stream, &security, context)).await
-        {
-            Connection::new(thread, stream, context).serve(served).await;
+        let entered = Box::pin(entrance::enter(&thread, stream, &security, context)).await;
+        if let Some((stream, context, ahead)) = entered {
+            Connection::new(thread, stream, context).beginning_with(ahead).serve(served).await;
         }
     };
     tokio::task::spawn_local(attend(entry, open, address, entered));

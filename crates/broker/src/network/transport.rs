@@ -1,19 +1,20 @@
 //! A client's connection, with TLS or without.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::server::TlsStream;
 
+use super::encrypted::Encrypted;
 use crate::reply::outbox::{Outbox, Unsent};
 
 /// What a connection reads from and sends to.
 pub(crate) enum Transport {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<Encrypted>),
 }
 
 impl Transport {
@@ -21,8 +22,7 @@ impl Transport {
     pub(crate) async fn flush(&mut self, outbox: &mut Outbox, moved: impl Fn()) -> Result<(), Unsent> {
         match self {
             Transport::Plain(stream) => outbox.flush(stream, moved).await,
-            // Its state would make every connection's future larger.
-            Transport::Tls(stream) => Box::pin(outbox.flush_encrypted(&mut **stream, moved)).await,
+            Transport::Tls(stream) => poll_fn(|cx| stream.poll_send(cx, outbox, &moved)).await,
         }
     }
 }

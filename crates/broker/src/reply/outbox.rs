@@ -11,16 +11,13 @@ use bytes::{Buf, Bytes};
 use ottla_log::Slice;
 use ottla_log::map::{Mapped, Part as Gather, write_gathered};
 use smallvec::SmallVec;
-use tokio::io::{AsyncWrite, AsyncWriteExt as _, Interest};
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use crate::reply::{InsertData, Reply};
 
 /// The most parts of one vectored write.
 const PARTS: usize = 128;
-/// So much is gathered at a time where bytes are encrypted before they leave: four records of TLS, which is what its library
-/// takes at once.
-const PIECE_BYTES: usize = 64 * 1024;
 /// What a part takes that is not in memory, for the count of [`Outbox::memory_bytes`].
 const FILE_PART_BYTES: usize = 64;
 
@@ -103,50 +100,43 @@ impl Outbox {
         Ok(())
     }
 
-    /// [`Outbox::flush`] where the bytes are encrypted on their way: what is there leaves in whole pieces, whatever its parts
-    /// are, because each call makes records of its own, and each record is work for both ends.
-    pub(crate) async fn flush_encrypted<S: AsyncWrite + Unpin>(
-        &mut self,
-        stream: &mut S,
-        moved: impl Fn(),
-    ) -> Result<(), Unsent> {
-        let mut piece = Vec::new();
-        while !self.parts.is_empty() {
-            piece.clear();
-            self.gather(&mut piece).map_err(Unsent::File)?;
-            stream.write_all(&piece).await.map_err(Unsent::Socket)?;
-            // Else the next one would be cut to the room that the library has left.
-            stream.flush().await.map_err(Unsent::Socket)?;
-            moved();
-        }
-        self.memory_bytes = 0;
-        Ok(())
+    /// Whether everything has left.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.parts.is_empty()
     }
 
-    /// Takes up to [`PIECE_BYTES`] from the front. Files are read, not mapped: one that is cut meanwhile must be an error.
-    fn gather(&mut self, piece: &mut Vec<u8>) -> io::Result<()> {
-        while piece.len() < PIECE_BYTES
+    /// Fills `piece` from the front, for bytes that are encrypted on their way; returns how many there are. It is filled whatever
+    /// the parts are, because each piece makes records of its own, and each record is work for both ends. Files are read, not
+    /// mapped: one that is cut meanwhile must be an error.
+    pub(crate) fn gather(&mut self, piece: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < piece.len()
             && let Some(part) = self.parts.front_mut()
         {
-            let (begun, room) = (piece.len(), PIECE_BYTES - piece.len());
-            let is_taken = match part {
+            let room = &mut piece[filled..];
+            let (taken, left) = match part {
                 Part::Bytes(bytes) => {
-                    piece.extend_from_slice(&bytes.split_to(room.min(bytes.len())));
-                    bytes.is_empty()
+                    let taken = room.len().min(bytes.len());
+                    bytes.copy_to_slice(&mut room[..taken]);
+                    (taken, bytes.len())
                 }
                 Part::File(slice) => {
-                    piece.resize(begun + room.min(slice.len()), 0);
-                    slice.read_at(0, &mut piece[begun..])?;
-                    slice.advance(piece.len() - begun);
-                    slice.is_empty()
+                    let taken = room.len().min(slice.len());
+                    slice.read_at(0, &mut room[..taken])?;
+                    slice.advance(taken);
+                    (taken, slice.len())
                 }
                 Part::Mapped { .. } => panic!("OUTBOX-2 only what leaves as it is, is mapped"),
             };
-            if is_taken {
+            filled += taken;
+            if left == 0 {
                 self.parts.pop_front();
             }
         }
-        Ok(())
+        if self.parts.is_empty() {
+            self.memory_bytes = 0;
+        }
+        Ok(filled)
     }
 
     /// Maps the files among the parts that leave next. A file that cannot be mapped is read.
@@ -199,46 +189,27 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use std::pin::Pin;
-    use std::task::{Context, Poll};
-
     use super::*;
     use crate::reply::Insert;
 
-    /// Takes everything, and remembers how much came at a time.
-    #[derive(Default)]
-    struct Taker {
-        bytes: Vec<u8>,
-        calls: Vec<usize>,
-    }
-
-    impl AsyncWrite for Taker {
-        fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-            self.bytes.extend_from_slice(buf);
-            self.calls.push(buf.len());
-            Poll::Ready(Ok(buf.len()))
-        }
-
-        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Poll::Ready(Ok(()))
-        }
-
-        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            Poll::Ready(Ok(()))
-        }
-    }
-
-    #[tokio::test(flavor = "current_thread")]
-    async fn what_is_encrypted_leaves_in_whole_pieces() {
-        let (mut outbox, mut expected, mut client) = (Outbox::default(), Vec::new(), Taker::default());
+    #[test]
+    fn what_is_encrypted_leaves_in_whole_pieces() {
+        const PIECE_BYTES: usize = 64 * 1024;
+        let (mut outbox, mut expected) = (Outbox::default(), Vec::new());
         for number in 0..3 {
             let data = vec![number + 10; 50_000];
             expected.extend([&[number; 2][..], &data, &[number; 3]].concat());
             let inserts = vec![Insert { at: 2, data: InsertData::Bytes(data.into()) }];
             outbox.push(Reply { bytes: vec![number; 5], inserts, last: false });
         }
-        outbox.flush_encrypted(&mut client, || ()).await.unwrap();
-        assert!(client.bytes == expected, "they are the same bytes in the same order");
-        assert_eq!(client.calls, [PIECE_BYTES, PIECE_BYTES, expected.len() - 2 * PIECE_BYTES]);
+        let (mut piece, mut bytes, mut pieces) = (vec![0; PIECE_BYTES], Vec::new(), Vec::new());
+        while !outbox.is_empty() {
+            let filled = outbox.gather(&mut piece).unwrap();
+            bytes.extend_from_slice(&piece[..filled]);
+            pieces.push(filled);
+        }
+        assert!(bytes == expected, "they are the same bytes in the same order");
+        assert_eq!(pieces, [PIECE_BYTES, PIECE_BYTES, expected.len() - 2 * PIECE_BYTES]);
+        assert_eq!(outbox.memory_bytes(), 0);
     }
 }

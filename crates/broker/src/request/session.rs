@@ -75,11 +75,7 @@ impl Session {
         }
         let (Some(login), Some(sasl)) = (&mut *again, &self.rules.sasl) else { return Ok(None) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
-        let reaction = react(login, call.frame(), (call.services(), now_ms), sasl);
-        if let Reaction::Refused { why, .. } = &reaction {
-            note_failure((call.services(), now_ms), call.context, why);
-        }
-        match reaction {
+        match react(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
             Reaction::Answer(answer) => Ok(Some(Outcome::Reply(reply(answer)))),
             Reaction::Welcome { answer, mechanism, lifetime_ms, .. } => {
                 *again = None;
@@ -147,17 +143,27 @@ fn nonce() -> String {
     format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
 
-/// Hands a message of a login to its machine.
+/// Hands a message of a login to its machine. A failure is noted once, and at once: who guesses need not stay for the end.
 pub(crate) fn react(
     login: &mut Authenticator,
     frame: &[u8],
     (services, now_ms): (&Services, i64),
     sasl: &Sasl,
+    peer: &RequestContext,
 ) -> Reaction {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
     let users = Known { sasl, image, tokens, now_ms };
     let at =
         Surroundings { mechanisms: &sasl.mechanisms, users: &users, nonce: &nonce, decoy: &*DECOY, now_ms };
-    login.receive(frame, at)
+    let is_noted = login.refusal().is_some();
+    let reaction = login.receive(frame, at);
+    let why = match &reaction {
+        Reaction::Refused { why, .. } => Some(why.as_str()),
+        _ => login.refusal(),
+    };
+    if let Some(why) = why.filter(|_| !is_noted) {
+        note_failure((services, now_ms), peer, why);
+    }
+    reaction
 }

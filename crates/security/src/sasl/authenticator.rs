@@ -138,6 +138,16 @@ impl Authenticator {
         }
     }
 
+    /// Why the login has failed, for the log, where it is not over yet: a client whose token is refused has one more message,
+    /// and may leave without it.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&str> {
+        match &self.state {
+            State::Tokens { machine: Machine::Bearer(machine), .. } => machine.refusal(),
+            _ => None,
+        }
+    }
+
     /// [`Reaction::Versions`] was answered. After an error the client may ask once more.
     pub fn versions_told(&mut self, is_error: bool) {
         self.state = State::Begin { may_ask_versions: is_error };

@@ -163,7 +163,10 @@ impl Server {
                 .with_protocol_versions(&versions)
                 .map_err(|error| wrong("ssl.cipher.suites", error))?;
             let builder = builder.with_client_cert_verifier(verifier.clone());
-            Ok(builder.with_cert_resolver(Arc::new(Own(key.clone()))))
+            let mut config = builder.with_cert_resolver(Arc::new(Own(key.clone())));
+            // As Java's: who comes again uses it up, and gets the next one.
+            config.send_tls13_tickets = 1;
+            Ok(config)
         };
         let mut usual = CryptoProvider::clone(&provider);
         usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);

@@ -157,7 +157,9 @@ fn who_comes_again_goes_on_with_the_session() {
         let client = client(&settings(&format!("{TRUST} enabled.protocols={protocol}"))).unwrap();
         let kind = || meet(&listener, &client, "localhost").unwrap().handshake_kind();
         assert_eq!(kind(), Some(HandshakeKind::Full), "{protocol}");
-        assert_eq!(kind(), Some(HandshakeKind::Resumed), "{protocol}");
+        for _ in 0..3 {
+            assert_eq!(kind(), Some(HandshakeKind::Resumed), "{protocol}");
+        }
     }
 }
 

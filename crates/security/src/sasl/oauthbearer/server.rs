@@ -21,6 +21,12 @@ pub struct Server {
 }
 
 impl Server {
+    /// Why the token was refused, for the log, while the client's last message is waited for.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&str> {
+        self.refused.as_ref().map(|(_, kept)| kept.as_str())
+    }
+
     /// Takes the next message, at `now_ms` since 1970.
     ///
     /// # Errors
