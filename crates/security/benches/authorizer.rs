@@ -35,6 +35,7 @@ fn access(entries: usize) -> Access {
     let authorizer = Authorizer {
         super_users: SuperUsers::parse("User:admin").expect("a principal"),
         allows_without_entries: false,
+        audit_allowed: None,
         audit: Box::new(|_| ()),
     };
     Access {

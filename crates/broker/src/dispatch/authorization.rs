@@ -37,7 +37,11 @@ pub(crate) fn run(
     handler: impl FnOnce(&Call<'_>) -> Result<Outcome, Refusal>,
 ) -> Result<Outcome, Refusal> {
     let services = call.services();
-    let Some(access) = call.access().filter(|access| !access.is_super()) else { return handler(call) };
+    let Some(access) = call.access() else { return handler(call) };
+    let is_super = access.is_super();
+    if is_super && access.authorizer.audit_allowed.is_none() {
+        return handler(call);
+    }
     let image = services.metadata.image();
     // Who may not ask for tokens at all is told so, and not what he has no right to.
     if is_about_tokens(call.api()) && !call.context.may_ask_for_tokens() {
@@ -52,8 +56,12 @@ pub(crate) fn run(
         listener: call.context.listener,
         topics: &topics,
     };
-    let verdict =
-        guard::check(asked, &access).map_err(|error| Refusal::Unchecked { api: call.api(), error })?;
+    let verdict = guard::check(asked, &access);
+    // A super user's request was looked at for the log alone.
+    if is_super {
+        return handler(call);
+    }
+    let verdict = verdict.map_err(|error| Refusal::Unchecked { api: call.api(), error })?;
     let to = call.reply_to();
     match verdict {
         Verdict::Allowed => handler(call),

@@ -7,13 +7,15 @@ use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_security::SuperUsers;
-use ottla_security::authorizer::{Acls, Authorizer, STANDARD_AUTHORIZER};
-use tracing::info;
+use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
+use tracing::{Level, debug, enabled, info};
 
 use crate::lifecycle::clock::wall_ms;
 use crate::metrics::line_budget::{LineBudget, tame};
 use crate::start_error::StartError;
 
+/// Who writes decisions down, by Kafka's name.
+const LOGGER: &str = "kafka.authorizer.logger";
 /// Denials that are written down at once, and the milliseconds after which there is one more. They have a budget of their
 /// own: who cannot even log in does not crowd them out.
 const LINES: (u32, i64) = (200, 1_000);
@@ -50,14 +52,17 @@ impl Authorization {
             .map_err(|error| wrong("super.users", error.to_string()))?;
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
         let lines = LineBudget::new(LINES.0, LINES.1);
+        // Who asks for these wants all of them.
+        let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", tame(&line.to_string())));
         let authorizer = Authorizer {
             super_users,
             allows_without_entries: everyone.trim().eq_ignore_ascii_case("true"),
             audit: Box::new(move |line| {
                 if let Some(line) = audited(&lines, wall_ms(), line) {
-                    info!(target: "kafka.authorizer.logger", "{line}");
+                    info!(target: LOGGER, "{line}");
                 }
             }),
+            audit_allowed: enabled!(target: LOGGER, Level::DEBUG).then_some(allowed),
         };
         Ok(Some(Authorization { authorizer: Arc::new(authorizer), entries: ArcSwap::default() }))
     }

@@ -185,7 +185,7 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
-/// Where a refusal is written down.
+/// Where a decision is written down.
 pub type Audit = Box<dyn Fn(fmt::Arguments<'_>) + Send + Sync>;
 
 /// The settings of access control.
@@ -194,8 +194,10 @@ pub struct Authorizer {
     pub super_users: SuperUsers,
     /// `allow.everyone.if.no.acl.found`.
     pub allows_without_entries: bool,
-    /// Kafka's `kafka.authorizer.logger`.
+    /// Kafka's `kafka.authorizer.logger`: refusals.
     pub audit: Audit,
+    /// The same for what is allowed, if anybody wants to know.
+    pub audit_allowed: Option<Audit>,
 }
 
 /// One request's asker, and what is known of rights at this moment. Clones are cheap.
@@ -232,37 +234,47 @@ impl Access {
         }
     }
 
-    /// Whether it is allowed; a refusal is written down.
-    #[must_use]
-    pub fn may(&self, operation: Operation, on: Resource<'_>) -> bool {
+    /// Decides, and writes it down; a refusal only in `refusals`.
+    fn decide(&self, operation: Operation, on: Resource<'_>, refusals: Option<&Audit>) -> bool {
         let rule = self.rule(operation, on);
-        if !rule.allows() {
+        let (audit, verdict) = if rule.allows() {
+            (self.authorizer.audit_allowed.as_ref(), "Allowed")
+        } else {
+            (refusals, "Denied")
+        };
+        if let Some(audit) = audit {
             let (who, from, what, api) = (&self.principal, &self.host, operation.name(), self.api.name());
-            (self.authorizer.audit)(format_args!(
-                "Principal = {who} is Denied operation = {what} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}"
+            audit(format_args!(
+                "Principal = {who} is {verdict} operation = {what} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}"
             ));
         }
         rule.allows()
     }
 
+    /// Whether it is allowed; a refusal is written down.
+    #[must_use]
+    pub fn may(&self, operation: Operation, on: Resource<'_>) -> bool {
+        self.decide(operation, on, Some(&self.authorizer.audit))
+    }
+
     /// Whether it is allowed, where a no only leaves something out.
     #[must_use]
     pub fn sees(&self, operation: Operation, on: Resource<'_>) -> bool {
-        self.rule(operation, on).allows()
+        self.decide(operation, on, None)
     }
 
     /// Whether it is allowed on any topic at all.
     #[must_use]
     pub fn may_on_some_topic(&self, operation: Operation) -> bool {
         // Whoever may do everything may this; so may everybody where entries are not needed.
-        self.sees(operation, Resource::Topic("hardcode"))
+        self.rule(operation, Resource::Topic("hardcode")).allows()
             || self.acls.allows_some_topic(self.principal.as_str(), &self.host, operation)
     }
 
     /// What is allowed, one bit for each operation (KIP-430).
     #[must_use]
     pub fn operations(&self, on: Resource<'_>) -> i32 {
-        let allowed = on.operations().iter().filter(|operation| self.sees(**operation, on));
+        let allowed = on.operations().iter().filter(|operation| self.rule(**operation, on).allows());
         allowed.fold(0, |bits, operation| bits | 1 << *operation as i32)
     }
 }

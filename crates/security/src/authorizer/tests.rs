@@ -42,6 +42,7 @@ fn access(user: &str, acls: Acls) -> Access {
     let authorizer = Authorizer {
         super_users: SuperUsers::parse("User:admin").unwrap(),
         allows_without_entries: false,
+        audit_allowed: None,
         audit: Box::new(|_| ()),
     };
     Access {
@@ -153,6 +154,21 @@ fn operations_are_bits() {
     assert_eq!(admin.operations(Resource::Group("g")), 3400);
     assert_eq!(admin.operations(Resource::Cluster), 8096);
     assert_eq!(access("a", acls(&[(ALLOW, "a", 3, "t")])).operations(Resource::Topic("t")), 1 << 3 | 1 << 8);
+}
+
+#[test]
+fn what_is_allowed_is_written_down_where_it_is_asked_for() {
+    let said = Arc::new(Mutex::new(Vec::new()));
+    let mut access = access_by("alice", &[(ALLOW, "alice", 3, "t")]);
+    let hears = said.clone();
+    Arc::get_mut(&mut access.authorizer).unwrap().audit_allowed =
+        Some(Box::new(move |line| hears.lock().unwrap().push(line.to_string())));
+    assert!(access.may(Operation::Read, Resource::Topic("t")));
+    assert!(!access.may(Operation::Write, Resource::Topic("t")));
+    assert_ne!(access.operations(Resource::Topic("t")), 0, "which is nothing that she does");
+    let said = said.lock().unwrap();
+    let begins = "Principal = User:alice is Allowed operation = READ from host = 10.0.0.1 on resource = Topic:LITERAL:t for";
+    assert!(said.len() == 1 && said[0].starts_with(begins), "{said:?}");
 }
 
 #[test]

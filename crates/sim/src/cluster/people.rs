@@ -260,6 +260,7 @@ pub fn authorizer(everyone: bool) -> Arc<Authorizer> {
     Arc::new(Authorizer {
         super_users: SuperUsers::default(),
         allows_without_entries: everyone,
+        audit_allowed: None,
         audit: Box::new(|_| {}),
     })
 }
