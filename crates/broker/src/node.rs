@@ -387,6 +387,16 @@ impl Node {
         self.services.doors(user)
     }
 
+    /// The listeners where people may show a token of an issuer.
+    pub fn doors_for_tokens(&self) -> Vec<Door> {
+        self.services.doors_for_tokens()
+    }
+
+    /// Whom a token vouches for at one of them.
+    pub fn holder_of(&self, token: &str) -> Option<String> {
+        self.services.holder_of(token)
+    }
+
     /// By which people with browsers can be sure of this node, if it has a certificate.
     pub fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
         self.services.tls_for_people()

@@ -1,4 +1,4 @@
-//! Tokens for OAUTHBEARER: from an issuer that knows this client, from a file, or, for tests, made here and signed by nobody.
+//! Tokens for OAUTHBEARER: from an issuer that knows this client, from a file, given as they are, or, for tests, made here and signed by nobody.
 
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -13,6 +13,8 @@ use tokio::time::Instant;
 use crate::http::Site;
 
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
+/// The option of the login module that is a token itself.
+pub(crate) const GIVEN: &str = "accessToken";
 /// A token is used for this share of its life.
 const SHARE: f64 = 0.8;
 /// A token that does not say how long it counts is fetched again after this.
@@ -27,6 +29,7 @@ pub(crate) struct Tokens {
 
 enum Source {
     Unsigned(Entry),
+    Given(String),
     File(String),
     Issuer { site: Site, authorization: String, form: String },
 }
@@ -44,6 +47,7 @@ impl Tokens {
             value.or_else(|| entry.option(option).map(str::to_owned))
         };
         let source = match get(ENDPOINT).filter(|url| !url.is_empty()) {
+            None if let Some(token) = entry.option(GIVEN) => Source::Given(token.to_owned()),
             None if oauthbearer::unsecured(&entry, 0).is_some() => Source::Unsigned(entry),
             None => {
                 return Err(format!(
@@ -101,6 +105,7 @@ impl Tokens {
                 let (token, ms) = made.ok_or("the options of the login module make no token")?;
                 Ok((token, Duration::from_millis(ms.max(0).unsigned_abs())))
             }
+            Source::Given(token) => Ok((token.clone(), Duration::ZERO)),
             // Whoever writes the file renews it.
             Source::File(place) => {
                 let token = oauthbearer::read_file(place).map_err(|error| format!("{place}: {error}"))?;

@@ -96,14 +96,14 @@ pub struct WayIn {
     pub is_controller: bool,
 }
 
-/// A listener where people can prove who they are by a password.
+/// A listener where people can prove who they are by a password or a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Door {
     /// `host:port`, as clients are told it.
     pub address: String,
     /// Whether it is one for controllers.
     pub is_controller: bool,
-    /// The SASL mechanism: PLAIN, or one of SCRAM.
+    /// The SASL mechanism: PLAIN, one of SCRAM, or OAUTHBEARER.
     pub mechanism: &'static str,
     /// What a client's configuration needs besides: `security.protocol`, and `ssl.*` to trust the listener.
     pub settings: Vec<(String, String)>,
@@ -139,9 +139,20 @@ pub trait Observed: Send + Sync + 'static {
     }
 
     /// The listeners where `user` may prove a password: those that know the name, else any one, so that a stranger does not
-    /// learn who is a user. None where no listener takes passwords: then nobody is told more than what is [open](Observed::open).
+    /// learn who is a user. None where no listener takes passwords.
     fn doors(&self, _user: &str) -> Vec<Door> {
         Vec::new()
+    }
+
+    /// The listeners where a token may be shown. Without doors of either kind nobody is told more than what is
+    /// [open](Observed::open).
+    fn doors_for_tokens(&self) -> Vec<Door> {
+        Vec::new()
+    }
+
+    /// The name of whom a token vouches for that one of them has taken.
+    fn holder_of(&self, _token: &str) -> Option<String> {
+        None
     }
 
     /// By which the port speaks TLS with those who begin with it; nothing: it does not.

@@ -19,8 +19,8 @@ const IDLE: Duration = Duration::from_secs(60);
 /// So many questions that read records are answered at a time.
 const READERS: usize = 2;
 
-/// Who comes by a certificate or a token has no password to show.
-pub(crate) const NO_LOGIN: &str = "the listeners of this node take no password, and the console cannot show a certificate or a token: use the commands, with --command-config. ottla.ops.open says what is told without a login";
+/// Who comes by a certificate has no password to show.
+pub(crate) const NO_LOGIN: &str = "the listeners of this node take no password, and the console cannot show a certificate: where they take an issuer's tokens send one as `Authorization: Bearer`, else use the commands, with --command-config. ottla.ops.open says what is told without a login";
 
 /// Leave to read records, for all who look together.
 #[derive(Clone)]
@@ -46,9 +46,19 @@ pub(crate) struct Entered {
     pub(crate) properties: Properties,
 }
 
-/// The configuration of a client that logs in as `user`.
-pub(crate) fn login(door: &Door, user: &str, password: &str) -> Properties {
-    let mut properties = properties().with_login(door.mechanism, user, password);
+/// By what somebody shows who he is.
+#[cfg_attr(test, derive(Debug, PartialEq))]
+pub(crate) enum Proof {
+    Password { user: String, password: String },
+    Token(String),
+}
+
+/// The configuration of a client that logs in by `proof`.
+pub(crate) fn login(door: &Door, proof: &Proof) -> Properties {
+    let mut properties = match proof {
+        Proof::Password { user, password } => properties().with_login(door.mechanism, user, password),
+        Proof::Token(token) => properties().with_token(token),
+    };
     for (key, value) in &door.settings {
         properties.set(key, value);
     }

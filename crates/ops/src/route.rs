@@ -107,7 +107,7 @@ pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         ["api", ref rest @ ..] => asked.api(rest).await,
         _ => return with(StatusCode::NOT_FOUND, TEXT, "nothing is here; / is the console\n"),
     };
-    answered.unwrap_or_else(|stranger| turned_away(head, &stranger))
+    answered.unwrap_or_else(|stranger| turned_away(&shared.visitors, head, &stranger))
 }
 
 /// One question.
@@ -223,7 +223,7 @@ fn visit(cookie: &str) -> HttpResponse {
     answer
 }
 
-fn turned_away(head: &Parts, stranger: &Stranger) -> HttpResponse {
+fn turned_away(visitors: &Visitors, head: &Parts, stranger: &Stranger) -> HttpResponse {
     let status = match stranger {
         Stranger::Unnamed | Stranger::Denied => StatusCode::UNAUTHORIZED,
         Stranger::Wait(_) => StatusCode::TOO_MANY_REQUESTS,
@@ -235,8 +235,9 @@ fn turned_away(head: &Parts, stranger: &Stranger) -> HttpResponse {
     let headers = answer.headers_mut();
     // The console has a form of its own; a browser that asked by itself would never forget the password.
     if status == StatusCode::UNAUTHORIZED && !head.headers.contains_key(CONSOLE) {
-        headers
-            .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Ottla\", charset=\"UTF-8\""));
+        for challenge in visitors.challenges() {
+            headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+        }
     }
     if let Stranger::Wait(wait) = stranger {
         headers.insert(RETRY_AFTER, HeaderValue::from(wait.as_secs() + 1));

@@ -1,5 +1,5 @@
-//! Who looks, on a node that asks its clients who they are: whoever can prove a password to one of its listeners, and then
-//! that person's own client of the cluster, so that the brokers themselves decide what is shown.
+//! Who looks, on a node that asks its clients who they are: whoever can show a password or a token to one of its listeners, and
+//! then that person's own client of the cluster, so that the brokers themselves decide what is shown.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::api::Problem;
 use crate::attempts::Attempts;
 use crate::observed::{Door, Observed, State};
-use crate::reach::{Entered, NO_LOGIN, Reach, Readers, connect, login};
+use crate::reach::{Entered, NO_LOGIN, Proof, Reach, Readers, connect, login};
 use crate::survey::Surveys;
 use crate::watch::Watches;
 
@@ -32,7 +32,7 @@ const MOST: usize = 256;
 /// A visit without a question for this long is over; and every one after a day's work.
 const IDLE: Duration = Duration::from_secs(30 * 60);
 const LONGEST: Duration = Duration::from_secs(12 * 60 * 60);
-/// Scripts show their password each time; that it is right is believed for this long.
+/// That a password or a token is right is believed for this long; then it is shown to a listener again.
 const BELIEVED: Duration = Duration::from_secs(60);
 
 /// Where a request comes from.
@@ -50,9 +50,33 @@ pub(crate) struct Visitor {
     pub(crate) reach: Arc<Reach>,
     pub(crate) surveys: Surveys,
     pub(crate) watches: Watches,
+    /// Until when it is believed who it is.
+    pub(crate) believed: Mutex<Instant>,
 }
 
 impl Visitor {
+    fn new(user: Option<String>, reach: Reach) -> Arc<Visitor> {
+        let (reach, believed) = (Arc::new(reach), Mutex::new(Instant::now() + BELIEVED));
+        Arc::new(Visitor { user, reach, surveys: Surveys::new(), watches: Watches::default(), believed })
+    }
+
+    /// Shows the password or the token once more: connections outlive their user, and so would a visit.
+    async fn show_again(&self) -> Result<(), Stranger> {
+        self.reach.log_in_anew().await.map_err(|error| match is_denial(&error) {
+            true => Stranger::Denied,
+            false => Stranger::Trouble(error.to_string()),
+        })
+    }
+
+    /// Whether it is still who it was, as far as [`BELIEVED`] ago.
+    pub(crate) async fn still_counts(&self) -> Result<(), Stranger> {
+        if *self.believed.lock().await <= Instant::now() {
+            self.show_again().await?;
+            *self.believed.lock().await = Instant::now() + BELIEVED;
+        }
+        Ok(())
+    }
+
     /// The topics that the brokers show somebody in particular; nothing where everybody sees all.
     pub(crate) async fn seen(&self) -> Result<Option<HashSet<String>>, Problem> {
         if self.user.is_none() {
@@ -68,11 +92,11 @@ impl Visitor {
 pub(crate) enum Stranger {
     /// Nobody said who it is, or not any more.
     Unnamed,
-    /// No listener takes a password: they ask for certificates or tokens.
+    /// No listener takes a password: they ask for certificates, or for tokens.
     NoDoor,
     /// The node does not know its listeners yet.
     Early,
-    /// No user with that password.
+    /// No user with that password or token.
     Denied,
     /// Too many of those.
     Wait(Duration),
@@ -86,17 +110,19 @@ impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stranger::Unnamed => {
-                f.write_str("this node asks who you are: a user and a password of the cluster")
+                f.write_str("this node asks who you are: a user and a password of the cluster, or a token")
             }
             Stranger::NoDoor => f.write_str(NO_LOGIN),
             Stranger::Early => {
                 f.write_str("this node asks who you are, and cannot check it before it has started")
             }
-            Stranger::Denied => f.write_str("no user has this name and this password"),
+            Stranger::Denied => f.write_str("no user has this name and this password, or this token"),
             Stranger::Wait(wait) => {
                 write!(f, "too many wrong passwords: the next one in {} s", wait.as_secs() + 1)
             }
-            Stranger::Overheard => f.write_str("others can read a password on this connection: ask by https"),
+            Stranger::Overheard => {
+                f.write_str("others can read a password or a token on this connection: ask by https")
+            }
             Stranger::Trouble(why) => f.write_str(why),
         }
     }
@@ -130,9 +156,7 @@ pub(crate) struct Visitors {
 impl Visitors {
     pub(crate) fn new(node: Arc<dyn Observed>) -> Visitors {
         let readers = Readers::default();
-        let reach = Arc::new(Reach::new(node.clone(), readers.clone()));
-        let everybody =
-            Arc::new(Visitor { user: None, reach, surveys: Surveys::new(), watches: Watches::default() });
+        let everybody = Visitor::new(None, Reach::new(node.clone(), readers.clone()));
         Visitors {
             node,
             readers,
@@ -166,24 +190,36 @@ impl Visitors {
         if let Some(session) = self.session(&head.headers)
             && let Some(visitor) = self.known(&Key::Session(session)).await
         {
+            self.end_if_denied(&visitor, visitor.still_counts().await).await?;
             return Ok(visitor);
         }
-        // Nobody is asked for a password that no listener would take.
-        self.doors("")?;
+        // Nobody is asked for what no listener would take.
+        if self.node.doors_for_tokens().is_empty() {
+            self.doors("")?;
+        }
         Err(Stranger::Unnamed)
     }
 
-    /// Shows a visitor's password once more: connections outlive their user, and so would a visit. It is over where the password
-    /// does not count any more.
+    /// Makes sure now of who a visitor is, before something is changed.
     pub(crate) async fn confirm(&self, visitor: &Arc<Visitor>) -> Result<(), Stranger> {
-        match visitor.reach.log_in_anew().await {
-            Ok(()) => Ok(()),
-            Err(error) if is_denial(&error) => {
-                self.visits.lock().await.retain(|_, visit| !Arc::ptr_eq(&visit.visitor, visitor));
-                Err(Stranger::Denied)
-            }
-            Err(error) => Err(Stranger::Trouble(error.to_string())),
+        self.end_if_denied(visitor, visitor.show_again().await).await
+    }
+
+    async fn end_if_denied(
+        &self,
+        visitor: &Arc<Visitor>,
+        shown: Result<(), Stranger>,
+    ) -> Result<(), Stranger> {
+        if matches!(shown, Err(Stranger::Denied)) {
+            self.visits.lock().await.retain(|_, visit| !Arc::ptr_eq(&visit.visitor, visitor));
         }
+        shown
+    }
+
+    /// How somebody may say who he is, as HTTP tells it.
+    pub(crate) fn challenges(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let basic = self.node.doors("").first().map(|_| "Basic realm=\"Ottla\", charset=\"UTF-8\"");
+        basic.into_iter().chain(self.node.doors_for_tokens().first().map(|_| "Bearer realm=\"Ottla\""))
     }
 
     /// Where `user` may prove a password: at one listener at least.
@@ -257,10 +293,16 @@ impl Visitors {
         visits.insert(key, Visit { visitor, began, used });
     }
 
-    /// Shows the password to the listeners where the user may be known.
+    /// Shows the password or the token to the listeners where the user may be known.
     async fn prove(&self, authorization: &str, from: Peer) -> Result<Arc<Visitor>, Stranger> {
-        let (user, password) = basic(authorization).ok_or(Stranger::Denied)?;
-        let doors = self.doors(&user)?;
+        let proof = proof(authorization).ok_or(Stranger::Denied)?;
+        let (user, doors) = match &proof {
+            Proof::Password { user, .. } => (user.as_str(), self.doors(user)?),
+            Proof::Token(_) => ("", self.node.doors_for_tokens()),
+        };
+        if doors.is_empty() {
+            return Err(self.doors("").err().unwrap_or(Stranger::Denied));
+        }
         if !from.is_encrypted && !from.address.to_canonical().is_loopback() && self.node.tls().is_some() {
             return Err(Stranger::Overheard);
         }
@@ -271,12 +313,15 @@ impl Visitors {
         let answered = Instant::now() + SLOW;
         let mut trouble = None;
         for door in doors {
-            match enter(&door, &user, &password).await {
+            match enter(&door, &proof).await {
                 Ok(entered) => {
-                    self.attempts.lock().await.succeeded(from.address, &user);
-                    let reach = Arc::new(Reach::of(self.node.clone(), self.readers.clone(), entered));
-                    let (surveys, watches) = (Surveys::new(), Watches::default());
-                    return Ok(Arc::new(Visitor { user: Some(user), reach, surveys, watches }));
+                    self.attempts.lock().await.succeeded(from.address, user);
+                    let name = match &proof {
+                        Proof::Password { user, .. } => user.clone(),
+                        Proof::Token(token) => self.node.holder_of(token).unwrap_or_default(),
+                    };
+                    let reach = Reach::of(self.node.clone(), self.readers.clone(), entered);
+                    return Ok(Visitor::new(Some(name), reach));
                 }
                 Err(error) if is_denial(&error) => {}
                 Err(error) => trouble = Some(error.to_string()),
@@ -286,13 +331,13 @@ impl Visitors {
         if let Some(trouble) = trouble {
             return Err(Stranger::Trouble(trouble));
         }
-        self.attempts.lock().await.failed(from.address, &user, self.start.elapsed());
+        self.attempts.lock().await.failed(from.address, user, self.start.elapsed());
         Err(Stranger::Denied)
     }
 }
 
-async fn enter(door: &Door, user: &str, password: &str) -> Result<Entered, ClusterError> {
-    let properties = login(door, user, password);
+async fn enter(door: &Door, proof: &Proof) -> Result<Entered, ClusterError> {
+    let properties = login(door, proof);
     let cluster = connect(&door.address, door.is_controller, &properties).await?;
     Ok(Entered { cluster, address: door.address.clone(), is_controller: door.is_controller, properties })
 }
@@ -303,6 +348,21 @@ fn is_denial(error: &ClusterError) -> bool {
 
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
+}
+
+/// What stands in an Authorization header.
+fn proof(authorization: &str) -> Option<Proof> {
+    let password = basic(authorization).map(|(user, password)| Proof::Password { user, password });
+    password.or_else(|| bearer(authorization).map(|token| Proof::Token(token.to_owned())))
+}
+
+/// The token in `Bearer ...`, of the signs that RFC 6750 allows.
+fn bearer(authorization: &str) -> Option<&str> {
+    let (scheme, token) = authorization.split_once(' ')?;
+    let token = token.trim();
+    let is_sign = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
+    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty() && token.bytes().all(is_sign))
+        .then_some(token)
 }
 
 /// The name and the password in `Basic ...`.
@@ -317,6 +377,14 @@ fn basic(authorization: &str) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tokens_as_http_has_them() {
+        assert_eq!(proof("bearer  a-1.b_2.c="), Some(Proof::Token("a-1.b_2.c=".to_owned())));
+        for wrong in ["Bearer", "Bearer ", "Bearer a b", "Bearer a\"b", "Bearer a\x01k=v", "Token a"] {
+            assert_eq!(proof(wrong), None, "{wrong}");
+        }
+    }
 
     #[test]
     fn names_and_passwords_as_http_has_them() {

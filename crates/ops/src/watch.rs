@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::api::Problem;
 use crate::messages::{Group, Lag, Node, Partition, Topic, WatchResponse};
 use crate::observed::Observed;
-use crate::visitors::Visitor;
+use crate::visitors::{Stranger, Visitor};
 
 /// How often the cluster is asked; and it rests for so many times as long as its answer took.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -147,12 +147,18 @@ async fn ask(node: &Arc<dyn Observed>, visitor: &Visitor) -> Result<Seen, Proble
     Ok(Seen::of(metadata, node.standing().leader, lags))
 }
 
-/// Asks until nobody watches any more. While there is no answer, nothing changes.
+/// Asks until nobody watches any more, or the visitor is no user any more. While there is no answer, nothing changes.
 async fn ask_on(node: Arc<dyn Observed>, visitor: Arc<Visitor>, seen: Arc<watch::Sender<Arc<Seen>>>) {
     let mut pause = PERIOD;
     while timeout(pause, seen.closed()).await.is_err() {
         let asked = Instant::now();
-        if let Ok(now) = ask(&node, &visitor).await {
+        let counts = visitor.still_counts().await;
+        if matches!(counts, Err(Stranger::Denied)) {
+            return;
+        }
+        if counts.is_ok()
+            && let Ok(now) = ask(&node, &visitor).await
+        {
             seen.send_if_modified(|before| {
                 let has_changed = **before != now;
                 if has_changed {

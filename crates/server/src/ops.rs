@@ -130,6 +130,11 @@ fn before(config: &NodeConfig) -> NodeStatus {
     }
 }
 
+fn door(door: ottla_broker::Door) -> Door {
+    let ottla_broker::Door { address, is_controller, mechanism, settings } = door;
+    Door { address, is_controller, mechanism, settings }
+}
+
 impl View {
     fn node(&self) -> Option<Arc<Node>> {
         self.node.get()?.upgrade()
@@ -186,14 +191,15 @@ impl Observed for View {
     }
 
     fn doors(&self, user: &str) -> Vec<Door> {
-        let doors = self.node().map(|node| node.doors(user)).unwrap_or_default();
-        let seen = doors.into_iter().map(|door| Door {
-            address: door.address,
-            is_controller: door.is_controller,
-            mechanism: door.mechanism,
-            settings: door.settings,
-        });
-        seen.collect()
+        self.node().iter().flat_map(|node| node.doors(user)).map(door).collect()
+    }
+
+    fn doors_for_tokens(&self) -> Vec<Door> {
+        self.node().iter().flat_map(|node| node.doors_for_tokens()).map(door).collect()
+    }
+
+    fn holder_of(&self, token: &str) -> Option<String> {
+        self.node()?.holder_of(token)
     }
 
     fn tls(&self) -> Option<Arc<ServerConfig>> {

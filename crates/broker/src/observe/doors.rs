@@ -6,13 +6,15 @@ use std::sync::Arc;
 use ottla_security::sasl::Mechanism;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::security::ListenerSecurity;
+use crate::lifecycle::clock::wall_ms;
+use crate::security::issuer::Bearer;
+use crate::security::{ListenerSecurity, Rules};
 use crate::services::Services;
 
 /// Listeners that are tried for one person.
 const MOST: usize = 4;
 
-/// A listener where people can prove who they are by a password.
+/// A listener where people can prove who they are by a password or a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Door {
     /// `host:port`, as clients are told it.
@@ -50,8 +52,8 @@ impl Services {
         of(false).or_else(|| of(true))
     }
 
-    /// Whether people have to say who they are, because a listener asks clients for something. Where that is no password
-    /// there are no [doors](Services::doors), and they are told only what is open.
+    /// Whether people have to say who they are, because a listener asks clients for something. Where that is neither a
+    /// password nor a token there are no [doors](Services::doors), and they are told only what is open.
     pub(crate) fn asks_people(&self) -> bool {
         self.guarded().next().is_some()
     }
@@ -63,12 +65,7 @@ impl Services {
         for listener in self.guarded() {
             let rules = listener.now.load();
             let Some(sasl) = &rules.sasl else { continue };
-            let door = |mechanism: Mechanism| Door {
-                address: self.told_address(&listener.listener.name),
-                is_controller: !self.config.file().roles.broker,
-                mechanism: mechanism.name(),
-                settings: rules.client.clone(),
-            };
+            let door = |mechanism: Mechanism| self.door(listener, &rules, mechanism);
             for (mechanism, _) in &sasl.mechanisms {
                 let is_known = match mechanism {
                     Mechanism::Plain => sasl.passwords.contains_key(user),
@@ -84,6 +81,30 @@ impl Services {
         }
         known.truncate(MOST);
         if known.is_empty() { other.into_iter().collect() } else { known }
+    }
+
+    /// Where people may show a token: the listeners that check an issuer's signature.
+    pub(crate) fn doors_for_tokens(&self) -> Vec<Door> {
+        let doors = self.guarded().filter_map(|listener| {
+            let rules = listener.now.load();
+            signed(&rules).map(|_| self.door(listener, &rules, Mechanism::OAuthBearer))
+        });
+        doors.take(MOST).collect()
+    }
+
+    /// Whom a token vouches for at one of them.
+    pub(crate) fn holder_of(&self, token: &str) -> Option<String> {
+        let holder = |rules: &Rules| Some(signed(rules)?.verify(token, wall_ms()).ok()?.user);
+        self.guarded().find_map(|listener| holder(&listener.now.load()))
+    }
+
+    fn door(&self, listener: &ListenerSecurity, rules: &Rules, mechanism: Mechanism) -> Door {
+        Door {
+            address: self.told_address(&listener.listener.name),
+            is_controller: !self.config.file().roles.broker,
+            mechanism: mechanism.name(),
+            settings: rules.client.clone(),
+        }
     }
 
     /// A listener's address as the cluster tells it, which is the one that its certificate is for.
@@ -105,6 +126,11 @@ impl Services {
     pub(crate) fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
         self.secured.iter().find_map(|listener| listener.now.load().for_people.clone())
     }
+}
+
+/// How a listener checks tokens, unless everybody can make them: the operations port may be open to more people than it is.
+fn signed(rules: &Rules) -> Option<&Bearer> {
+    rules.sasl.as_ref()?.bearer.as_ref().filter(|bearer| matches!(bearer, Bearer::Signed(_)))
 }
 
 /// An address that is listened on, as one to connect to.

@@ -3,13 +3,14 @@
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
+use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+    ApiVersionsRequest, CreateAclsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use ottla_protocol::{APIS, ApiKey, ErrorCode};
 
 use crate::figures::figures;
-use crate::support::{Client, PATIENCE, Server, code, decode, frame, framed};
+use crate::support::{Client, PATIENCE, Server, batch, code, decode, frame, framed};
 
 /// A node that asks for a password at `LOGIN`, and for TLS before it at `BOTH`.
 fn server(more: &str) -> Server {
@@ -173,5 +174,74 @@ fn people_are_asked_where_clients_are_though_no_password_lets_them_in() {
              ssl.truststore.type=PEM\nssl.truststore.location={stores}/ca.pem\n{more}"
         ));
         assert!(server.node.asks_people() && server.node.doors("ann").is_empty(), "{protocol}");
+    }
+}
+
+#[test]
+fn what_comes_in_one_piece_with_a_login_is_answered() {
+    let server = server("");
+    let mut hasty = Client::connect(server.at("LOGIN"));
+    let hello = frame(1, 1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() });
+    let login = frame(2, 2, &SaslAuthenticateRequest { auth_bytes: "\0ann\0a".into() });
+    let (first, second) =
+        (frame(3, 9, &MetadataRequest::default()), frame(4, 9, &MetadataRequest::default()));
+    hasty.write(&[&hello[..], &login, &first, &second[..6]].concat());
+    assert_eq!(hasty.receive::<SaslHandshakeRequest>(1).1.error_code, 0);
+    assert_eq!(hasty.receive::<SaslAuthenticateRequest>(2).1.error_code, 0);
+    assert_eq!(hasty.receive::<MetadataRequest>(9).0, 3);
+    hasty.write(&second[6..]);
+    assert_eq!(hasty.receive::<MetadataRequest>(9).0, 4);
+}
+
+/// Tokens that nobody has signed are taken at `LOGIN`.
+const UNSIGNED: &str = "listener.name.login.sasl.enabled.mechanisms=OAUTHBEARER\n\
+    listener.name.login.oauthbearer.sasl.jaas.config=\
+    org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
+
+#[test]
+fn a_wrong_token_is_counted_once_whether_its_client_stays_for_the_end_or_not() {
+    let server = server(UNSIGNED);
+    let said = |text: &'static str| SaslAuthenticateRequest { auth_bytes: text.into() };
+    let mut client = Client::connect(server.at("LOGIN"));
+    assert_eq!(client.ask(1, &SaslHandshakeRequest { mechanism: "OAUTHBEARER".to_owned() }).error_code, 0);
+    let challenge = client.ask(2, &said("n,,\x01auth=Bearer wrong\x01\x01"));
+    assert!(challenge.error_code == 0 && challenge.auth_bytes.starts_with(b"{"), "{challenge:?}");
+    assert_eq!(failures(&server), 1.0, "it may leave now");
+    assert_eq!(client.ask(2, &said("\x01")).error_code, code(ErrorCode::SaslAuthenticationFailed));
+    assert_eq!(failures(&server), 1.0);
+}
+
+#[test]
+fn people_are_not_let_in_by_tokens_that_everybody_can_make() {
+    assert!(server(UNSIGNED).node.doors_for_tokens().is_empty());
+}
+
+#[test]
+fn what_no_acl_names_is_everybodys_only_where_the_node_is_told_so() {
+    let denied = code(ErrorCode::TopicAuthorizationFailed);
+    for (setting, unnamed) in [("", denied), ("allow.everyone.if.no.acl.found=true", 0)] {
+        let server = server(&format!(
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:ANONYMOUS\n{setting}"
+        ));
+        for topic in ["free", "bobs"] {
+            server.topic(topic, 1, &[]);
+        }
+        // Bob may read it.
+        let creations = vec![AclCreation {
+            resource_type: 2,
+            resource_name: "bobs".to_owned(),
+            resource_pattern_type: 3,
+            principal: "User:bob".to_owned(),
+            host: "*".to_owned(),
+            operation: 3,
+            permission_type: 3,
+        }];
+        assert_eq!(server.client().ask(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
+        let (mut ann, began) = (logged_in(&server).0, Instant::now());
+        while ann.produce("bobs", 0, batch(&["a"])).error_code != denied {
+            assert!(began.elapsed() < PATIENCE, "{setting}: an entry for somebody else shuts her out");
+        }
+        assert_eq!(ann.produce("free", 0, batch(&["a"])).error_code, unnamed, "{setting}");
     }
 }

@@ -147,6 +147,14 @@ impl Properties {
         self.with("sasl.mechanism", mechanism).with("sasl.jaas.config", &line)
     }
 
+    /// With a login by OAUTHBEARER, with a token that somebody has already. Nothing renews it.
+    #[must_use]
+    pub fn with_token(self, token: &str) -> Properties {
+        let (module, option) = (jaas::OAUTHBEARER_MODULE, crate::tokens::GIVEN);
+        let line = format!("{module} required {option}={};", jaas::quoted(token));
+        self.with("sasl.mechanism", "OAUTHBEARER").with("sasl.jaas.config", &line)
+    }
+
     /// Sets a key that is not there.
     pub fn set_default(&mut self, key: &str, value: &str) {
         if self.get(key).is_none() {

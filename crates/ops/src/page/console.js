@@ -96,16 +96,18 @@ async function draw(because) {
   if (every.value !== '0') timer = setTimeout(() => draw('time'), Number(every.value));
 }
 
-/** Begins a visit. The password goes to the node once, and only a cookie is kept, which no script can read. */
+/** Begins a visit. The password or the token goes to the node once, and only a cookie is kept, which no script can read. */
 function welcome(why) {
   const input = (name, kind, remembered) =>
     el('input', { name, type: kind, autocomplete: remembered, placeholder: name, 'aria-label': name, required: true });
   const [user, password] = [input('user', 'text', 'username'), input('password', 'password', 'current-password')];
+  Object.assign(user, { required: false, placeholder: 'user (none for a token)' });
+  password.placeholder = 'password or token';
   const said = el('p', { class: 'empty', role: 'alert' }, why);
   const enter = async (event) => {
     event.preventDefault();
     const bytes = new TextEncoder().encode(`${user.value}:${password.value}`);
-    const authorization = 'Basic ' + btoa(String.fromCharCode(...bytes));
+    const authorization = user.value ? 'Basic ' + btoa(String.fromCharCode(...bytes)) : 'Bearer ' + encodeURI(password.value.trim());
     const answer = await fetch('/login', { method: 'POST', headers: { ...own, authorization } });
     if (answer.ok) return draw('place');
     password.value = '';

@@ -307,3 +307,51 @@ async fn nothing_is_changed_by_a_password_that_counts_no_more() {
     assert_eq!(ask(change()).await.status(), StatusCode::UNAUTHORIZED);
     assert_eq!(ask(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
 }
+
+/// A node that serves, and asks for a password.
+struct Serving(Door);
+
+impl Observed for Serving {
+    fn standing(&self) -> NodeStatus {
+        standing()
+    }
+
+    fn measure(&self, _: &mut dyn FnMut(Figure<'_>)) {}
+
+    fn way_in(&self) -> Option<WayIn> {
+        None
+    }
+
+    fn asks(&self) -> bool {
+        true
+    }
+
+    fn doors(&self, _: &str) -> Vec<Door> {
+        vec![self.0.clone()]
+    }
+}
+
+#[tokio::test]
+async fn who_only_looks_or_watches_does_not_outlast_her_password_for_long() {
+    let listener = Listener::start().await;
+    let shared = Shared::new(Names::new([]), Arc::new(Serving(listener.door())));
+    let head = |request: hyper::http::request::Builder| {
+        request.header("host", "localhost").header(CONSOLE, "1").body(()).expect("a request").into_parts().0
+    };
+    let login = head(Request::post("/login").header("authorization", listener::ANN));
+    let welcome = answer(&shared, &login, HERE).await;
+    let with_cookie = |path| head(Request::get(path).header("cookie", &welcome.headers()[SET_COOKIE]));
+    let look = async || answer(&shared, &with_cookie("/api/node"), HERE).await.status();
+    let ann = shared.visitors.of(&with_cookie("/"), HERE).await.expect("she is known");
+    let a_minute_passes = async || *ann.believed.lock().await = tokio::time::Instant::now();
+    a_minute_passes().await;
+    assert_eq!(look().await, StatusCode::OK);
+    let watching = answer(&shared, &with_cookie("/api/watch"), HERE).await;
+    assert_eq!(watching.status(), StatusCode::OK);
+    listener.delete_ann();
+    assert_eq!(look().await, StatusCode::OK, "not every question is a login");
+    a_minute_passes().await;
+    assert_eq!(look().await, StatusCode::UNAUTHORIZED);
+    let ended = timeout(Duration::from_secs(30), watching.into_body().collect()).await;
+    assert!(ended.is_ok(), "she is still told what changes");
+}

@@ -31,3 +31,12 @@ openssl pkcs12 -export -nokeys -in ca.pem -out openssl-trust.p12 -passout pass:t
 openssl req -x509 -newkey rsa:2048 -nodes -keyout self.key -out self.crt -days $days -subj "/CN=localhost" 2>/dev/null
 cat self.key self.crt > self-signed.pem
 rm -f ./*.key ./*.csr ./*.ext ./*.crt java.pem client.pem ca.srl
+
+# An issuer's keys, and a token of alice's that it has signed.
+text() { openssl base64 -A | tr '+/' '-_' | tr -d =; }
+openssl genrsa -out issuer.key 2048 2>/dev/null
+modulus=$(openssl rsa -in issuer.key -noout -modulus | cut -d= -f2 | basenc --base16 -d | text)
+printf '{"keys":[{"kty":"RSA","kid":"one","n":"%s","e":"AQAB"}]}\n' "$modulus" > issuer.jwks
+claims=$(printf '{"alg":"RS256","kid":"one"}' | text).$(printf '{"sub":"alice","iat":1700000000,"exp":4900000000}' | text)
+echo "$claims.$(printf %s "$claims" | openssl dgst -sha256 -sign issuer.key | text)" > alice.jwt
+rm issuer.key

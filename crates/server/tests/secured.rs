@@ -1,0 +1,158 @@
+//! A node that asks who its clients are, as a process: what its environment says of logins and of its log, and its port.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use tempfile::TempDir;
+
+const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores");
+const LIMIT: Duration = Duration::from_secs(30);
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+
+/// One node with an authorizer, whose clients log in at `LOGIN`. Everything is allowed, and that is written down.
+struct Node {
+    process: Child,
+    port: u16,
+    ops_port: u16,
+    dir: TempDir,
+}
+
+impl Node {
+    fn start(jaas: &str, more: &str) -> Result<Node> {
+        let dir = tempfile::tempdir()?;
+        let free = || TcpListener::bind("127.0.0.1:0");
+        let [port, controller, ops_port] =
+            [free()?, free()?, free()?].map(|it| it.local_addr().map(|at| at.port()));
+        let (port, controller, ops_port) = (port?, controller?, ops_port?);
+        fs::write(dir.path().join("jaas.conf"), jaas)?;
+        let properties = format!(
+            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
+             listeners=LOGIN://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
+             listener.security.protocol.map=LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+             controller.listener.names=CONTROLLER\ninter.broker.listener.name=LOGIN\n\
+             log.dirs=data\nottla.ops.listener=127.0.0.1:{ops_port}\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:ANONYMOUS;User:admin\nallow.everyone.if.no.acl.found=true\n{more}\n"
+        );
+        fs::write(dir.path().join("server.properties"), properties)?;
+        let command = |words: &[&str]| {
+            let mut command = Command::new(OTTLA);
+            command.args(words).arg("server.properties").current_dir(dir.path()).stdin(Stdio::null());
+            command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf");
+            command.env("OTTLA_LOG", "kafka.authorizer.logger=debug,info").env("LOG_DIR", dir.path());
+            command
+        };
+        let formatted =
+            command(&["kafka-storage", "format", "-t", "jZ3QJ0zQTCmBbVGpf0eZzg", "-c"]).output()?;
+        ensure!(formatted.status.success(), "{formatted:?}");
+        let said = File::create(dir.path().join("said"))?;
+        let process = command(&["kafka-server-start"]).stdout(said.try_clone()?).stderr(said).spawn()?;
+        let (mut node, began) = (Node { process, port, ops_port, dir }, Instant::now());
+        while !node.log().contains("Kafka Server started") {
+            ensure!(node.process.try_wait()?.is_none() && began.elapsed() < LIMIT, "{}", node.log());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(node)
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("said")).unwrap_or_default()
+    }
+
+    /// Whether somebody makes a topic of his name, whose login stands in a JAAS file too.
+    fn lets_in(&self, user: &str, password: &str) -> Result<bool> {
+        let dir = self.dir.path();
+        let login = format!("KafkaClient {{ {PLAIN} username=\"{user}\" password=\"{password}\"; }};");
+        fs::write(dir.join("client.conf"), login)?;
+        fs::write(dir.join("client.properties"), "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n")?;
+        let mut command = Command::new(OTTLA);
+        command.args(["kafka-topics", "--create", "--topic", user, "--command-config", "client.properties"]);
+        command.args(["--bootstrap-server", &format!("127.0.0.1:{}", self.port)]).current_dir(dir);
+        Ok(command
+            .env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf")
+            .output()?
+            .status
+            .success())
+    }
+
+    /// The whole answer of the operations port.
+    fn answer(&self, request: &str, header: &str) -> Result<String> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ops_port))?;
+        stream.set_read_timeout(Some(LIMIT))?;
+        let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{header}\r\n\r\n");
+        stream.write_all(head.as_bytes())?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        Ok(answer)
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn users_come_from_a_jaas_file_and_what_they_are_allowed_is_written_down() -> Result<()> {
+    let jaas = format!(
+        "KafkaServer {{ {PLAIN} user_other=\"o\"; }};\n\
+         // The listener's own section counts.\n\
+         login.KafkaServer {{\n  {PLAIN}\n  username=\"admin\" password=\"admin-secret\"\n  \
+         user_admin=\"admin-secret\"\n  user_ann=\"ann-secret\";\n}};\n"
+    );
+    let node =
+        Node::start(&jaas, "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN")?;
+    ensure!(!node.lets_in("ann", "wrong")? && !node.lets_in("other", "o")?, "{}", node.log());
+    for (user, rule) in [("ann", "DefaultAllow"), ("admin", "SuperUser")] {
+        ensure!(node.lets_in(user, &format!("{user}-secret"))?, "{}", node.log());
+        let allowed =
+            format!("DEBUG Principal = User:{user} is Allowed operation = CREATE from host = 127.0.0.1");
+        let log = node.log();
+        ensure!(log.lines().any(|line| line.contains(&allowed) && line.contains(rule)), "{log}");
+    }
+    ensure!(!node.log().contains("-secret"), "{}", node.log());
+    Ok(())
+}
+
+#[test]
+fn a_token_opens_the_port_of_a_node_that_takes_no_password() -> Result<()> {
+    let jaas =
+        "KafkaServer { org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required; };";
+    let more = format!(
+        "sasl.enabled.mechanisms=OAUTHBEARER\nsasl.mechanism.inter.broker.protocol=OAUTHBEARER\n\
+         sasl.oauthbearer.jwks.endpoint.url=file://{STORES}/issuer.jwks\n\
+         sasl.oauthbearer.token.endpoint.url=file://{STORES}/alice.jwt"
+    );
+    let node = Node::start(jaas, &more)?;
+    let token = fs::read_to_string(format!("{STORES}/alice.jwt"))?;
+    let token = token.trim();
+    let (claims, signature) = token.split_at(token.rfind('.').map_or(0, |at| at + 1));
+    let forged = format!("{claims}{}", "A".repeat(signature.len()));
+    for header in ["accept: */*".to_owned(), format!("authorization: Bearer {forged}")] {
+        let answer = node.answer("GET /api/overview", &header)?;
+        ensure!(
+            answer.starts_with("HTTP/1.1 401") && answer.contains("www-authenticate: Bearer"),
+            "{answer}"
+        );
+        ensure!(!answer.contains("Basic"), "no password would help: {answer}");
+    }
+    let bearer = format!("authorization: Bearer {token}");
+    let welcome = node.answer("POST /login", &format!("{bearer}\r\nx-ottla-console: 1"))?;
+    let cookie = welcome.lines().find_map(|line| line.strip_prefix("set-")).unwrap_or_default();
+    ensure!(cookie.starts_with("cookie: "), "{welcome}");
+    for header in [&*bearer, cookie] {
+        let answer = node.answer("GET /api/overview", header)?;
+        ensure!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"user\":\"alice\""), "{answer}");
+    }
+    let log = node.log();
+    ensure!(log.contains("User:alice is Allowed"), "the brokers ask for her own rights: {log}");
+    ensure!(!log.contains(signature), "{log}");
+    Ok(())
+}
