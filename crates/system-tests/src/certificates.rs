@@ -11,8 +11,8 @@ use crate::{machine, process};
 /// A JVM takes its time on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// An authority of OpenSSL's, a server's store of keytool's, and clients: one comes too late, one is of another authority, and
-/// one has another kind of name.
+/// An authority of OpenSSL's, a server's store of keytool's and one with an ECDSA key, and clients: one comes too late, one is of
+/// another authority, and one has another kind of name.
 pub fn certificates(dir: &Path) -> Result<()> {
     let script = r#"
 set -e
@@ -29,6 +29,9 @@ openssl req -newkey rsa:2048 -nodes -keyout client.key -out client.csr -subj "/O
 openssl x509 -req -in client.csr -CA ca.pem -CAkey ca.key -out client.pem -days 30 -extfile /dev/stdin 2>/dev/null <<< "extendedKeyUsage=clientAuth"
 cat client.key client.pem > client-store.pem
 curve="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1"
+openssl req $curve -nodes -keyout curve.key -out curve.csr -subj "/CN=server" 2>/dev/null
+openssl x509 -req -in curve.csr -CA ca.pem -CAkey ca.key -out curve.pem -days 30 -extfile san 2>/dev/null
+openssl pkcs12 -export -inkey curve.key -in curve.pem -certfile ca.pem -name server -out curve.p12 -passout pass:store-secret
 openssl req $curve -nodes -keyout nobody.key -out nobody.csr -subj "/CN=Nobody" 2>/dev/null
 openssl x509 -req -in nobody.csr -CA ca.pem -CAkey ca.key -out nobody.pem -days 30 -extfile /dev/stdin 2>/dev/null <<< "extendedKeyUsage=clientAuth"
 cat nobody.key nobody.pem > nobody-store.pem

@@ -15,7 +15,7 @@ use super::report::Figures;
 use crate::librdkafka;
 use crate::peers::{self, Jars};
 use crate::process;
-use crate::server::{Server, cpu_seconds, resident_mib};
+use crate::server::{Server, System, cpu_seconds, resident_mib};
 
 const LIMIT: Duration = Duration::from_secs(900);
 
@@ -66,7 +66,15 @@ impl Load {
 
     /// What one of Apache Kafka's tools says when it talks to the target.
     pub fn tool(&self, target: &Target, name: &str, arguments: &[&str]) -> Result<String> {
-        let mut command = self.command(name)?;
+        self.tool_of(System::Apache, target, name, arguments)
+    }
+
+    /// The same of Apache Kafka's tool or of ours.
+    pub fn tool_of(&self, whose: System, target: &Target, name: &str, arguments: &[&str]) -> Result<String> {
+        let mut command = match whose {
+            System::Apache => self.command(name)?,
+            System::Ottla => whose.program(name)?,
+        };
         command.args(["--bootstrap-server", &target.bootstrap]).args(arguments);
         if let Some(client) = &target.client {
             command.arg("--command-config").arg(client);
@@ -110,12 +118,26 @@ impl Load {
         acks: &str,
         figures: &mut Figures,
     ) -> Result<String> {
+        self.produce_by(System::Apache, target, size, records, acks, figures)
+    }
+
+    /// The same by Apache Kafka's tool or by ours.
+    pub fn produce_by(
+        &self,
+        whose: System,
+        target: &Target,
+        size: u32,
+        records: u64,
+        acks: &str,
+        figures: &mut Figures,
+    ) -> Result<String> {
         let topic = self.topic(target, 3)?;
         self.fill_cache()?;
         let before = target.cpu_seconds()?;
         let (count, bytes) = (records.to_string(), size.to_string());
         let acknowledge = format!("acks={acks}");
-        let text = self.tool(
+        let text = self.tool_of(
+            whose,
             target,
             "kafka-producer-perf-test",
             &[
@@ -150,9 +172,23 @@ impl Load {
         records: u64,
         figures: &mut Figures,
     ) -> Result<()> {
+        self.consume_by(System::Apache, target, topic, size, records, figures)
+    }
+
+    /// The same by Apache Kafka's tool or by ours.
+    pub fn consume_by(
+        &self,
+        whose: System,
+        target: &Target,
+        topic: &str,
+        size: u32,
+        records: u64,
+        figures: &mut Figures,
+    ) -> Result<()> {
         let before = target.cpu_seconds()?;
         let count = records.to_string();
-        let text = self.tool(
+        let text = self.tool_of(
+            whose,
             target,
             "kafka-consumer-perf-test",
             &["--topic", topic, "--num-records", &count, "--timeout", "60000"],

@@ -1,45 +1,48 @@
-//! What TLS and logins cost: records over TLS, new connections (OpenSSL's own timer), and SCRAM logins by a client that
-//! has hashed its password once, so that the node is what is measured.
+//! What TLS, logins and ACLs cost: records over TLS, new connections and SCRAM logins. By Apache Kafka's tools and OpenSSL's
+//! timer, as their users see it; and by clients that take so little, on cores of their own, that the node is what is measured.
 
-use std::collections::HashMap;
+mod access;
+mod cores;
+mod handshake;
+mod login;
+
 use std::fs;
-use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ring::{digest, hmac, pbkdf2};
+use anyhow::{Context, Result};
 
 use super::load::{Load, Target};
 use super::report::Figures;
 use crate::certificates::certificates;
-use crate::frame::{self, Bytes};
 use crate::process;
-use crate::server::{Server, Site, System, free_ports};
+use crate::server::{self, Server, Site, System, free_ports};
+use login::{MECHANISM, PASSWORD, USER, User};
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// How long connections and logins are counted, each.
-const SECONDS: u64 = 8;
-const USER: &str = "bob";
-const PASSWORD: &str = "bob-secret";
-const MECHANISM: &str = "SCRAM-SHA-256";
-const SASL_HANDSHAKE: i16 = 17;
-const SASL_AUTHENTICATE: i16 = 36;
+/// Connections and logins are counted for a second for so many records of the run: 8 s in a whole one.
+const RECORDS_A_SECOND: u64 = 375_000;
+/// Clients that cost little, at a time.
+const LIGHT: usize = 8;
 
-/// One node with a listener for TLS and one for logins.
+/// One node with two listeners for TLS, one with an RSA key and one with an ECDSA key, and a listener for logins; then
+/// [`access`].
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
+    // Light clients are ours on either side.
+    server::build()?;
     let site = Site::fresh(&format!("bench-security-{system:?}").to_lowercase())?;
-    let [_, _, tls, login] = free_ports::<4>()?;
+    let [_, _, tls, curve, login] = free_ports::<5>()?;
     certificates(&site.dir)?;
     let store = |file: &str| site.dir.join(file).display().to_string();
-    let (keys, trust) = (store("server.p12"), store("trust.jks"));
+    let (keys, curve_keys) = (store("server.p12"), store("curve.p12"));
     let listeners = format!(
-        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},TLS://localhost:{tls},LOGIN://localhost:{login}",
+        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},TLS://localhost:{tls},CURVE://localhost:{curve},\
+         LOGIN://localhost:{login}",
         site.port, site.controller_port
     );
-    let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SSL,LOGIN:SASL_PLAINTEXT";
+    let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SSL,CURVE:SSL,LOGIN:SASL_PLAINTEXT";
     let site = site
         .with("listeners", listeners)
         .with("listener.security.protocol.map", map)
@@ -49,128 +52,109 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
             "org.apache.kafka.common.security.scram.ScramLoginModule required;",
         )
         .with("ssl.keystore.location", keys)
+        .with("listener.name.curve.ssl.keystore.location", curve_keys)
         .with("ssl.keystore.password", "store-secret");
     let server = Server::start(system, &site)?;
     let client = site.dir.join("client.properties");
-    fs::write(
-        &client,
-        format!(
-            "security.protocol=SSL\nssl.truststore.location={trust}\nssl.truststore.password=store-secret\n"
-        ),
-    )?;
+    fs::write(&client, client_of_tls(&site.dir, "SSL"))?;
     let target =
         Target { bootstrap: format!("localhost:{tls}"), client: Some(client), ..Target::one(&server) };
     load.warm(&target)?;
-    let mut plain = Figures::quiet();
-    let topic = load.produce(&target, 100, load.scale.records, "all", &mut plain)?;
-    load.consume(&target, &topic, 100, load.scale.records, &mut plain)?;
-    for (name, unit, value) in plain.into_rows() {
-        figures.put(&format!("TLS: {name}"), unit, value);
+    records(System::Apache, load, &target, "TLS", figures)?;
+    cores::apart(&target.pids, || records(System::Ottla, load, &target, "TLS: light clients", figures))?;
+
+    let whole = Duration::from_secs((load.scale.records / RECORDS_A_SECOND).max(2));
+    let half = whole / 2;
+    // Each is done once before it is counted, for a JVM to compile what is used much.
+    connections(tls, whole)?;
+    counted(&target, "TLS: new connections", figures, || connections(tls, whole))?;
+    for (key, port, warm) in [("RSA 2048", tls, half / 4), ("ECDSA P-256", curve, half)] {
+        let shakes = |time| together(LIGHT, time, |_: &mut ()| handshake::shake(port).context("a handshake"));
+        shakes(warm)?;
+        let name = format!("TLS: light clients: {key}: new connections");
+        cores::apart(&target.pids, || counted(&target, &name, figures, || shakes(half)))?;
     }
-    // Once for a JVM to compile what is used much.
-    connections(tls)?;
-    counted(&target, "TLS: new connections", figures, || connections(tls))?;
+
     let user = format!("{MECHANISM}=[iterations=4096,password={PASSWORD}]");
     let alter = ["--alter", "--entity-type", "users", "--entity-name", USER, "--add-config", &user];
     load.tool(&Target::one(&server), "kafka-configs", &alter)?;
-    logins(login)?;
-    counted(&target, "SCRAM-SHA-256: logins", figures, || logins(login))?;
-    server.stop().map(drop)
+    let logins = |count, time| together(count, time, |user: &mut User| user.log_in(login).context("a login"));
+    logins(2, whole)?;
+    counted(&target, "SCRAM-SHA-256: logins", figures, || logins(2, whole))?;
+    let name = "SCRAM-SHA-256: light clients: logins";
+    cores::apart(&target.pids, || counted(&target, name, figures, || logins(LIGHT, half)))?;
+    server.stop()?;
+    access::measure(system, load, &site.dir, figures)
+}
+
+/// The configuration of a client that trusts the certificates in `stores`.
+fn client_of_tls(stores: &Path, protocol: &str) -> String {
+    let trust = stores.join("trust.jks");
+    format!(
+        "security.protocol={protocol}\nssl.truststore.location={}\nssl.truststore.password=store-secret\n",
+        trust.display()
+    )
+}
+
+/// Records are written and read by the tools of `whose`.
+fn records(whose: System, load: &Load, target: &Target, title: &str, figures: &mut Figures) -> Result<()> {
+    let mut plain = Figures::quiet();
+    let topic = load.produce_by(whose, target, 100, load.scale.records, "all", &mut plain)?;
+    load.consume_by(whose, target, &topic, 100, load.scale.records, &mut plain)?;
+    for (name, unit, value) in plain.into_rows() {
+        figures.put(&format!("{title}: {name}"), unit, value);
+    }
+    Ok(())
 }
 
 /// How many there were a second, and what a thousand of them cost the node.
 fn counted(target: &Target, name: &str, figures: &mut Figures, run: impl Fn() -> Result<f64>) -> Result<()> {
-    let before = target.cpu_seconds()?;
+    let (before, began) = (target.cpu_seconds()?, Instant::now());
     let count = run()?;
+    // OpenSSL goes on to the end of a second of the clock.
+    let took = began.elapsed().as_secs_f64();
     let spent = target.cpu_seconds()? - before;
-    figures.put(name, "a second", count / SECONDS as f64);
+    figures.put(name, "a second", count / took);
     figures.put(&format!("{name}: broker CPU"), "s per thousand", spent / count * 1e3);
     Ok(())
 }
 
 /// `openssl s_time`: full handshakes, one after the other.
-fn connections(port: u16) -> Result<f64> {
-    let mut time = Command::new("openssl");
+fn connections(port: u16, time: Duration) -> Result<f64> {
+    let mut timer = Command::new("openssl");
     // The groups that OpenSSL prefers by itself, X25519 first, whatever this machine has set.
-    time.env("OPENSSL_CONF", "/dev/null");
-    time.args(["s_time", "-new", "-connect", &format!("localhost:{port}"), "-time", &SECONDS.to_string()]);
-    let said = process::checked(&mut time, LIMIT)?;
+    timer.env("OPENSSL_CONF", "/dev/null");
+    timer.args([
+        "s_time",
+        "-new",
+        "-connect",
+        &format!("localhost:{port}"),
+        "-time",
+        &time.as_secs().to_string(),
+    ]);
+    let said = process::checked(&mut timer, LIMIT)?;
     // 4321 connections in 9 real seconds, 0 bytes read per connection
     let line = said.lines().find(|line| line.contains(" real seconds")).with_context(|| said.clone())?;
     line.split(' ').next().context("a count")?.parse().with_context(|| line.to_owned())
 }
 
-/// Logins on new connections, from two threads.
-fn logins(port: u16) -> Result<f64> {
-    let end = Instant::now() + Duration::from_secs(SECONDS);
+/// How often `count` clients, each a thread with what it remembers, do something in this time.
+fn together<C: Default>(
+    count: usize,
+    time: Duration,
+    once: impl Fn(&mut C) -> Result<()> + Sync,
+) -> Result<f64> {
+    let end = Instant::now() + time;
     let one = || -> Result<u32> {
-        let (mut user, mut done) = (User::default(), 0);
+        let (mut client, mut done) = (C::default(), 0);
         while Instant::now() < end {
-            user.log_in(port).context("a login")?;
+            once(&mut client)?;
             done += 1;
         }
         Ok(done)
     };
     thread::scope(|scope| {
-        let threads = [scope.spawn(one), scope.spawn(one)];
+        let threads: Vec<_> = (0..count).map(|_| scope.spawn(one)).collect();
         threads.into_iter().map(|t| t.join().expect("it does not panic").map(f64::from)).sum()
     })
-}
-
-/// A client that keeps the hash of its password, by the server's salt.
-#[derive(Default)]
-struct User {
-    hashed: HashMap<String, [u8; digest::SHA256_OUTPUT_LEN]>,
-    done: u32,
-}
-
-impl User {
-    fn log_in(&mut self, port: u16) -> Result<()> {
-        self.done += 1;
-        let mut stream = frame::connect(port, LIMIT)?;
-        let hello = frame::request(SASL_HANDSHAKE, 1, 1, false, Bytes::new().string(MECHANISM));
-        let answer = frame::ask(&mut stream, &hello, 1)?;
-        ensure!(answer.starts_with(&[0, 0]), "SaslHandshake: {answer:?}");
-        let bare = format!("n={USER},r=nonce{}", self.done);
-        let challenge = said(&mut stream, &format!("n,,{bare}"))?;
-        let part = |name: &str| {
-            let found = challenge.split(',').find_map(|part| part.strip_prefix(name));
-            found.with_context(|| format!("no {name} in {challenge}"))
-        };
-        let (nonce, salt, rounds) = (part("r=")?, part("s=")?, part("i=")?.parse()?);
-        let salted = match self.hashed.get(salt) {
-            Some(salted) => *salted,
-            None => {
-                let mut salted = [0; digest::SHA256_OUTPUT_LEN];
-                let bytes = BASE64_STANDARD.decode(salt)?;
-                pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, &bytes, PASSWORD.as_bytes(), &mut salted);
-                self.hashed.insert(salt.to_owned(), salted);
-                salted
-            }
-        };
-        let client_key = signed(&salted, b"Client Key");
-        let stored_key = digest::digest(&digest::SHA256, client_key.as_ref());
-        let last = format!("c=biws,r={nonce}");
-        let signature = signed(stored_key.as_ref(), format!("{bare},{challenge},{last}").as_bytes());
-        let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
-        let end = said(&mut stream, &format!("{last},p={}", BASE64_STANDARD.encode(proof)))?;
-        ensure!(end.starts_with("v="), "the server says {end}");
-        Ok(())
-    }
-}
-
-fn signed(key: &[u8], data: &[u8]) -> hmac::Tag {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data)
-}
-
-/// SaslAuthenticate: what the server answers to `message`.
-fn said(stream: &mut TcpStream, message: &str) -> Result<String> {
-    let body = Bytes::new().i32(message.len() as i32).raw(message.as_bytes());
-    let answer = frame::ask(stream, &frame::request(SASL_AUTHENTICATE, 0, 2, false, body), 2)?;
-    ensure!(answer.starts_with(&[0, 0]), "SaslAuthenticate: {}", String::from_utf8_lossy(&answer));
-    // Behind the error code a message, which may be null or empty, and bytes behind their length.
-    let message = answer.get(2..4).context("an answer that breaks off")?;
-    let length = i16::from_be_bytes([message[0], message[1]]).max(0) as usize;
-    let said = answer.get(8 + length..).context("an answer that breaks off")?;
-    Ok(String::from_utf8_lossy(said).into_owned())
 }

@@ -12,7 +12,7 @@ fn table(figure: &str) -> &'static str {
         f if f.contains(" group: ") => "groups",
         f if f.starts_with("three nodes: ") => "cluster",
         f if f.starts_with("compaction: ") => "compaction",
-        f if f.starts_with("TLS") || f.starts_with("SCRAM") => "security",
+        f if f.starts_with("TLS") || f.starts_with("SCRAM") || f.starts_with("ACLs") => "security",
         f if f.starts_with("kafka-") => "tools",
         _ => "node",
     }
@@ -37,8 +37,9 @@ fn cell(value: f64) -> String {
     let number = shown(value);
     let number =
         if number.contains('.') { number.trim_end_matches('0').trim_end_matches('.') } else { &number };
+    let (sign, number) = number.split_at(usize::from(number.starts_with('-')));
     let (whole, rest) = number.split_at(number.find('.').unwrap_or(number.len()));
-    let mut text = String::new();
+    let mut text = sign.to_owned();
     for (at, digit) in whole.chars().enumerate() {
         if at > 0 && (whole.len() - at).is_multiple_of(3) {
             text.push(',');
@@ -55,8 +56,8 @@ mod tests {
     #[test]
     fn a_number_has_the_digits_that_say_something() {
         assert_eq!(
-            [7.0, 999.0, 1000.0, 0.125, 7.80, 12345.6].map(cell),
-            ["7", "999", "1,000", "0.125", "7.8", "12,346"]
+            [7.0, 999.0, 1000.0, 0.125, 7.80, 12345.6, -123.0].map(cell),
+            ["7", "999", "1,000", "0.125", "7.8", "12,346", "-123"]
         );
     }
 }

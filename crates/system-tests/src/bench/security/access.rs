@@ -1,0 +1,154 @@
+//! A node with TLS, logins and an authorizer beside one in plaintext: its memory while nothing happens, and what a produce costs
+//! it among 10,000 ACLs. The two take turns request by request, so that whatever else the machine does meets both.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::login::{USER, choose, said};
+use super::{LIMIT, client_of_tls};
+use crate::batch::{self, Batch};
+use crate::bench::load::{Load, Target};
+use crate::bench::report::Figures;
+use crate::frame::{self, Bytes};
+use crate::server::{Server, Site, System, free_ports};
+
+const TOPIC: &str = "guarded";
+const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const CREATE_ACLS: i16 = 30;
+const ACLS: usize = 10_000;
+/// So many of them are about the topic.
+const ABOUT: usize = 100;
+/// So many records of 100 bytes fill a producer's batch of 16 KiB.
+const RECORDS: i32 = 148;
+
+/// Both nodes; `stores` has the certificates.
+pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures) -> Result<()> {
+    let name = |kind: &str| format!("bench-security-{kind}-{system:?}").to_lowercase();
+    let plain = Server::start(system, &Site::fresh(&name("plain"))?)?;
+    let plain_mib = idle_mib(load, &plain, &Target::one(&plain))?;
+    let site = Site::fresh(&name("guarded"))?;
+    let [_, _, both, login] = free_ports::<4>()?;
+    let listeners = format!(
+        "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},BOTH://localhost:{both},LOGIN://localhost:{login}",
+        site.port, site.controller_port
+    );
+    let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BOTH:SASL_SSL,LOGIN:SASL_PLAINTEXT";
+    let users = format!("{MODULE} user_{USER}=\"secret\";");
+    let site = site
+        .with("listeners", listeners)
+        .with("listener.security.protocol.map", map)
+        .with("sasl.enabled.mechanisms", "PLAIN")
+        .with("listener.name.both.plain.sasl.jaas.config", &users)
+        .with("listener.name.login.plain.sasl.jaas.config", &users)
+        .with("ssl.keystore.location", stores.join("server.p12").display().to_string())
+        .with("ssl.keystore.password", "store-secret")
+        .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+        .with("super.users", "User:ANONYMOUS");
+    let guarded = Server::start(system, &site)?;
+    let client = site.dir.join("client.properties");
+    let jaas =
+        format!("sasl.mechanism=PLAIN\nsasl.jaas.config={MODULE} username=\"{USER}\" password=\"secret\";\n");
+    fs::write(&client, client_of_tls(stores, "SASL_SSL") + &jaas)?;
+    let target =
+        Target { bootstrap: format!("localhost:{both}"), client: Some(client), ..Target::one(&guarded) };
+    let more_mib = idle_mib(load, &guarded, &target)? - plain_mib;
+    figures.put("TLS, logins and authorizer: RSS idle beyond a plaintext node's", "MiB", more_mib);
+
+    create_acls(site.port)?;
+    let mut streams = [frame::connect(plain.site.port, LIMIT)?, frame::connect(login, LIMIT)?];
+    choose(&mut streams[1], "PLAIN")?;
+    said(&mut streams[1], &format!("\0{USER}\0secret"))?;
+    let [without, with] = produces(load, &mut streams, [plain.pid(), guarded.pid()])?;
+    figures.put("ACLs: produce of 16 KiB, no authorizer: broker CPU", "us", without);
+    figures.put("ACLs: produce of 16 KiB among 10,000: broker CPU", "us", with);
+    figures.put("ACLs: the authorizer's share of that", "%", (with - without) / with * 100.0);
+    plain.kill()?;
+    guarded.kill()
+}
+
+/// What a node is resident with that has a topic, and has had one client.
+fn idle_mib(load: &Load, server: &Server, target: &Target) -> Result<f64> {
+    batch::create_topic(server.site.port, TOPIC, 1)?;
+    load.tool_of(System::Ottla, target, "kafka-topics", &["--list"])?;
+    thread::sleep(Duration::from_secs(1));
+    target.resident_mib()
+}
+
+/// Users who may write to a topic or to those with a prefix. The last one is ours.
+fn create_acls(port: u16) -> Result<()> {
+    let mut stream = frame::connect(port, LIMIT)?;
+    let numbers: Vec<usize> = (0..ACLS).rev().collect();
+    for numbers in numbers.chunks(1_000) {
+        let body = numbers.iter().fold(Bytes::new().i32(numbers.len() as i32), |body, &number| {
+            let user = if number == 0 { format!("User:{USER}") } else { format!("User:user-{number}") };
+            let topic = if number < ABOUT { TOPIC.to_owned() } else { format!("topic-{number}") };
+            let pattern = if number >= ABOUT && number.is_multiple_of(10) { 4 } else { 3 };
+            body.i8(2).string(&topic).i8(pattern).string(&user).string("*").i8(4).i8(3)
+        });
+        let answer = frame::ask(&mut stream, &frame::request(CREATE_ACLS, 1, 3, false, body), 3)?;
+        // The throttle time and the count; then for each no error, and a message that is null or empty.
+        let results = answer.get(8..).context("an answer that breaks off")?;
+        let is_made = results.len() == 4 * numbers.len() && results.chunks(4).all(|it| it[..2] == [0, 0]);
+        ensure!(is_made, "CreateAcls: {}", String::from_utf8_lossy(&results[..results.len().min(200)]));
+    }
+    Ok(())
+}
+
+/// The microseconds that a produce costs each node.
+fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result<[f64; 2]> {
+    let request = |count| {
+        let records = (0..count).flat_map(|at| batch::record(at, &[b'x'; 100])).collect();
+        batch::produce_request(7, TOPIC, -1, &Batch::of(records, count).bytes())
+    };
+    let (short, full, began) = (request(1), request(RECORDS), Instant::now());
+    while produce(&mut streams[1], &short)? != 0 {
+        ensure!(began.elapsed() < LIMIT, "{USER} may not write");
+        thread::sleep(Duration::from_millis(50));
+    }
+    let mut by_turns = |request: &[u8], count: u64| -> Result<()> {
+        for turn in 0..2 * count {
+            let error = produce(&mut streams[turn as usize % 2], request)?;
+            ensure!(error == 0, "Produce: error {error}");
+        }
+        Ok(())
+    };
+    let count = load.scale.records / RECORDS as u64 / 2;
+    // For a JVM to compile what is used much.
+    by_turns(&short, count)?;
+    by_turns(&full, count / 2)?;
+    load.fill_cache()?;
+    let before = [threads(pids[0])?, threads(pids[1])?];
+    by_turns(&full, count)?;
+    let each = |node: usize| -> Result<f64> {
+        let since = |(id, now): (OsString, u64)| now.saturating_sub(*before[node].get(&id).unwrap_or(&0));
+        Ok(threads(pids[node])?.into_iter().map(since).sum::<u64>() as f64 / 1e3 / count as f64)
+    };
+    Ok([each(0)?, each(1)?])
+}
+
+/// The partition's error code.
+fn produce(stream: &mut TcpStream, request: &[u8]) -> Result<i16> {
+    let at = 4 + 2 + TOPIC.len() + 4 + 4;
+    let answer = frame::ask(stream, request, 21)?;
+    Ok(i16::from_be_bytes(answer.get(at..at + 2).context("an answer that breaks off")?.try_into()?))
+}
+
+/// For how many nanoseconds each thread of a process has run: its ticks are too coarse for a few percent.
+fn threads(pid: u32) -> Result<HashMap<OsString, u64>> {
+    let mut all = HashMap::new();
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let thread = thread?;
+        // It may have ended meanwhile.
+        let Ok(text) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
+        all.insert(thread.file_name(), text.split(' ').next().unwrap_or_default().parse()?);
+    }
+    ensure!(!all.is_empty(), "this kernel does not tell /proc/{pid}/task/*/schedstat");
+    Ok(all)
+}

@@ -1,0 +1,194 @@
+//! The least that a client of TLS 1.3 has to do, so that the node is what is measured: OpenSSL's costs more than a server. It
+//! offers what Java and OpenSSL agree on, X25519 and AES-256-GCM, has no session to go on with, and believes every certificate.
+
+use std::io::{BufReader, Read, Write as _};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
+use ring::digest::{SHA384, SHA384_OUTPUT_LEN, digest};
+use ring::hmac;
+use ring::rand::{SystemRandom, generate};
+
+use super::LIMIT;
+use crate::batch::take;
+use crate::frame::{self, API_VERSIONS, Bytes};
+
+/// Kinds of records.
+const CHANGE: u8 = 20;
+const HANDSHAKE: u8 = 22;
+const DATA: u8 = 23;
+/// Kinds of messages.
+const HELLO: u8 = 1;
+const FINISHED: u8 = 20;
+const KEY_SHARE: i16 = 51;
+const ZEROS: [u8; SHA384_OUTPUT_LEN] = [0; SHA384_OUTPUT_LEN];
+
+/// A new connection, a whole handshake, and the answer to a first request, which shows that the node has taken it.
+pub fn shake(port: u16) -> Result<()> {
+    let random = SystemRandom::new();
+    let own = EphemeralPrivateKey::generate(&X25519, &random).map_err(failed)?;
+    let chance = generate(&random).map_err(failed)?.expose();
+    let mut said = hello(chance, own.compute_public_key().map_err(failed)?.as_ref());
+    let mut stream = BufReader::new(frame::connect(port, LIMIT)?);
+    stream.get_mut().write_all(&[&head(HANDSHAKE, said.len())[..], &said].concat())?;
+    let (kind, answer) = record(&mut stream)?;
+    ensure!(kind == HANDSHAKE, "no hello of the server's: {answer:?}");
+    said.extend(&answer);
+    let early = signed(&ZEROS, &ZEROS);
+    let theirs = UnparsedPublicKey::new(&X25519, key_share(&answer)?);
+    let secret = agree_ephemeral(own, &theirs, |shared| next(&early, shared)).map_err(failed)?;
+    let (client, server) = (derived(&secret, "c hs traffic", &said), derived(&secret, "s hs traffic", &said));
+    let mut from_server = Keys::of(&server)?;
+    while !is_finished(&said) {
+        said.extend(from_server.open(&mut stream)?.1);
+    }
+    let proof = signed(&expanded(&client, "finished", &[], ZEROS.len()), digest(&SHA384, &said).as_ref());
+    let finished = Keys::of(&client)?.seal(HANDSHAKE, message(FINISHED, &proof))?;
+    let secret = next(&secret, &ZEROS);
+    let request = frame::request(API_VERSIONS, 0, 1, false, Bytes::new());
+    let request = Keys::of(&derived(&secret, "c ap traffic", &said))?.seal(DATA, request)?;
+    stream.get_mut().write_all(&[finished, request].concat())?;
+    let mut from_server = Keys::of(&derived(&secret, "s ap traffic", &said))?;
+    loop {
+        let (kind, contents) = from_server.open(&mut stream)?;
+        // Tickets come first.
+        if kind != HANDSHAKE {
+            ensure!(kind == DATA, "an alert: {contents:?}");
+            return Ok(());
+        }
+    }
+}
+
+fn failed(_: ring::error::Unspecified) -> anyhow::Error {
+    anyhow!("a key or a record of the handshake is wrong")
+}
+
+fn hello(chance: [u8; 32], key: &[u8]) -> Vec<u8> {
+    let share = [&[0, 36, 0, 29, 0, 32], key].concat();
+    // Versions, groups, signatures (ECDSA, RSA with PSS, RSA in certificates), that tickets are welcome, and the key.
+    let extensions: [(i16, &[u8]); 5] = [
+        (43, &[2, 3, 4]),
+        (10, &[0, 2, 0, 29]),
+        (13, &[0, 6, 4, 3, 8, 4, 4, 1]),
+        (45, &[1, 1]),
+        (KEY_SHARE, &share),
+    ];
+    let all =
+        extensions.iter().fold(Bytes::new(), |all, (kind, it)| all.i16(*kind).i16(it.len() as i16).raw(it)).0;
+    // No session, one suite, no compression.
+    let body = Bytes::new().raw(&[3, 3]).raw(&chance).raw(&[0, 0, 2, 0x13, 0x02, 1, 0]);
+    message(HELLO, &body.i16(all.len() as i16).raw(&all).0)
+}
+
+fn message(kind: u8, body: &[u8]) -> Vec<u8> {
+    [&[kind], &(body.len() as u32).to_be_bytes()[1..], body].concat()
+}
+
+/// The server's key, in its hello.
+fn key_share(mut hello: &[u8]) -> Result<&[u8]> {
+    let number = |rest: &mut &[u8]| take(rest, 2).map(|two| i16::from_be_bytes([two[0], two[1]]));
+    // Kind and length, version, chance, no session, suite, compression, the length of the extensions.
+    take(&mut hello, 4 + 2 + 32 + 1 + 2 + 1 + 2)?;
+    loop {
+        let (kind, length) = (number(&mut hello)?, number(&mut hello)?);
+        let extension = take(&mut hello, length.into())?;
+        if kind == KEY_SHARE {
+            return extension.get(4..).context("the server wants another group than X25519");
+        }
+    }
+}
+
+/// Whether the server's last message is among these, and whole.
+fn is_finished(mut messages: &[u8]) -> bool {
+    while let Some(([kind, a, b, c], rest)) = messages.split_first_chunk::<4>()
+        && let Some(rest) = rest.get(u32::from_be_bytes([0, *a, *b, *c]) as usize..)
+    {
+        if *kind == FINISHED {
+            return true;
+        }
+        messages = rest;
+    }
+    false
+}
+
+fn head(kind: u8, length: usize) -> [u8; 5] {
+    [kind, 3, 3, (length >> 8) as u8, length as u8]
+}
+
+/// The next record that means something, and its kind.
+fn record(stream: &mut impl Read) -> Result<(u8, Vec<u8>)> {
+    loop {
+        let mut head = [0; 5];
+        stream.read_exact(&mut head).context("no record")?;
+        let mut contents = vec![0; u16::from_be_bytes([head[3], head[4]]).into()];
+        stream.read_exact(&mut contents).context("a record that breaks off")?;
+        if head[0] != CHANGE {
+            return Ok((head[0], contents));
+        }
+    }
+}
+
+fn signed(key: &[u8], data: &[u8]) -> Vec<u8> {
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA384, key), data).as_ref().to_vec()
+}
+
+/// `HKDF-Expand-Label` of RFC 8446, for no more than one hash.
+fn expanded(secret: &[u8], label: &str, context: &[u8], length: usize) -> Vec<u8> {
+    let info = Bytes::new().i16(length as i16).i8(6 + label.len() as i8).raw(b"tls13 ").raw(label.as_bytes());
+    let mut bytes = signed(secret, &info.i8(context.len() as i8).raw(context).i8(1).0);
+    bytes.truncate(length);
+    bytes
+}
+
+/// Its `Derive-Secret`.
+fn derived(secret: &[u8], label: &str, messages: &[u8]) -> Vec<u8> {
+    expanded(secret, label, digest(&SHA384, messages).as_ref(), ZEROS.len())
+}
+
+/// The secret of the next stage.
+fn next(secret: &[u8], input: &[u8]) -> Vec<u8> {
+    signed(&derived(secret, "derived", &[]), input)
+}
+
+/// What seals or opens the records of one direction in one stage.
+struct Keys {
+    key: LessSafeKey,
+    iv: [u8; 12],
+    records: u8,
+}
+
+impl Keys {
+    fn of(secret: &[u8]) -> Result<Keys> {
+        let key = UnboundKey::new(&AES_256_GCM, &expanded(secret, "key", &[], 32)).map_err(failed)?;
+        Ok(Keys {
+            key: LessSafeKey::new(key),
+            iv: expanded(secret, "iv", &[], 12)[..].try_into()?,
+            records: 0,
+        })
+    }
+
+    fn nonce(&mut self) -> Nonce {
+        let mut nonce = self.iv;
+        nonce[11] ^= self.records;
+        self.records += 1;
+        Nonce::assume_unique_for_key(nonce)
+    }
+
+    fn seal(mut self, kind: u8, mut contents: Vec<u8>) -> Result<Vec<u8>> {
+        contents.push(kind);
+        let (head, nonce) = (head(DATA, contents.len() + AES_256_GCM.tag_len()), self.nonce());
+        self.key.seal_in_place_append_tag(nonce, Aad::from(head), &mut contents).map_err(failed)?;
+        Ok([&head[..], &contents].concat())
+    }
+
+    /// The kind of the next record, and what is in it.
+    fn open(&mut self, stream: &mut impl Read) -> Result<(u8, Vec<u8>)> {
+        let ((kind, mut sealed), nonce) = (record(stream)?, self.nonce());
+        let head = Aad::from(head(kind, sealed.len()));
+        let opened = self.key.open_in_place(nonce, head, &mut sealed).map_err(failed)?;
+        // Zeros may follow the kind.
+        let end = opened.iter().rposition(|byte| *byte != 0).context("a record of no kind")?;
+        Ok((opened[end], opened[..end].to_vec()))
+    }
+}
