@@ -35,7 +35,7 @@ pub(super) enum Found<'a> {
     NoneForAnybody,
 }
 
-/// All entries. A question looks only at those about its resource, however many there are.
+/// All entries. A question looks only at those about its resource and its principal, however many there are.
 #[derive(Debug, Default)]
 pub struct Acls(HashMap<i8, OfKind>);
 
@@ -43,10 +43,43 @@ pub struct Acls(HashMap<i8, OfKind>);
 #[derive(Debug, Default)]
 struct OfKind {
     /// `*` is among the names.
-    literal: HashMap<Box<str>, Vec<Held>>,
-    prefixed: HashMap<Box<str>, Vec<Held>>,
+    literal: HashMap<Box<str>, Entries>,
+    prefixed: HashMap<Box<str>, Entries>,
     /// The lengths that prefixes have.
     prefix_bytes: Vec<usize>,
+}
+
+/// The entries about one name, in the order of their principals' marks.
+#[derive(Debug, Default)]
+struct Entries {
+    /// One for each entry, close together: a search touches little memory.
+    marks: Vec<u32>,
+    held: Vec<Held>,
+}
+
+/// A number for a principal (FNV-1a). Two may have the same.
+const fn mark(principal: &str) -> u32 {
+    let (mut mark, mut at) = (0x811c_9dc5_u32, 0);
+    while at < principal.len() {
+        mark = (mark ^ principal.as_bytes()[at] as u32).wrapping_mul(0x0100_0193);
+        at += 1;
+    }
+    mark
+}
+
+impl Entries {
+    fn sort(&mut self) {
+        self.held.sort_by_cached_key(|held| mark(&held.entry.principal));
+        self.marks = self.held.iter().map(|held| mark(&held.entry.principal)).collect();
+    }
+
+    /// Those that may be for the principal with this mark.
+    fn of(&self, principal: u32) -> impl Iterator<Item = &Held> {
+        [principal, const { mark(EVERYBODY) }].into_iter().flat_map(|wanted| {
+            let first = self.marks.partition_point(|mark| *mark < wanted);
+            &self.held[first..][..self.marks[first..].iter().take_while(|mark| **mark == wanted).count()]
+        })
+    }
 }
 
 impl Held {
@@ -81,12 +114,12 @@ fn covers(entry: &Entry, operation: Operation) -> bool {
 
 impl OfKind {
     /// The entries about a resource.
-    fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Held> {
+    fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entries> {
         let literal = [Some(name), Some("*").filter(|all| *all != name)].into_iter().flatten();
         let prefixes = self.prefix_bytes.iter().filter_map(move |bytes| name.get(..*bytes));
         let prefixes = prefixes.filter(move |prefix| *prefix == name || !mutant::is("prefixes-overlooked"));
         let literal = literal.filter_map(|name| self.literal.get(name));
-        literal.chain(prefixes.filter_map(|prefix| self.prefixed.get(prefix))).flatten()
+        literal.chain(prefixes.filter_map(|prefix| self.prefixed.get(prefix)))
     }
 }
 
@@ -98,10 +131,13 @@ impl Acls {
             let of_kind = acls.0.entry(entry.resource_type).or_default();
             let is_prefix = entry.pattern_type == PREFIXED;
             let names = if is_prefix { &mut of_kind.prefixed } else { &mut of_kind.literal };
-            names.entry(entry.resource_name.as_str().into()).or_default().push(Held::new(entry));
+            names.entry(entry.resource_name.as_str().into()).or_default().held.push(Held::new(entry));
             if is_prefix && !of_kind.prefix_bytes.contains(&entry.resource_name.len()) {
                 of_kind.prefix_bytes.push(entry.resource_name.len());
             }
+        }
+        for of_kind in acls.0.values_mut() {
+            of_kind.literal.values_mut().chain(of_kind.prefixed.values_mut()).for_each(Entries::sort);
         }
         acls
     }
@@ -115,15 +151,19 @@ impl Acls {
     ) -> Found<'a> {
         let mut found = Found::NoneForAnybody;
         let Some(of_kind) = self.0.get(&on.kind()) else { return found };
-        for held in of_kind.about(on.name()) {
-            let entry = &held.entry;
-            let applies = held.is_for(principal, host) && covers(entry, operation);
-            match found {
-                _ if applies && entry.permission_type == DENY && !mutant::is("denial-overlooked") => {
+        let who = mark(principal);
+        for entries in of_kind.about(on.name()) {
+            if matches!(found, Found::NoneForAnybody) {
+                found = Found::OthersOnly;
+            }
+            let applies = |held: &&Held| held.is_for(principal, host) && covers(&held.entry, operation);
+            for Held { entry, .. } in entries.of(who).filter(applies) {
+                if entry.permission_type == DENY && !mutant::is("denial-overlooked") {
                     return Found::Entry(entry);
                 }
-                Found::Entry(_) => {}
-                _ => found = if applies { Found::Entry(entry) } else { Found::OthersOnly },
+                if matches!(found, Found::OthersOnly) {
+                    found = Found::Entry(entry);
+                }
             }
         }
         found
@@ -137,11 +177,11 @@ impl Acls {
             (said == ALL || said == operation as i8) && held.is_for(principal, host)
         };
         let is_denied = |held: &Held| held.entry.permission_type == DENY;
-        let denies = |entries: &Vec<Held>| entries.iter().filter(applies).any(is_denied);
+        let denies = |entries: &Entries| entries.held.iter().filter(applies).any(is_denied);
         if topics.literal.get("*").is_some_and(denies) {
             return false;
         }
-        let all = topics.literal.values().chain(topics.prefixed.values()).flatten();
+        let all = topics.literal.values().chain(topics.prefixed.values()).flat_map(|entries| &entries.held);
         all.filter(applies).filter(|held| !is_denied(held)).any(|Held { entry, .. }| {
             let name = entry.resource_name.as_str();
             let is_literal = entry.pattern_type != PREFIXED;
@@ -150,5 +190,36 @@ impl Acls {
                 || (is_literal && topics.literal.get(name).is_some_and(denies));
             !is_taken_back
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn principals_with_one_mark_keep_their_own_rights() {
+        let mut seen = HashMap::new();
+        let mut names = (0_u64..).map(|n| format!("User:{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+        let twins = names.find_map(|name| Some([seen.insert(mark(&name), name.clone())?, name])).unwrap();
+        let entry = |principal: &str, permission_type| Entry {
+            resource_type: TOPIC,
+            resource_name: "t".into(),
+            pattern_type: 3,
+            principal: principal.into(),
+            host: "*".into(),
+            operation: ALL,
+            permission_type,
+            ..Entry::default()
+        };
+        let others = (0..100).map(|n| entry(&format!("User:other-{n}"), ALLOW));
+        let entries: Vec<Entry> =
+            [entry(&twins[0], DENY), entry(&twins[1], ALLOW)].into_iter().chain(others).collect();
+        let acls = Acls::new(entries.iter());
+        let decide = |principal| acls.decide(principal, "h", Operation::Read, Resource::Topic("t"));
+        for entry in &entries {
+            assert_eq!(decide(&entry.principal), Found::Entry(entry));
+        }
+        assert_eq!(decide("User:stranger"), Found::OthersOnly);
     }
 }
