@@ -10,7 +10,9 @@ use std::sync::Arc;
 use divan::{Bencher, black_box};
 use ottla_coordinator::{CoordinatorShard as _, Effect, Said};
 use ottla_groups::consumer::{Assignor, Partitions, Subscriber, Topic, Topics, VisibleTopics, topic_hash};
-use ottla_groups::{Append, Client, CoordinatorMetadataImage, GroupResponse, Settings, Shard};
+use ottla_groups::{
+    Append, Assign, Client, CoordinatorMetadataImage, Errand, GroupResponse, Settings, Shard,
+};
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use uuid::Uuid;
 
@@ -118,10 +120,45 @@ struct Stage {
     shard: Shard,
     now_ms: i64,
     log_end: i64,
+    /// The assignment that is out.
+    assign: Option<Assign>,
 }
 
 impl Stage {
-    fn beat(&mut self, member: &str, member_epoch: i32) -> i32 {
+    /// All members but the last have their targets.
+    fn new() -> RefCell<Stage> {
+        let mut shard = Shard::with(Settings { image: Arc::new(Image::new()), ..Settings::default() });
+        shard.loaded(0);
+        let mut stage = Stage { shard, now_ms: 0, log_end: 0, assign: None };
+        for at in 1..MEMBERS {
+            stage.beat(&format!("member-{at:04}"), 0);
+        }
+        stage.beat("last", 0);
+        RefCell::new(stage)
+    }
+
+    /// The last member leaves, and it is time for the next assignment.
+    fn begin_anew(&mut self) {
+        self.finish();
+        self.beat("last", -1);
+        self.now_ms += 1_500;
+    }
+
+    fn finish(&mut self) {
+        if let Some(assign) = self.assign.take() {
+            self.shard.assigned(self.now_ms, assign.run());
+            self.settle();
+        }
+    }
+
+    /// The assignment that the last member sets off.
+    fn next_assignment(&mut self) -> Assign {
+        self.begin_anew();
+        self.beat("last", 0);
+        self.assign.clone().expect("an errand")
+    }
+
+    fn beat(&mut self, member: &str, member_epoch: i32) {
         let names = || (1..=TOPICS).map(|at| at.to_string()).collect();
         let joins = member_epoch == 0;
         let request = ConsumerGroupHeartbeatRequest {
@@ -135,7 +172,10 @@ impl Stage {
         };
         let client = Client { id: "c", host: "/127.0.0.1", api_version: 1 };
         self.shard.consumer_group_heartbeat(self.now_ms, client, 1, &request, VisibleTopics::default());
-        let mut epoch = None;
+        self.settle();
+    }
+
+    fn settle(&mut self) {
         while let Some(effect) = self.shard.next_effect() {
             match effect {
                 Effect::Append(Append { id, records, .. }) => {
@@ -147,35 +187,37 @@ impl Stage {
                     response: GroupResponse::ConsumerGroupHeartbeat(said), ..
                 }) => {
                     assert_eq!(said.error_code, 0, "{said:?}");
-                    epoch = Some(said.member_epoch);
                 }
+                Effect::Say(Said::Errand(Errand::Assign(assign))) => self.assign = Some(assign),
                 _ => {}
             }
         }
-        epoch.expect("an answer")
     }
 }
 
-/// The heartbeat with which the last of them joins: all that keeps other groups of the shard waiting.
-#[divan::bench]
+/// The heartbeat with which the last of them joins. Other groups of the shard wait for it.
+#[divan::bench(sample_size = 1)]
 fn the_last_member_joins(bencher: Bencher<'_, '_>) {
-    let settings = Settings { image: Arc::new(Image::new()), ..Settings::default() };
-    let mut shard = Shard::with(settings);
-    shard.loaded(0);
-    let mut stage = Stage { shard, now_ms: 0, log_end: 0 };
-    for at in 1..MEMBERS {
-        stage.beat(&format!("member-{at:04}"), 0);
-    }
-    let stage = RefCell::new(stage);
-    let is_first = RefCell::new(true);
+    let stage = Stage::new();
     bencher
-        .with_inputs(|| {
-            let mut stage = stage.borrow_mut();
-            if !is_first.replace(false) {
-                stage.beat("last", -1);
-            }
-            // Past the shortest time between two assignments.
-            stage.now_ms += 1_500;
-        })
+        .with_inputs(|| stage.borrow_mut().begin_anew())
         .bench_local_values(|()| stage.borrow_mut().beat("last", 0));
+}
+
+/// The assignment that follows. Nobody else waits for it.
+#[divan::bench(sample_size = 1)]
+fn all_are_assigned(bencher: Bencher<'_, '_>) {
+    let stage = Stage::new();
+    bencher.with_inputs(|| stage.borrow_mut().next_assignment()).bench_local_refs(|assign| assign.run());
+}
+
+/// The targets that came of it are noted. Other groups of the shard wait for that.
+#[divan::bench(sample_size = 1)]
+fn the_targets_come_back(bencher: Bencher<'_, '_>) {
+    let stage = Stage::new();
+    bencher.with_inputs(|| stage.borrow_mut().next_assignment().run()).bench_local_values(|assigned| {
+        let stage = &mut *stage.borrow_mut();
+        stage.shard.assigned(stage.now_ms, assigned);
+        stage.settle();
+    });
 }

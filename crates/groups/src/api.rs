@@ -34,6 +34,7 @@ use ottla_records::ids::{ProducerEpoch, ProducerId};
 use uuid::Uuid;
 
 use crate::consumer::Resolve;
+use crate::shard::Assign;
 use crate::share::ShareResponse;
 
 /// Who asks.
@@ -162,6 +163,9 @@ impl From<Response> for GroupResponse {
 pub enum Errand {
     /// To be [run](Resolve::run); [`Shard::resolved`](crate::Shard::resolved) is told what it found.
     Resolve(Resolve),
+    /// To be [run](Assign::run); [`Shard::assigned`](crate::Shard::assigned) is told what came of it. Its group gets no other
+    /// assignment until then.
+    Assign(Assign),
 }
 
 /// Something the caller has to do, in the order the effects come.

@@ -86,8 +86,8 @@ impl Keeper {
 
     /// As [`ottla_coordinator::Keeper::settle`]. Errands are done at once.
     pub fn settle(&mut self, mut journal: Option<&mut dyn Journal>, now: Moment, said: &mut dyn FnMut(Said)) {
+        let mut errands = Vec::new();
         loop {
-            let mut errands = Vec::new();
             let journal = journal.as_mut().map(|journal| &mut **journal as &mut dyn Journal);
             self.0.settle(journal, now, &mut |what| match what {
                 ottla_coordinator::Said::Reply { token, response: GroupResponse::Classic(response) } => {
@@ -101,12 +101,13 @@ impl Keeper {
                 ottla_coordinator::Said::Notice(notice) => said(Said::Notice(notice)),
                 ottla_coordinator::Said::Errand(errand) => errands.push(errand),
             });
-            if errands.is_empty() {
-                return;
-            }
-            for Errand::Resolve(resolve) in errands {
-                let found = resolve.run(now.wall_ms);
-                self.shard_mut().at(now).resolved(now.running_ms, &resolve.group, found);
+            let shard = self.shard_mut();
+            match errands.pop() {
+                None => return,
+                Some(Errand::Resolve(resolve)) => {
+                    shard.at(now).resolved(now.running_ms, &resolve.group, resolve.run(now.wall_ms));
+                }
+                Some(Errand::Assign(assign)) => shard.at(now).assigned(now.running_ms, assign.run()),
             }
         }
     }

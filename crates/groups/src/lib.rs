@@ -13,7 +13,7 @@
 //! tick, next_deadline                  sessions, rebalance delays, expiry
 //! configure                            other settings, or other metadata of the cluster
 //! topics_deleted                       topics that are gone
-//! resolved                             what came of an errand
+//! resolved, assigned                   what came of an errand
 //! appended                             what became of an append
 //! unload                               the partition is somebody else's now
 //! poll_effect                          what to do about all that, in order; `next_effect` where not all groups are classic
@@ -66,4 +66,4 @@ pub use ottla_coordinator::{Journal, Logged, Moment, TransactionCheck};
 pub use partition::{java_hash, partition_for};
 pub use record::ReplayError;
 pub use settings::{CoordinatorMetadataImage, NoMetadata, Settings};
-pub use shard::Shard;
+pub use shard::{Assign, Assigned, Shard};

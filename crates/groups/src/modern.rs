@@ -11,6 +11,7 @@
 //! take_back      the log refused a step
 //! ```
 
+mod assignment;
 mod change;
 mod commit;
 mod group;
@@ -21,6 +22,8 @@ mod request;
 mod step;
 mod topics;
 
+pub use assignment::OFFLOAD_FROM;
+pub(crate) use assignment::{Assignment, Targets, Ticket};
 pub use change::{Change, Current, Held, MemberState, Partitions, TargetEpoch};
 pub(crate) use change::{collected, is_part, listed, plain};
 pub(crate) use commit::Committer;

@@ -108,6 +108,11 @@ impl From<Config> for Settings {
 }
 
 impl Settings {
+    /// Whether a group has switched something on or off for itself.
+    fn is_on(&self, group: &str, key: &str) -> Option<bool> {
+        self.image.group_text(group, key)?.parse().ok()
+    }
+
     /// The settings of one share group.
     pub(crate) fn of_share_group(&self, group: &str) -> ShareConfig {
         let own = |key| self.image.group_setting(group, key);
@@ -117,6 +122,7 @@ impl Settings {
             heartbeat_interval_ms: own("share.heartbeat.interval.ms").unwrap_or(node.heartbeat_interval_ms),
             assignment_interval_ms: own("share.assignment.interval.ms")
                 .map_or(node.assignment_interval_ms, i64::from),
+            offloads: self.is_on(group, "share.assignor.offload.enable").unwrap_or(node.offloads),
             ..node.clone()
         }
     }
@@ -131,6 +137,7 @@ impl Settings {
             heartbeat_interval_ms: own("streams.heartbeat.interval.ms").unwrap_or(node.heartbeat_interval_ms),
             assignment_interval_ms: own("streams.assignment.interval.ms")
                 .map_or(node.assignment_interval_ms, i64::from),
+            offloads: self.is_on(group, "streams.assignor.offload.enable").unwrap_or(node.offloads),
             initial_rebalance_delay_ms: own("streams.initial.rebalance.delay.ms")
                 .unwrap_or(node.initial_rebalance_delay_ms),
             num_standby_replicas: own("streams.num.standby.replicas").unwrap_or(node.num_standby_replicas),
@@ -156,6 +163,7 @@ impl Settings {
                 .unwrap_or(node.heartbeat_interval_ms),
             assignment_interval_ms: own("consumer.assignment.interval.ms")
                 .map_or(node.assignment_interval_ms, i64::from),
+            offloads: self.is_on(group, "consumer.assignor.offload.enable").unwrap_or(node.offloads),
             ..node.clone()
         }
     }

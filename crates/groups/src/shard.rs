@@ -1,6 +1,7 @@
 //! One partition's groups and offsets: the doors of the machine, and what all its rooms share.
 
 mod admin;
+mod assign;
 mod classic_member;
 mod commit;
 mod consumer;
@@ -36,6 +37,7 @@ use crate::config::Config;
 use crate::member::Parked;
 use crate::offsets::Offsets;
 use crate::settings::Settings;
+pub use assign::{Assign, Assigned};
 use context::{ShardContext, ShardEffect, Timer};
 use fetch::WaitingFetch;
 use group::Group;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_config::NodeConfig;
 use ottla_groups::consumer::{Assignor, ConsumerConfig, MigrationPolicy};
+use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_groups::share::ShareConfig;
 use ottla_groups::streams::StreamsConfig;
 use ottla_groups::{Client, Config, Errand, GroupResponse, Request, Response, Settings, Shard};
@@ -103,15 +104,26 @@ impl GroupCoordinator {
     pub(crate) async fn run_errands(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
         let Some(mut errands) = self.errands() else { return };
         while let Some((partition, errand)) = errands.recv().await {
-            let groups = self.clone();
-            replicas.disk().run(move || match errand {
+            match errand {
                 Errand::Resolve(resolve) => {
-                    let found = resolve.run(wall_ms());
-                    groups.tell(partition, |shard, now| {
-                        shard.at(now).resolved(now.running_ms, &resolve.group, found);
+                    let groups = self.clone();
+                    replicas.disk().run(move || {
+                        let found = resolve.run(wall_ms());
+                        groups.tell(partition, |shard, now| {
+                            shard.at(now).resolved(now.running_ms, &resolve.group, found);
+                        });
                     });
                 }
-            });
+                // One at a time, and not behind a slow disk: members wait for it.
+                Errand::Assign(assign) => match tokio::task::spawn_blocking(move || assign.run()).await {
+                    Ok(assigned) => {
+                        self.tell(partition, |shard, now| shard.at(now).assigned(now.running_ms, assigned));
+                    }
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    // The node stops.
+                    Err(_) => return,
+                },
+            }
         }
     }
 }
@@ -138,6 +150,8 @@ fn consumer(config: &NodeConfig) -> ConsumerConfig {
         session_timeout_ms: settings.int("group.consumer.session.timeout.ms"),
         heartbeat_interval_ms: settings.int("group.consumer.heartbeat.interval.ms"),
         assignment_interval_ms: settings.long("group.consumer.assignment.interval.ms"),
+        offloads: settings.boolean("group.consumer.assignor.offload.enable"),
+        offload_from: OFFLOAD_FROM,
         assignors: assignors.iter().filter_map(|name| Assignor::named(name)).collect(),
         migration: settings
             .text("group.consumer.migration.policy")
@@ -154,6 +168,8 @@ fn share(config: &NodeConfig) -> ShareConfig {
         session_timeout_ms: settings.int("group.share.session.timeout.ms"),
         heartbeat_interval_ms: settings.int("group.share.heartbeat.interval.ms"),
         assignment_interval_ms: settings.long("group.share.assignment.interval.ms"),
+        offloads: settings.boolean("group.share.assignor.offload.enable"),
+        offload_from: OFFLOAD_FROM,
         initialize_retry_interval_ms: settings.long("group.share.initialize.retry.interval.ms"),
     }
 }
@@ -165,6 +181,8 @@ fn streams(config: &NodeConfig) -> StreamsConfig {
         session_timeout_ms: settings.int("group.streams.session.timeout.ms"),
         heartbeat_interval_ms: settings.int("group.streams.heartbeat.interval.ms"),
         assignment_interval_ms: settings.long("group.streams.assignment.interval.ms"),
+        offloads: settings.boolean("group.streams.assignor.offload.enable"),
+        offload_from: OFFLOAD_FROM,
         initial_rebalance_delay_ms: settings.int("group.streams.initial.rebalance.delay.ms"),
         num_standby_replicas: settings.int("group.streams.num.standby.replicas"),
         num_warmup_replicas: settings.int("group.streams.num.warmup.replicas"),

@@ -5,8 +5,8 @@ keys! {
 
     Int "consumer.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
-    Boolean internal "consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     Int "consumer.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ClusterWide, Served,
         "Time between heartbeats that the members are told.";
     Int "consumer.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ClusterWide, Served,
@@ -17,8 +17,8 @@ keys! {
         "Topic that gets what the members of a share group give up; empty for none. From share.version 2 on.";
     Int "share.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of the group.";
-    Boolean internal "share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     String "share.auto.offset.reset" = "latest", ShareOffsetReset, Medium, ClusterWide, Served,
         "Where a partition without a start offset begins: earliest, latest or by_duration:PnDTnHnMn.nS.";
     Int "share.delivery.count.limit" = "5", AtLeast(2.0), Medium, ClusterWide, Served,
@@ -43,8 +43,8 @@ keys! {
         "Shortest time between two assignments of the group.";
     String "streams.assignor.name" = null, Any, Medium, ClusterWide, NoEffect("sticky is the only one"),
         "The assignor of the group.";
-    Boolean internal "streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     Int "streams.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ClusterWide, Served,
         "Time between heartbeats that the members are told.";
     Int "streams.initial.rebalance.delay.ms" = "3000", AtLeast(0.0), Medium, ClusterWide,

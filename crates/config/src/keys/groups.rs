@@ -5,8 +5,8 @@ keys! {
 
     Int "group.consumer.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of a group.";
-    Boolean internal "group.consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "group.consumer.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     List "group.consumer.assignors" = "uniform,range", SOME_LIST, Medium, ReadOnly, Served,
         "Assignors of the broker; the first is used where a group names none.";
     Int "group.consumer.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly, Served,
@@ -36,7 +36,7 @@ keys! {
         NoEffect("what arrives together is written together"),
         "How long group records are gathered before they are written; -1 adapts.";
     Int "group.coordinator.background.threads" = "2", AtLeast(1.0), High, ReadOnly,
-        NoEffect("assignments are computed where the group lives"),
+        NoEffect("large assignments are computed one at a time"),
         "Threads for long computations of the group coordinator.";
     Int "group.coordinator.cached.buffer.max.bytes" = "1048588", AtLeast(524288.0), Medium, ClusterWide,
         NoEffect("buffers are not kept for reuse"),
@@ -78,5 +78,5 @@ keys! {
     Boolean internal "ottla.early.expulsion.enable" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. A member of a group whose client ended its connection, and that is not heard by another one, leaves after two fifths of its session timeout (at least two heartbeats), not after all of it; static members keep all of it.";
     Boolean internal "ottla.early.heartbeat.enable" = "true", Any, Low, ReadOnly, Served,
-        "Not in Kafka. A member of a consumer, share or streams group is told to send its next heartbeat sooner than usual while there may be something for it: for six intervals after an assignment, after a tenth of the interval if it waits for partitions, else after a fifth.";
+        "Not in Kafka. A member of a consumer, share or streams group is told to send its next heartbeat sooner than usual while there may be something for it: for six intervals after an assignment, after a tenth of the interval if it waits for partitions, else after a fifth. A consumer that is given partitions is asked back three times after a five-hundredth, and who sets off the assignment of a large group once after a hundredth.";
 }

@@ -9,8 +9,8 @@ keys! {
         "How the names of dead-letter queues begin; empty for any name.";
     Int "group.share.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide, Served,
         "Shortest time between two assignments of a share group.";
-    Boolean internal "group.share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "group.share.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     List "group.share.assignors" = "simple", SOME_LIST, Medium, ReadOnly, Served,
         "The assignor of share groups; exactly one.";
     Int "group.share.delivery.count.limit" = "5", Between(2.0, 10.0), Medium, ReadOnly, Served,
@@ -67,8 +67,8 @@ keys! {
     Int "group.streams.assignment.interval.ms" = "1000", AtLeast(0.0), Medium, ClusterWide,
         Served,
         "Shortest time between two assignments of a streams group.";
-    Boolean internal "group.streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, NoEffect("an assignment takes milliseconds"),
-        "Whether assignments are computed beside the coordinator's own work.";
+    Boolean internal "group.streams.assignor.offload.enable" = "true", Any, Medium, ClusterWide, Served,
+        "Whether a group of 1,000 members and partitions or more is assigned beside the coordinator's own work.";
     List "group.streams.assignors" = "sticky", SOME_LIST, Medium, ReadOnly, Refused("plug-in classes"),
         "Assignors of streams groups; the first is used where a group names none.";
     Int "group.streams.heartbeat.interval.ms" = "5000", AtLeast(1.0), Medium, ReadOnly,

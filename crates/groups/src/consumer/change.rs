@@ -39,6 +39,8 @@ pub struct Consumer {
     owners: BTreeMap<(Uuid, i32), String>,
     /// The members of the static ids.
     pub(super) instances: BTreeMap<String, String>,
+    /// Members that were just given partitions, and how often each is still asked back at once. No record has it.
+    pub(super) starting: BTreeMap<String, u8>,
 }
 
 /// What a record says that only consumer groups have.
@@ -197,6 +199,9 @@ impl Kind for Consumer {
         if let Some(instance) = new.and_then(|new| new.instance_id.clone()) {
             self.instances.insert(instance, id.to_owned());
         }
+        if new.is_none() {
+            self.starting.remove(id);
+        }
     }
 
     fn current_changed(&mut self, id: &str, old: Option<&Current>, new: Option<&Current>) {
@@ -223,6 +228,10 @@ impl Kind for Consumer {
             members.values().filter_map(|member| member.subscribed_topic_regex.as_ref()).collect();
         let unused = self.expressions.keys().filter(|expression| !used.contains(expression));
         unused.map(|expression| Own::Expression(expression.clone(), None)).collect()
+    }
+
+    fn forget_unlogged(&mut self) {
+        self.starting.clear();
     }
 
     fn rebalance_timeout_ms(member: &MemberMetadata) -> i32 {

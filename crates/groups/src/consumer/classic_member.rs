@@ -134,6 +134,14 @@ impl ConsumerGroup {
         }
     }
 
+    /// Computes targets that have had to wait. Heartbeats of the other protocol see to that, where a member speaks it.
+    pub(crate) fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ConsumerConfig) -> Step {
+        let mut step = Taken::of(self);
+        step.follow_topics(false, topics);
+        step.assign_partitions(wall_ms, topics, config);
+        step.done()
+    }
+
     /// Checks that a request comes from a member, and the one of its static id.
     pub(crate) fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {

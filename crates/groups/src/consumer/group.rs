@@ -1,18 +1,40 @@
 //! A consumer group: who reads what, and how it is shown.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_protocol::messages::consumer_group_describe_response as describe;
 use uuid::Uuid;
 
-use super::assignor::Assignor;
+use super::assignor::{Assignor, Subscriber};
 use super::change::{Consumer, MemberMetadata, held};
-use crate::modern::{ModernGroup, Partitions, Topics, listed};
+use super::request::ConsumerConfig;
+use crate::modern::{Assignment, ModernGroup, Partitions, Topics, listed};
 
 /// A group of the consumer protocol (KIP-848).
 pub type ConsumerGroup = ModernGroup<Consumer>;
 
+/// So many heartbeats follow at once on one that gave a member partitions: one that may come before it has looked at them, the one that
+/// says it has them, and one while it asks where to read on.
+const STARTING_HEARTBEATS: u8 = 3;
+
 impl ConsumerGroup {
+    /// How many partitions a member is to read by now.
+    pub(crate) fn partition_count(&self, member: &str) -> usize {
+        self.currents.get(member).map_or(0, |current| current.assigned.values().map(BTreeMap::len).sum())
+    }
+
+    /// A member is answered that `had` so many partitions. Whether it was given more, now or just before, and is to come back at once:
+    /// the `poll` of Java's consumer sleeps until its next heartbeat or for its back-off, and only then begins to read them.
+    pub(crate) fn answers_starting(&mut self, member: &str, had: usize) -> bool {
+        let left = self.own.starting.remove(member).unwrap_or(0);
+        let left = if self.partition_count(member) > had { STARTING_HEARTBEATS } else { left };
+        if left > 1 {
+            self.own.starting.insert(member.to_owned(), left - 1);
+        }
+        left > 0
+    }
+
     /// The member of a static id.
     pub(crate) fn holder(&self, instance: &str) -> Option<&str> {
         self.own.instances.get(instance).map(String::as_str)
@@ -36,6 +58,32 @@ impl ConsumerGroup {
         };
         let other = if usual == Assignor::Uniform { Assignor::Range } else { Assignor::Uniform };
         if votes(other) > votes(usual) { other } else { usual }
+    }
+
+    /// Its next assignment.
+    pub(crate) fn assignment(&self, topics: &dyn Topics, config: &ConsumerConfig) -> Assignment<Consumer> {
+        // Most members want the same as others.
+        let mut wishes = BTreeMap::new();
+        let mut wanted: Vec<(Option<String>, Arc<BTreeSet<Uuid>>)> = Vec::new();
+        for member in self.members.values() {
+            let wish = wishes.entry((&member.subscribed_topic_names, &member.subscribed_topic_regex));
+            let (_, ids) = wish.or_insert_with(|| (member, Arc::new(self.subscribed_by(member, topics))));
+            wanted.push((member.instance_id.clone(), ids.clone()));
+        }
+        let named = wishes.values().flat_map(|(member, _)| self.own.names_of(member));
+        let there = named.collect::<BTreeSet<&str>>().into_iter().filter_map(|name| topics.topic(name));
+        let counts: BTreeMap<Uuid, i32> = there.map(|topic| (topic.id, topic.partitions)).collect();
+        let assignor = self.assignor(config.usual_assignor());
+        self.assignment_by(move |members| {
+            let nothing = Partitions::new();
+            let members = members.iter().zip(&wanted).map(|((id, target), (instance, topics))| Subscriber {
+                member: id,
+                instance: instance.as_deref(),
+                topics,
+                target: target.as_ref().unwrap_or(&nothing),
+            });
+            assignor.assign(&members.collect::<Vec<_>>(), &counts)
+        })
     }
 
     /// The group as ConsumerGroupDescribe shows it. `name` knows the topics by their ids; those that are gone are left out.

@@ -4,7 +4,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
 use super::assignor::Assignor;
-use crate::modern::{PAUSED, Refused, is_blank, refuse};
+use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
 
 /// Which way a group with members may change between the classic and the consumer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -53,6 +53,10 @@ pub struct ConsumerConfig {
     pub heartbeat_interval_ms: i32,
     /// `consumer.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
+    /// `consumer.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    pub offloads: bool,
+    /// With so many members and partitions together a group is large.
+    pub offload_from: usize,
     /// `group.consumer.assignors`: the first is used where members do not ask for another.
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
@@ -68,6 +72,8 @@ impl Default for ConsumerConfig {
             session_timeout_ms: 45_000,
             heartbeat_interval_ms: 5_000,
             assignment_interval_ms: 1_000,
+            offloads: true,
+            offload_from: OFFLOAD_FROM,
             assignors: vec![Assignor::Uniform, Assignor::Range],
             migration: MigrationPolicy::Bidirectional,
             regex_refresh_interval_ms: 600_000,

@@ -2,7 +2,6 @@
 
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
-use super::assignor::Subscriber;
 use super::change::{Change, Consumer, MemberMetadata};
 use super::request::ConsumerConfig;
 use crate::modern::{self, Aim, Lost, Partitions, RebalanceTimer, Sender, Taken, Topics};
@@ -91,28 +90,15 @@ impl Taken<'_, Consumer> {
         subscribes
     }
 
-    /// Computes new targets, if that is due.
+    /// Computes new targets, if that is due and not done elsewhere.
     pub(super) fn assign_partitions(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ConsumerConfig) {
-        if !self.is_assignment_due(wall_ms, config.assignment_interval_ms) {
-            return;
+        let group = &*self.group;
+        if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
+            && (!config.offloads || group.is_smaller_than(config.offload_from, topics))
+        {
+            let targets = group.assignment(topics, config).run();
+            self.assign(wall_ms, targets);
         }
-        let group = &self.group;
-        let counts = group.subscribed(topics).values().map(|topic| (topic.id, topic.partitions)).collect();
-        let nothing = Partitions::new();
-        let wanted: Vec<_> = group.members.values().map(|it| group.subscribed_by(it, topics)).collect();
-        let members: Vec<Subscriber<'_>> = group
-            .members
-            .iter()
-            .zip(&wanted)
-            .map(|((id, member), topics)| Subscriber {
-                member: id,
-                instance: member.instance_id.as_deref(),
-                topics,
-                target: group.targets.get(id).unwrap_or(&nothing),
-            })
-            .collect();
-        let targets = group.assignor(config.usual_assignor()).assign(&members, &counts);
-        self.assign(wall_ms, targets);
     }
 
     /// Brings the member closer to its target.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::error_code::ErrorCode;
 
+use super::assignment::Assigning;
 use super::change::{Change, Current, MemberState, Partitions, TargetEpoch};
 use super::kind::{GroupMetadata, Kind};
 use super::request::{Refused, refuse};
@@ -23,6 +24,8 @@ pub struct ModernGroup<K: Kind> {
     pub(crate) own: K,
     /// Whether topics have changed since the hash was computed, or may have.
     pub(crate) doubts_topics: bool,
+    /// Its assignment, while that is computed elsewhere.
+    pub(crate) assigning: Option<Assigning>,
 }
 
 impl<K: Kind> ModernGroup<K> {
@@ -37,6 +40,7 @@ impl<K: Kind> ModernGroup<K> {
             currents: BTreeMap::new(),
             own: K::default(),
             doubts_topics: true,
+            assigning: None,
         }
     }
 
@@ -118,6 +122,9 @@ impl<K: Kind> ModernGroup<K> {
 
     /// Makes `change` true, whether it is read from the log or on its way there. Gives the change that takes it back.
     pub fn apply(&mut self, change: Change<K>) -> Change<K> {
+        if matches!(change, Change::Target(_, Some(_)) | Change::TargetEpoch(_)) {
+            self.void_assigning();
+        }
         match change {
             Change::Group(new) => {
                 Change::Group(Some(std::mem::replace(&mut self.metadata, new.unwrap_or_default())))
@@ -145,6 +152,9 @@ impl<K: Kind> ModernGroup<K> {
 
     /// Takes a step back that the log has refused.
     pub fn take_back(&mut self, undo: Vec<Change<K>>) {
+        if !undo.is_empty() {
+            self.void_assigning();
+        }
         undo.into_iter().for_each(|change| drop(self.apply(change)));
         // The step may have been the one that looked at them.
         self.doubts_topics = true;
@@ -156,6 +166,7 @@ impl<K: Kind> ModernGroup<K> {
         let mut group = self.clone();
         group.take_back(Vec::new());
         group.own.forget_unlogged();
+        group.assigning = None;
         group
     }
 

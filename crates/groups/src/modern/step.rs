@@ -3,7 +3,7 @@
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
 
-use super::change::{Change, Current, MemberState, Partitions, TargetEpoch};
+use super::change::{Change, Current, MemberState, TargetEpoch};
 use super::group::ModernGroup;
 use super::kind::{GroupMetadata, Kind};
 use super::reconcile::{Aim, Lost};
@@ -123,25 +123,6 @@ impl<'a, K: Kind> Taken<'a, K> {
         if has_new_wishes || metadata_hash != self.group.metadata.metadata_hash() {
             self.raise_epoch(metadata_hash);
         }
-    }
-
-    /// Whether the group has changed since the targets were computed, and these are old enough.
-    pub(crate) fn is_assignment_due(&self, wall_ms: i64, interval_ms: i64) -> bool {
-        let since_ms = self.group.targeted.assignment_timestamp;
-        self.group.epoch() > self.group.target_epoch() && !is_within(since_ms, interval_ms, wall_ms)
-    }
-
-    /// Notes new targets, in the order of the members.
-    pub(crate) fn assign(&mut self, wall_ms: i64, targets: Vec<Partitions<K::AssignmentKey>>) {
-        let group = &self.group;
-        let members = group.members.keys().zip(targets);
-        let changed: Vec<Change<K>> = members
-            .filter(|(id, target)| group.targets.get(*id) != Some(target))
-            .map(|(id, target)| Change::Target(id.clone(), Some(target)))
-            .collect();
-        changed.into_iter().for_each(|change| self.write(change));
-        let targeted = TargetEpoch { assignment_epoch: self.group.epoch(), assignment_timestamp: wall_ms };
-        self.write(Change::TargetEpoch(Some(targeted)));
     }
 
     /// Brings a member closer to its target. `is_free` says whether nobody else has a partition.

@@ -22,7 +22,7 @@ use super::modern::{Opened, TakeBack};
 use super::{Group, Shard};
 use crate::answer;
 use crate::api::{AppendId, Client, Response, Token};
-use crate::consumer::{ClassicJoin, MigrationPolicy, Sender, Step};
+use crate::consumer::{ClassicJoin, Consumer, MigrationPolicy, Sender, Step};
 use crate::member::{Parked, protocols_of};
 use crate::{migration, subscription};
 
@@ -104,6 +104,7 @@ impl Shard {
         let append = if is_last { self.downgrade(&id, &[], &mut step) } else { None };
         let append = append.or_else(|| self.write_step(&id, Opened::default(), step?, Vec::new()));
         self.context.reply_behind(append, parked.token, answer::join(parked, response));
+        self.assign_elsewhere::<Consumer>(&id);
         Ok(())
     }
 
@@ -146,6 +147,18 @@ impl Shard {
         })
     }
 
+    /// Has a consumer group of classic members alone assigned, if that is due: none of them joins again before there are new targets.
+    fn assign_for_classics(&mut self, id: &Arc<str>) {
+        let Shard { groups, context, is_classic_only: false, .. } = self else { return };
+        let Some(Group::Consumer(group)) = groups.get_mut(id) else { return };
+        let (config, wall_ms) = (context.settings.of_consumer_group(id), context.wall_ms());
+        if group.is_assignment_due(wall_ms, config.assignment_interval_ms) && group.is_classic_without(&[]) {
+            let step = group.assign_late(wall_ms, &*context.settings.image, &config);
+            self.write_step(id, Opened::default(), step, Vec::new());
+            self.assign_elsewhere::<Consumer>(id);
+        }
+    }
+
     pub(super) fn heartbeat_in_consumer_group(
         &mut self,
         request: &HeartbeatRequest,
@@ -164,6 +177,7 @@ impl Shard {
             context.await_rejoin(&id, &member, group.rebalance_timeout_ms(&member));
             return Err(ErrorCode::RebalanceInProgress);
         }
+        self.assign_for_classics(&id);
         Ok(())
     }
 

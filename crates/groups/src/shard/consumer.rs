@@ -65,10 +65,18 @@ impl Shard {
                 return Ok((Some(append), response));
             }
         }
-        let (append, response, ()) =
+        let had = self.groups.get(&id).and_then(Consumer::of).map_or(0, |it| it.partition_count(member));
+        let (append, mut response, ()) =
             self.beat::<Consumer>(&id, (member, epoch), client, opened, |group, sender, settings| {
                 group.heartbeat(sender, request, &*settings.image, &config)
             })?;
+        if self.context.settings.early_heartbeats
+            && epoch >= 0
+            && let Some(group) = self.groups.get_mut(&id).and_then(Consumer::of_mut)
+            && group.answers_starting(member, had)
+        {
+            response.heartbeat_interval_ms = (config.heartbeat_interval_ms / 500).max(1);
+        }
         self.match_expressions(&id, visible);
         Ok((append, response))
     }

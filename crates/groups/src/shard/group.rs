@@ -88,6 +88,11 @@ impl Group {
         ask!(self, group => group.topics_changed(changed), _classic => {});
     }
 
+    /// Nobody waits for an assignment that is being computed elsewhere.
+    pub(super) fn forget_assigning(&mut self) {
+        ask!(self, group => group.assigning = None, _classic => {});
+    }
+
     /// Tombstones for every record of the group.
     pub(super) fn tombstones(&self) -> Vec<Record> {
         ask!(

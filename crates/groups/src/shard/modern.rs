@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
 
+use super::assign::Offloaded;
 use super::context::{ShardContext, Timer, Undo, Write};
 use super::{Group, Shard};
 use crate::api::{AppendId, Client, Notice, Record};
@@ -152,7 +153,7 @@ impl Shard {
 
     /// Has a group that was [opened](Shard::open) take the step of a heartbeat, and writes it down. Gives the append that the answer
     /// waits for, and what the step says besides.
-    pub(super) fn beat<K: Kept>(
+    pub(super) fn beat<K: Offloaded>(
         &mut self,
         id: &Arc<str>,
         (member, epoch): (&str, i32),
@@ -192,11 +193,18 @@ impl Shard {
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
         let (mut response, errand) = (step.response.clone(), step.errand.clone());
-        if context.settings.early_heartbeats && epoch >= 0 {
+        let usual_ms = *K::heartbeat_interval_ms(&mut response);
+        let hurries = context.settings.early_heartbeats && epoch >= 0;
+        if hurries {
             context.hurry(id, group, &member, K::heartbeat_interval_ms(&mut response));
         }
         let gone = if epoch == LEAVING { vec![member] } else { Vec::new() };
-        Ok((self.write_step(id, opened, step, gone), response, errand))
+        let append = self.write_step(id, opened, step, gone);
+        if epoch >= 0 && self.assign_elsewhere::<K>(id) && hurries {
+            // Only this one: were all told so, an assignment that takes long would have them ask all the time.
+            *K::heartbeat_interval_ms(&mut response) = (usual_ms / 100).max(1);
+        }
+        Ok((append, response, errand))
     }
 
     /// Has a step written down, and says how it is taken back. `gone` are the members that it takes out.

@@ -80,8 +80,10 @@ impl Shard {
     pub(super) fn initial_delay_over(&mut self, id: &Arc<str>) {
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(id).and_then(Streams::of_mut) else { return };
-        let step = group.assign_late(context.wall_ms(), &context.settings.of_streams_group(id));
+        let settings = &context.settings;
+        let step = group.assign_late(context.wall_ms(), &*settings.image, &settings.of_streams_group(id));
         self.write_step(id, Opened::default(), step, Vec::new());
+        self.assign_elsewhere::<Streams>(id);
     }
 
     /// Takes in a StreamsGroupDescribe, as far as the groups live on this shard.

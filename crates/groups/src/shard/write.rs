@@ -131,7 +131,9 @@ impl Shard {
 
     /// Has under an id what was there before.
     pub(super) fn put_back(&mut self, id: &Arc<str>, before: Option<Box<Group>>) {
-        let Some(group) = before else { return drop(self.groups.remove(id)) };
+        let Some(mut group) = before else { return drop(self.groups.remove(id)) };
+        // It may have come back while the group was away.
+        group.forget_assigning();
         match &*group {
             Group::Classic(group) => self.context.begin_again(group),
             group => self.context.begin_sessions_of(id, group),

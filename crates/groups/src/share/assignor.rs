@@ -36,39 +36,47 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Partitions) -> Vec
     assigned
 }
 
-/// Gives `places` to `readers`: each of the more numerous is with one of the others.
+/// Gives `places`, which are in order, to `readers`: each of the more numerous is with one of the others.
 fn spread(
     members: &[Subscriber<'_>],
     readers: &[usize],
     places: &[(Uuid, i32)],
     assigned: &mut [Partitions],
 ) {
-    if readers.is_empty() || places.is_empty() {
+    let (false, Some((first, _)), Some((last, _))) = (readers.is_empty(), places.first(), places.last())
+    else {
         return;
-    }
-    let has = |reader: usize, (topic, partition): (Uuid, i32)| {
-        members[readers[reader]].target.get(&topic).is_some_and(|all| all.contains(&partition))
     };
+    // Who had which, from either side.
+    let (mut readers_of, mut places_of) = (vec![Vec::new(); places.len()], vec![Vec::new(); readers.len()]);
+    for (reader, member) in readers.iter().enumerate() {
+        for (topic, all) in members[*member].target.range(*first..=*last) {
+            for place in all.iter().filter_map(|partition| places.binary_search(&(*topic, *partition)).ok()) {
+                readers_of[place].push(reader);
+                places_of[reader].push(place);
+            }
+        }
+    }
     let mut give = |reader: usize, (topic, partition): (Uuid, i32)| {
         assigned[readers[reader]].entry(topic).or_default().insert(partition);
     };
     if places.len() >= readers.len() {
-        let chosen = balanced(places.len(), readers.len(), |place, reader| has(reader, places[place]));
+        let chosen = balanced(&readers_of, readers.len());
         chosen.into_iter().enumerate().for_each(|(place, reader)| give(reader, places[place]));
     } else {
-        let chosen = balanced(readers.len(), places.len(), |reader, place| has(reader, places[place]));
+        let chosen = balanced(&places_of, places.len());
         chosen.into_iter().enumerate().for_each(|(reader, place)| give(reader, places[place]));
     }
 }
 
-/// Puts each of `count` things into one of `bins`, as many into each, and leaves what can be left where it is.
-fn balanced(count: usize, bins: usize, is_there: impl Fn(usize, usize) -> bool) -> Vec<usize> {
+/// Puts each thing into one of `bins`, as many into each, and leaves what can be left where it is: `were_in` has the bins of each.
+fn balanced(were_in: &[Vec<usize>], bins: usize) -> Vec<usize> {
+    let count = were_in.len();
     let (quota, mut extra) = (count / bins, count % bins);
     let mut full = vec![0; bins];
     let mut chosen: BTreeMap<usize, usize> = BTreeMap::new();
-    for thing in 0..count {
-        let before =
-            (0..bins).find(|bin| full[*bin] < quota + usize::from(extra > 0) && is_there(thing, *bin));
+    for (thing, was_in) in were_in.iter().enumerate() {
+        let before = was_in.iter().copied().find(|bin| full[*bin] < quota + usize::from(extra > 0));
         if let Some(bin) = before {
             extra -= usize::from(full[bin] == quota);
             full[bin] += 1;

@@ -4,7 +4,7 @@ use ottla_protocol::messages::share_group_describe_response as describe;
 use uuid::Uuid;
 
 use super::change::Share;
-use crate::modern::{ModernGroup, Partitions, listed, plain};
+use crate::modern::{ModernGroup, OFFLOAD_FROM, Partitions, listed, plain};
 
 /// The settings of share groups, with the defaults of Kafka 4.3.1.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,10 @@ pub struct ShareConfig {
     pub heartbeat_interval_ms: i32,
     /// `share.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
+    /// `share.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    pub offloads: bool,
+    /// With so many members and partitions together a group is large.
+    pub offload_from: usize,
     /// `group.share.initialize.retry.interval.ms`: after this time the share coordinator is told again of partitions that it
     /// said nothing about.
     pub initialize_retry_interval_ms: i64,
@@ -29,6 +33,8 @@ impl Default for ShareConfig {
             session_timeout_ms: 45_000,
             heartbeat_interval_ms: 5_000,
             assignment_interval_ms: 1_000,
+            offloads: true,
+            offload_from: OFFLOAD_FROM,
             initialize_retry_interval_ms: 30_000,
         }
     }

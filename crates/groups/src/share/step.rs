@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::assignor::{Subscriber, assign};
 use super::change::{Change, Share, StatePartitions, TopicState};
-use super::group::ShareConfig;
-use crate::modern::{self, Aim, Partitions, Sender, Taken, Topics, is_within};
+use super::group::{ShareConfig, ShareGroup};
+use crate::modern::{self, Aim, Assignment, Partitions, Sender, Taken, Topics, is_within};
 
 /// Partitions that the share coordinator is to be told of.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -52,47 +52,30 @@ impl Taken<'_, Share> {
         is_new
     }
 
-    /// The partitions that may be read: subscribed to, there, and known to the share coordinator.
-    fn readable(&self, topics: &dyn Topics) -> Partitions {
-        let known = self.group.initialized();
-        let subscribed = self.group.subscribed(topics);
-        let there = subscribed.values().filter_map(|topic| {
-            let there = known.get(&topic.id)?.range(..topic.partitions).copied().collect::<BTreeSet<i32>>();
-            Some((topic.id, there))
-        });
-        there.filter(|(_, partitions)| !partitions.is_empty()).collect()
-    }
-
     /// Whether there are partitions to read that no target has, and none is on its way that would have them.
     pub(super) fn has_unread(&self, topics: &dyn Topics) -> bool {
         if self.group.epoch() > self.group.target_epoch() {
             return false;
         }
-        let is_read = |topic: &Uuid, partition: &i32| {
-            let has = |target: &Partitions| target.get(topic).is_some_and(|all| all.contains(partition));
-            self.group.targets.values().any(has)
-        };
-        self.readable(topics)
-            .iter()
-            .any(|(topic, all)| all.iter().any(|partition| !is_read(topic, partition)))
+        let mut unread = self.group.readable(topics);
+        for (topic, read) in self.group.targets.values().flatten() {
+            let Some(all) = unread.get_mut(topic) else { continue };
+            for partition in read {
+                all.remove(partition);
+            }
+        }
+        unread.values().any(|all| !all.is_empty())
     }
 
-    /// Computes new targets, if that is due.
+    /// Computes new targets, if that is due and not done elsewhere.
     pub(super) fn assign_partitions(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ShareConfig) {
-        if !self.is_assignment_due(wall_ms, config.assignment_interval_ms) {
-            return;
+        let group = &*self.group;
+        if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
+            && (!config.offloads || group.is_smaller_than(config.offload_from, topics))
+        {
+            let targets = group.assignment(topics).run();
+            self.assign(wall_ms, targets);
         }
-        let readable = self.readable(topics);
-        let (group, nothing) = (&self.group, Partitions::new());
-        let wanted: Vec<BTreeSet<Uuid>> = group.members.values().map(|it| wanted(it, topics)).collect();
-        let members: Vec<Subscriber<'_>> = group
-            .members
-            .keys()
-            .zip(&wanted)
-            .map(|(id, topics)| Subscriber { topics, target: group.targets.get(id).unwrap_or(&nothing) })
-            .collect();
-        let targets = assign(&members, &readable);
-        self.assign(wall_ms, targets);
     }
 
     /// Gives the member its whole target: nobody has to give anything up first.
@@ -160,6 +143,33 @@ impl Taken<'_, Share> {
             self.write(Change::Own(Some(state.clone())));
         }
         begin
+    }
+}
+
+impl ShareGroup {
+    /// The partitions that may be read: subscribed to, there, and known to the share coordinator.
+    fn readable(&self, topics: &dyn Topics) -> Partitions {
+        let known = self.initialized();
+        let subscribed = self.subscribed(topics);
+        let there = subscribed.values().filter_map(|topic| {
+            let there = known.get(&topic.id)?.range(..topic.partitions).copied().collect::<BTreeSet<i32>>();
+            Some((topic.id, there))
+        });
+        there.filter(|(_, partitions)| !partitions.is_empty()).collect()
+    }
+
+    /// Its next assignment.
+    pub(crate) fn assignment(&self, topics: &dyn Topics) -> Assignment<Share> {
+        let readable = self.readable(topics);
+        let wanted: Vec<BTreeSet<Uuid>> = self.members.values().map(|it| wanted(it, topics)).collect();
+        self.assignment_by(move |members| {
+            let nothing = Partitions::new();
+            let members = members.iter().zip(&wanted).map(|((_, target), topics)| Subscriber {
+                topics,
+                target: target.as_ref().unwrap_or(&nothing),
+            });
+            assign(&members.collect::<Vec<_>>(), &readable)
+        })
     }
 }
 

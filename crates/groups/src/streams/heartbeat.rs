@@ -69,11 +69,16 @@ impl StreamsGroup {
         if is_delayed {
             let detail = "Assignment delayed due to the configured initial rebalance delay.";
             told.push(status(ASSIGNMENT_DELAYED, detail));
-        } else if step.is_assignment_due(sender.wall_ms, config.assignment_interval_ms) {
-            step.assign_tasks(sender.wall_ms, config);
-        } else if step.group.epoch() > step.group.target_epoch() {
-            let detail = "Assignment delayed due to the configured assignment interval.";
-            told.push(status(ASSIGNMENT_DELAYED, detail));
+        } else {
+            step.assign_tasks(sender.wall_ms, topics, config);
+            if step.group.epoch() > step.group.target_epoch() {
+                let is_due = step.group.is_assignment_due(sender.wall_ms, config.assignment_interval_ms);
+                let detail = match is_due || step.group.assigning.is_some() {
+                    true => "Assignment delayed while it is being computed.",
+                    false => "Assignment delayed due to the configured assignment interval.",
+                };
+                told.push(status(ASSIGNMENT_DELAYED, detail));
+            }
         }
         let rebalance_timer = match step.follow_target(id, !is_delayed, owned.as_ref()) {
             Ok(timer) => timer,
@@ -237,11 +242,10 @@ impl StreamsGroup {
     }
 
     /// The time is over in which a new group waits for more members: those that came have something to do.
-    pub fn assign_late(&mut self, wall_ms: i64, config: &StreamsConfig) -> Step {
+    pub fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) -> Step {
         let mut step = Taken::of(self);
-        let is_known = !step.group.is_empty() && step.group.own.configured.is_some();
-        if is_known && step.is_assignment_due(wall_ms, config.assignment_interval_ms) {
-            step.assign_tasks(wall_ms, config);
+        if !step.group.is_empty() && step.group.own.configured.is_some() {
+            step.assign_tasks(wall_ms, topics, config);
         }
         step.done()
     }

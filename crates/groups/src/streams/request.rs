@@ -4,7 +4,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use super::topology;
-use crate::modern::{PAUSED, Refused, is_blank, refuse};
+use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
 
 /// The settings of streams groups, with the defaults of Kafka 4.4.0.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,6 +17,10 @@ pub struct StreamsConfig {
     pub heartbeat_interval_ms: i32,
     /// `streams.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
+    /// `streams.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    pub offloads: bool,
+    /// With so many members and partitions together a group is large.
+    pub offload_from: usize,
     /// `streams.initial.rebalance.delay.ms`: how long a new group waits for more members.
     pub initial_rebalance_delay_ms: i32,
     /// `streams.num.standby.replicas`: copies of each task's state.
@@ -38,6 +42,8 @@ impl Default for StreamsConfig {
             session_timeout_ms: 45_000,
             heartbeat_interval_ms: 5_000,
             assignment_interval_ms: 1_000,
+            offloads: true,
+            offload_from: OFFLOAD_FROM,
             initial_rebalance_delay_ms: 3_000,
             num_standby_replicas: 0,
             num_warmup_replicas: 2,

@@ -19,7 +19,8 @@ use super::request::StreamsConfig;
 use super::roles;
 use super::topology::{is_same, stored};
 use crate::modern::{
-    Aim, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, collected, refuse,
+    Aim, Assignment, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Targets,
+    Topics, collected, refuse,
 };
 
 /// Noted with the settings of an assignment that has warm-up tasks. Apache Kafka would never end them; it finds other settings than its
@@ -148,26 +149,25 @@ impl Taken<'_, Streams> {
         }
     }
 
-    /// Computes new targets. Nobody has anything to do while topics are missing.
-    pub(super) fn assign_tasks(&mut self, wall_ms: i64, config: &StreamsConfig) {
-        let (group, nothing) = (&*self.group, Held::new());
-        let configured = group.own.configured.as_ref().filter(|it| it.obstacle.is_none());
-        let topology = group.own.topology.iter().flat_map(|topology| &topology.subtopologies);
-        let mut parts: Vec<Part<'_>> = topology
-            .filter_map(|part| {
-                let tasks = *configured?.tasks.get(&part.subtopology_id)?;
-                let is_stateful = !part.state_changelog_topics.is_empty();
-                Some(Part { id: &part.subtopology_id, tasks, is_stateful })
-            })
-            .collect();
-        parts.sort_by_key(|part| part.id);
-        let workers: Vec<Worker<'_>> = group.members.keys().map(|id| group.worker(id, &nothing)).collect();
-        let copies = usize::try_from(config.num_standby_replicas).unwrap_or(0);
-        let targets = assign(&workers, &parts, copies, group.warmups(wall_ms, config));
+    /// Computes new targets, if that is due and not done elsewhere.
+    pub(super) fn assign_tasks(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) {
+        let group = &*self.group;
+        if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
+            && (!config.offloads || group.is_smaller_than(config.offload_from, topics))
+        {
+            let targets = group.assignment(wall_ms, config).run();
+            self.note_tasks(wall_ms, targets, config);
+        }
+    }
+
+    /// Notes new targets, and whether somebody warms up by them.
+    pub(crate) fn note_tasks(&mut self, wall_ms: i64, targets: Targets<Streams>, config: &StreamsConfig) {
+        let group = &*self.group;
         let mut metadata = group.metadata.clone();
         if let Some(settings) = &mut metadata.last_assignment_configs {
             settings.retain(|it| it.key != WARMUPS);
-            if targets.iter().flat_map(Tasks::keys).any(|(role, _)| *role == TaskRole::Warmup) {
+            let all = group.members.keys().filter_map(|id| targets.of(group, id));
+            if all.flat_map(Tasks::keys).any(|(role, _)| *role == TaskRole::Warmup) {
                 settings.push(noted((WARMUPS, config.num_warmup_replicas.to_string())));
             }
         }
@@ -198,6 +198,32 @@ fn noted((key, value): (&str, String)) -> LastAssignmentConfig {
 }
 
 impl StreamsGroup {
+    /// Its next assignment. Nobody has anything to do while topics are missing.
+    pub(crate) fn assignment(&self, wall_ms: i64, config: &StreamsConfig) -> Assignment<Streams> {
+        let configured = self.own.configured.as_ref().filter(|it| it.obstacle.is_none());
+        let topology = self.own.topology.iter().flat_map(|topology| &topology.subtopologies);
+        let mut parts: Vec<(String, i32, bool)> = topology
+            .filter_map(|part| {
+                let tasks = *configured?.tasks.get(&part.subtopology_id)?;
+                Some((part.subtopology_id.clone(), tasks, !part.state_changelog_topics.is_empty()))
+            })
+            .collect();
+        parts.sort_by(|one, another| one.0.cmp(&another.0));
+        let nothing = Held::new();
+        let workers = self.members.keys().map(|id| self.worker(id, &nothing));
+        let workers: Vec<_> =
+            workers.map(|it| (it.process.to_owned(), it.has.clone(), it.progress.cloned())).collect();
+        let copies = usize::try_from(config.num_standby_replicas).unwrap_or(0);
+        let warmups = self.warmups(wall_ms, config);
+        self.assignment_by(move |_| {
+            let parts =
+                parts.iter().map(|(id, tasks, state)| Part { id, tasks: *tasks, is_stateful: *state });
+            let workers = workers.iter();
+            let workers = workers.map(|(process, has, far)| Worker { process, has, progress: far.as_ref() });
+            assign(&workers.collect::<Vec<_>>(), &parts.collect::<Vec<_>>(), copies, warmups)
+        })
+    }
+
     /// A member as the assignor sees it; one that has no tasks yet has `nothing`.
     fn worker<'a>(&'a self, id: &str, nothing: &'a Held<AssignedSubtopology>) -> Worker<'a> {
         Worker {

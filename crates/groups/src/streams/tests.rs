@@ -228,7 +228,7 @@ fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
     stage.create(&joined);
     assert_eq!(stage.beat(&heartbeat("m1", 1)), "1 - [5]");
     assert_eq!((stage.written(), stage.group.state()), ("17+".into(), "Assigning"));
-    let step = stage.group.assign_late(stage.now_ms, &stage.config);
+    let step = stage.group.assign_late(stage.now_ms, &stage.cluster, &stage.config);
     stage.follow(&step);
     assert_eq!(stage.written(), "21+ 20+");
     stage.is_delayed = false;

@@ -1,9 +1,11 @@
 //! Consumer groups on their shard: what the log holds is what they are, refused steps were never taken, and members of both
 //! protocols share a group.
 
+mod elsewhere;
 mod random;
 mod stage;
 
+use ottla_groups::consumer::MigrationPolicy;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
@@ -150,7 +152,9 @@ fn so_is_a_member_of_a_classic_group() {
 fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     let mut stage = Stage::hurrying();
     let interval = |stage: &mut Stage, request| stage.send(request).heartbeat_interval_ms;
-    assert_eq!(interval(&mut stage, join("m1", &["t"])), 1_000, "others may follow it");
+    assert_eq!(interval(&mut stage, join("m1", &["t"])), 10, "it is to begin to read");
+    let next = [(); 3].map(|()| interval(&mut stage, heartbeat("m1", 2)));
+    assert_eq!(next, [10, 10, 1_000], "others may follow it");
     stage.pass(300);
     // There is an assignment each second.
     assert_eq!(interval(&mut stage, join("m2", &["t"])), 700);
@@ -160,6 +164,7 @@ fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     assert_eq!(stage.beat(heartbeat("m2", 3)), "3 None");
     stage.beat(owning("m1", 2, "t", &[0, 1]));
     assert_eq!(stage.beat(heartbeat("m2", 3)), "3 Some({\"t\": [2, 3]})");
+    assert_eq!([(); 3].map(|()| interval(&mut stage, heartbeat("m2", 3))), [10, 10, 1_000]);
     stage.pass(29_999);
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
     stage.pass(1);
@@ -170,4 +175,32 @@ fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
     stage.pass(18_000);
     assert_eq!(stage.beat(heartbeat("m2", 3)), "4 Some({\"t\": [0, 1, 2, 3]})");
+}
+
+#[test]
+fn classic_members_that_are_left_alone_in_a_consumer_group_get_all_partitions() {
+    for offload_from in [0, usize::MAX] {
+        let mut stage = Stage::with(|settings| {
+            settings.consumer.migration = MigrationPolicy::Upgrade;
+            settings.consumer.offload_from = offload_from;
+        });
+        let wait = |stage: &mut Stage| {
+            stage.pass(1_000);
+            (0..stage.errands.len()).for_each(|_| stage.compute());
+        };
+        let member = stage.join_classic("").member_id;
+        stage.join_classic(&member);
+        stage.sync_classic(&member, 1, &[(member.clone(), vec![0, 1, 2, 3])]);
+        stage.beat(join("m", &["t"]));
+        wait(&mut stage);
+        assert_eq!(stage.join_classic(&member).generation_id, 2);
+        assert_eq!(stage.sync_classic(&member, 2, &[]).1.len(), 2);
+        assert_eq!(stage.beat(heartbeat("m", -1)), "-1 None");
+        wait(&mut stage);
+        stage.beat_classic(&member, 2);
+        wait(&mut stage);
+        assert_eq!(stage.beat_classic(&member, 2), ErrorCode::RebalanceInProgress.code());
+        assert_eq!(stage.join_classic(&member).generation_id, 3);
+        assert_eq!(stage.sync_classic(&member, 3, &[]), (0, vec![0, 1, 2, 3]));
+    }
 }

@@ -99,9 +99,10 @@ fn no_partition_has_two_readers(members: &[Member], seed: u64) {
     }
 }
 
-fn run(seed: u64) {
+/// Groups of so many members and partitions are assigned elsewhere.
+fn run(seed: u64, offload_from: usize) {
     let mut random = Random::new(seed);
-    let mut stage = Stage::new();
+    let mut stage = Stage::with(|settings| settings.consumer.offload_from = offload_from);
     let mut members: Vec<Member> = Vec::new();
     for step in 0..300 {
         stage.pass(random.below(300));
@@ -124,6 +125,9 @@ fn run(seed: u64) {
                 stage.send(heartbeat(&gone.id, -1));
             }
         }
+        if !stage.errands.is_empty() && random.one_in(4) {
+            stage.compute();
+        }
         if !members.is_empty() {
             let at = random.index(members.len());
             members[at].act(&mut stage);
@@ -133,6 +137,9 @@ fn run(seed: u64) {
     stage.is_full = false;
     for _ in 0..60 {
         stage.pass(3_000);
+        while !stage.errands.is_empty() {
+            stage.compute();
+        }
         members.iter_mut().for_each(|member| member.act(&mut stage));
         no_partition_has_two_readers(&members, seed);
     }
@@ -143,5 +150,10 @@ fn run(seed: u64) {
 
 #[test]
 fn members_of_both_protocols_never_share_a_partition() {
-    (0..200).for_each(run);
+    (0..200).for_each(|seed| run(seed, usize::MAX));
+}
+
+#[test]
+fn nor_where_assignments_come_late() {
+    (0..200).for_each(|seed| run(seed, [0, 7][seed as usize % 2]));
 }

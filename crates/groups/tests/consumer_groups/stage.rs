@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ottla_coordinator::{CoordinatorShard as _, Effect, Said};
 use ottla_groups::consumer::{Topic, Topics, VisibleTopics, topic_hash};
 use ottla_groups::{
-    Append, Client, CoordinatorMetadataImage, Errand, GroupResponse, Logged, Record, Request, Response,
-    Settings, Shard,
+    Append, Assign, Client, CoordinatorMetadataImage, Errand, GroupResponse, Logged, Record, Request,
+    Response, Settings, Shard,
 };
 use ottla_protocol::consumer_protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
@@ -62,6 +62,10 @@ impl CoordinatorMetadataImage for Image {
     fn group_setting(&self, group: &str, key: &str) -> Option<i32> {
         (group == "slow" && key == "consumer.heartbeat.interval.ms").then_some(9_000)
     }
+
+    fn group_text(&self, group: &str, key: &str) -> Option<String> {
+        (group == "inline" && key == "consumer.assignor.offload.enable").then(|| "false".to_owned())
+    }
 }
 
 fn settings() -> Settings {
@@ -77,26 +81,42 @@ pub(crate) struct Stage {
     pub(crate) now_ms: i64,
     /// The log refuses everything.
     pub(crate) is_full: bool,
+    /// Assignments that are out.
+    pub(crate) errands: Vec<Assign>,
+    settings: Settings,
     drawn: u128,
 }
 
 impl Stage {
     pub(crate) fn new() -> Stage {
-        let mut shard = Shard::with(settings());
+        Stage::with(|_| {})
+    }
+
+    /// One with other settings.
+    pub(crate) fn with(change: impl FnOnce(&mut Settings)) -> Stage {
+        let mut settings = settings();
+        change(&mut settings);
+        let mut shard = Shard::with(settings.clone());
         shard.loaded(0);
-        Stage { shard, log: Vec::new(), now_ms: 100_000, is_full: false, drawn: 0 }
+        let (log, errands) = (Vec::new(), Vec::new());
+        Stage { shard, log, now_ms: 100_000, is_full: false, errands, settings, drawn: 0 }
     }
 
     /// One whose members are told to come back early.
     pub(crate) fn hurrying() -> Stage {
-        let mut stage = Stage::new();
-        stage.shard.configure(Settings { early_heartbeats: true, ..settings() }, &BTreeSet::new());
-        stage
+        Stage::with(|settings| settings.early_heartbeats = true)
+    }
+
+    /// The oldest assignment that is out comes back.
+    pub(crate) fn compute(&mut self) {
+        let assigned = self.errands.remove(0).run();
+        self.shard.assigned(self.now_ms, assigned);
+        self.settle();
     }
 
     /// A shard that has read the same log.
     pub(crate) fn next(&self) -> Shard {
-        let mut shard = Shard::with(settings());
+        let mut shard = Shard::with(self.settings.clone());
         for (offset, record) in (0..).zip(&self.log) {
             let (key, value) = (&record.key[..], record.value.as_deref());
             shard.replay(Logged { offset, producer_id: -1, key, value }).unwrap();
@@ -121,6 +141,7 @@ impl Stage {
                     let found = resolve.run(self.now_ms);
                     self.shard.resolved(self.now_ms, &resolve.group, found);
                 }
+                Effect::Say(Said::Errand(Errand::Assign(assign))) => self.errands.push(assign),
                 Effect::Say(Said::Notice(_)) => {}
             }
         }

@@ -46,16 +46,16 @@ const SCRIPT: Script = Script {
 pub fn run(tally: &mut Tally, system: System) {
     tally.check("one script: the answers and the records of Apache Kafka", || SCRIPT.compare(system));
     tally.check("the release's console consumer, and the tools that show its group", || console(system));
+    tally.check("a group so large that it is assigned beside its coordinator", || large(system));
     tally.check("kill -9 of a member and of the coordinator: no partition has two owners", || kills(system));
 }
 
 // ---- the release's tools
 
-fn console(system: System) -> Result<()> {
-    let site = Site::fresh("consumer-groups-console")?;
-    let server = Server::start(system, &site)?;
+/// The console consumer, once it has read what was written to a new topic.
+fn has_read(site: &Site, partitions: i32) -> Result<Program> {
     let bootstrap = site.bootstrap();
-    let code = wire::create_topic(site.port, TOPIC, PARTITIONS, 1)?;
+    let code = wire::create_topic(site.port, TOPIC, partitions, 1)?;
     ensure!(code == 0, "CreateTopics: error {code}");
     let lines: String = (0..300).map(|n| format!("{n}\n")).collect();
     let file = site.dir.join("lines");
@@ -88,6 +88,21 @@ fn console(system: System) -> Result<()> {
         let read: BTreeSet<u32> = consumer.said().lines().filter_map(|line| line.parse().ok()).collect();
         Ok(read.len() == 300)
     })?;
+    Ok(consumer)
+}
+
+fn large(system: System) -> Result<()> {
+    let site = Site::fresh("consumer-groups-large")?;
+    let server = Server::start(system, &site)?;
+    drop(has_read(&site, 1_000)?);
+    no_panic(&server.log())?;
+    server.stop().map(drop)
+}
+
+fn console(system: System) -> Result<()> {
+    let site = Site::fresh("consumer-groups-console")?;
+    let server = Server::start(system, &site)?;
+    let (bootstrap, consumer) = (site.bootstrap(), has_read(&site, PARTITIONS)?);
     // What it was assigned it may read before it has told so.
     programs::until("stable", LIMIT, || {
         let mut state = System::Ottla.program("kafka-consumer-groups")?;

@@ -1,0 +1,128 @@
+//! Assignments of large groups: they leave the shard as errands, and other groups are served until they are back.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Shard;
+use super::context::{ShardEffect, Timer};
+use super::modern::{Kept, Opened};
+use crate::api::Errand;
+use crate::consumer::Consumer;
+use crate::modern::{Assignment, ModernGroup, Taken, Targets, Ticket};
+use crate::settings::Settings;
+use crate::share::Share;
+use crate::streams::Streams;
+
+/// The assignment of a group, with a copy of all that it goes by.
+#[derive(Clone)]
+pub struct Assign {
+    group: Arc<str>,
+    run: Arc<dyn Fn() -> Assigned + Send + Sync>,
+}
+
+/// What came of an [`Assign`], for [`Shard::assigned`].
+pub struct Assigned(Box<dyn FnOnce(&mut Shard) + Send>);
+
+impl Assign {
+    /// Computes it.
+    pub fn run(&self) -> Assigned {
+        (self.run)()
+    }
+}
+
+impl PartialEq for Assign {
+    fn eq(&self, other: &Assign) -> bool {
+        Arc::ptr_eq(&self.run, &other.run)
+    }
+}
+
+impl fmt::Debug for Assign {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Assign").field(&self.group).finish()
+    }
+}
+
+impl fmt::Debug for Assigned {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Assigned")
+    }
+}
+
+/// A kind of group as it is assigned elsewhere.
+pub(super) trait Offloaded: Kept {
+    fn assignment(group: &ModernGroup<Self>, wall_ms: i64, settings: &Settings) -> Assignment<Self>;
+
+    fn note(step: &mut Taken<'_, Self>, wall_ms: i64, targets: Targets<Self>, _settings: &Settings) {
+        step.assign(wall_ms, targets);
+    }
+}
+
+impl Offloaded for Consumer {
+    fn assignment(group: &ModernGroup<Self>, _: i64, settings: &Settings) -> Assignment<Self> {
+        group.assignment(&*settings.image, &settings.of_consumer_group(group.id()))
+    }
+}
+
+impl Offloaded for Share {
+    fn assignment(group: &ModernGroup<Self>, _: i64, settings: &Settings) -> Assignment<Self> {
+        group.assignment(&*settings.image)
+    }
+}
+
+impl Offloaded for Streams {
+    fn assignment(group: &ModernGroup<Self>, wall_ms: i64, settings: &Settings) -> Assignment<Self> {
+        group.assignment(wall_ms, &settings.of_streams_group(group.id()))
+    }
+
+    fn note(step: &mut Taken<'_, Self>, wall_ms: i64, targets: Targets<Self>, settings: &Settings) {
+        let config = settings.of_streams_group(step.group.id());
+        step.note_tasks(wall_ms, targets, &config);
+    }
+}
+
+impl Shard {
+    /// What [`Errand::Assign`] has computed. Any shard may be told: one that does not wait for it passes it over.
+    pub fn assigned(&mut self, now_ms: i64, assigned: Assigned) {
+        self.context.now_ms = now_ms;
+        assigned.0(self);
+    }
+
+    /// Has a group assigned elsewhere, if that is still due after a step that would have assigned a small one. Whether it does.
+    pub(super) fn assign_elsewhere<K: Offloaded>(&mut self, id: &Arc<str>) -> bool {
+        let Shard { groups, context, is_classic_only: false, .. } = self else { return false };
+        let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return false };
+        let (settings, wall_ms) = (&context.settings, context.wall_ms());
+        // Where topics are in doubt, the next heartbeat looks at them first.
+        if group.epoch() == group.target_epoch()
+            || group.is_empty()
+            || group.doubts_topics
+            || context.timers.is_set(&Timer::InitialRebalance { group: id.clone() })
+            || !group.is_assignment_due(wall_ms, K::assignment_interval_ms(settings, id))
+        {
+            return false;
+        }
+        let assignment = K::assignment(group, wall_ms, settings);
+        let (of, ticket) = (id.clone(), group.begin_assigning());
+        let run = move || {
+            let (id, ticket, targets) = (of.clone(), ticket.clone(), assignment.run());
+            Assigned(Box::new(move |shard| shard.take_targets(&id, &ticket, targets)))
+        };
+        let assign = Assign { group: id.clone(), run: Arc::new(run) };
+        context.effects.push_back(ShardEffect::Errand(Errand::Assign(assign)));
+        true
+    }
+
+    fn take_targets<K: Offloaded>(&mut self, id: &Arc<str>, ticket: &Ticket, targets: Targets<K>) {
+        let Shard { groups, context, .. } = self;
+        let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return };
+        let Some(is_good) = group.end_assigning(ticket) else { return };
+        if !is_good {
+            self.assign_elsewhere::<K>(id);
+            return;
+        }
+        let mut step = Taken::of(group);
+        K::note(&mut step, context.wall_ms(), targets, &context.settings);
+        let step = step.done();
+        self.write_step(id, Opened::default(), step, Vec::new());
+    }
+}
