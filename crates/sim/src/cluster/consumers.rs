@@ -209,9 +209,10 @@ impl World {
         if self.consumers[consumer].asking.take().is_some() {
             self.consumers[consumer].coordinator.lose();
             self.consumers[consumer].says_all = true;
+            self.hang_up(Party::Consumer(consumer));
         }
         if self.troubled && self.random.chance(self.plan.churn) && self.consumer_strays(consumer) {
-            return;
+            return self.hang_up(Party::Consumer(consumer));
         }
         if self.consumers[consumer].is_off {
             self.consumers[consumer].begin(consumer);

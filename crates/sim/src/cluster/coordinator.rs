@@ -7,7 +7,7 @@ use ottla_coordinator::{CoordinatorShard, Journal, Keeper, Moment, TransactionCh
 use ottla_groups::consumer::{ConsumerConfig, VisibleTopics};
 use ottla_groups::share::{ShareConfig, ShareRequest};
 use ottla_groups::streams::StreamsConfig;
-use ottla_groups::{Client, GroupResponse, Settings};
+use ottla_groups::{Assign, Client, Errand, GroupResponse, Settings};
 use ottla_log::VerificationGuard;
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -21,6 +21,9 @@ use super::partition::{Around, Partition};
 use super::plan::Plan;
 use super::topics::GroupMetadata;
 use super::world::{SHARES, STATES};
+
+/// About how often members are heard.
+const HEARTBEAT_MS: i32 = 400;
 
 /// The machine, with its keeper.
 pub enum Coordinator {
@@ -58,6 +61,7 @@ pub enum Said {
     Transaction { token: u64, response: ottla_transactions::Response },
     ShareState { token: u64, response: ottla_share::Response },
     Mark(Markers),
+    Assign(Assign),
     Notice(String),
 }
 
@@ -111,18 +115,24 @@ fn settings(plan: &Plan, image: &Image) -> Settings {
     let session_timeout_ms = plan.member_session_ms as i32;
     let consumer = ConsumerConfig {
         session_timeout_ms,
+        heartbeat_interval_ms: HEARTBEAT_MS,
         assignment_interval_ms: plan.delay_ms,
+        offload_from: plan.offload_from,
         ..ConsumerConfig::default()
     };
     let share = ShareConfig {
         session_timeout_ms,
+        heartbeat_interval_ms: HEARTBEAT_MS,
         assignment_interval_ms: plan.delay_ms,
+        offload_from: plan.offload_from,
         initialize_retry_interval_ms: 4_000,
         ..ShareConfig::default()
     };
     let streams = StreamsConfig {
         session_timeout_ms,
+        heartbeat_interval_ms: HEARTBEAT_MS,
         assignment_interval_ms: plan.delay_ms,
+        offload_from: plan.offload_from,
         initial_rebalance_delay_ms: plan.delay_ms as i32,
         num_standby_replicas: plan.copies as i32,
         ..StreamsConfig::default()
@@ -241,8 +251,9 @@ impl Coordinator {
         match self {
             Coordinator::Groups(keeper) => {
                 let answer = |token, response| Said::Group { token, response };
-                settle(keeper, journal, now, answer, |errand| {
-                    panic!("SIM: no group here asks for {errand:?}")
+                settle(keeper, journal, now, answer, |errand| match errand {
+                    Errand::Assign(assign) => Said::Assign(assign),
+                    Errand::Resolve(resolve) => panic!("SIM: no group here asks for {resolve:?}"),
                 })
             }
             Coordinator::Shares(keeper) => {

@@ -247,9 +247,10 @@ impl World {
             if me.stage == Stage::Syncing {
                 me.stage = Stage::Joining;
             }
+            self.hang_up(Party::Member(member));
         }
         if self.troubled && self.random.chance(self.plan.churn) && self.stray(member) {
-            return;
+            return self.hang_up(Party::Member(member));
         }
         if self.members[member].stage == Stage::Off {
             self.members[member].forget(Stage::Joining);

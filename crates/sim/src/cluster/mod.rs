@@ -20,6 +20,7 @@
 //! | `topics`, `consumers` | what groups see of topics; members of consumer groups of KIP-848, and of streams groups |
 //! | `threads` | what the latter say |
 //! | `shares`, `sharers` | partitions as share groups read them; their members |
+//! | `connections` | those of members of any group, which they end |
 //! | `people` | who reads and writes as access control lets him |
 //! | `compact` | nodes compact their logs |
 //! | `worker`, `workers` | read, write and commit in transactions |
@@ -29,6 +30,7 @@
 
 mod ask;
 mod compact;
+mod connections;
 mod consumers;
 mod controller;
 mod coordinator;

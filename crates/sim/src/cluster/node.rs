@@ -20,6 +20,7 @@ use ottla_security::authorizer::Acls;
 use uuid::Uuid;
 
 use super::ask::Key;
+use super::connections::Connections;
 use super::controller::{Reply, controller};
 use super::errands::Errands;
 use super::life::Life;
@@ -104,6 +105,8 @@ pub struct Process {
     pub compactor: Compactor,
     /// Coordinators, by the partitions that hold their state.
     pub seats: BTreeMap<Key, Seat>,
+    /// Members of groups, as they were heard.
+    pub connections: Connections,
     /// What it waits for to go on with a transaction.
     pub errands: Errands,
     /// Partitions that it leads, as share groups read them.
@@ -208,6 +211,7 @@ impl Node {
             cleaning: None,
             compactor: Compactor::new(24 * (plan.map_keys + 2), 0.9, 4_096),
             seats: BTreeMap::new(),
+            connections: Connections::new(),
             errands: Errands::new(),
             shares: Shares::default(),
             acls: Arc::default(),

@@ -1,5 +1,7 @@
 //! What a seed stands for: how large the cluster is and what happens to it.
 
+use ottla_groups::modern::OFFLOAD_FROM;
+
 use super::world::{OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
 use crate::case::Kind;
 use crate::random::Random;
@@ -75,6 +77,9 @@ const ALL: [Trouble; 20] = [
 /// Longer than a run, also for clocks that jump.
 pub const FOR_EVER_MS: i64 = 1_000_000_000;
 
+/// With this the seeds of the corpus have neither early expulsion nor assignments elsewhere, and show what they showed.
+const BESIDE: u64 = 498;
+
 /// The whole plan of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
@@ -124,6 +129,10 @@ pub struct Plan {
     pub rebalance_ms: i64,
     /// `group.initial.rebalance.delay.ms`
     pub delay_ms: i64,
+    /// Whether members whose connection has ended are missed before their session is over.
+    pub expels_early: bool,
+    /// Groups with so many members and partitions together are assigned beside their coordinator.
+    pub offload_from: usize,
     /// How often members and workers leave, stop or pause, of a thousand turns.
     pub churn: u64,
     /// Partitions of the topic that transactions write to; none in the kinds of world without them.
@@ -192,6 +201,7 @@ impl Plan {
 
     /// Draws the plan of a run.
     pub fn draw(random: &mut Random, kind: Kind) -> Plan {
+        let mut beside = Random::new(random.clone().bits() ^ BESIDE);
         let mut plan = Plan::draw_cluster(random);
         match kind {
             Kind::Quorum | Kind::Cluster => {}
@@ -203,7 +213,23 @@ impl Plan {
             Kind::Shares => plan.add_shares(random),
             Kind::Principals => plan.add_people(random),
         }
+        if plan.members > 0 || plan.shows_topics() {
+            plan.vary_coordinators(&mut beside);
+        }
         plan
+    }
+
+    /// By a generator of its own: a world that draws none of it is what it is without.
+    fn vary_coordinators(&mut self, random: &mut Random) {
+        self.expels_early = random.chance(400);
+        if random.chance(400) {
+            // Always, or as members come and go.
+            self.offload_from = random.index(2) * (self.partitions as usize + 2);
+        }
+        if self.expels_early && self.members > 0 {
+            // Classic members keep the time of two heartbeats of 3 s.
+            self.member_session_ms += 7_000;
+        }
     }
 
     /// Half of these worlds have transactions: what workers read is not compacted, but what they write is, and all that
@@ -341,6 +367,8 @@ impl Plan {
             member_session_ms: 0,
             rebalance_ms: 0,
             delay_ms: 0,
+            expels_early: false,
+            offload_from: OFFLOAD_FROM,
             churn: 0,
             output_partitions: 0,
             state_partitions: 0,

@@ -21,6 +21,8 @@ use super::world::{Event, TOPIC, World};
 const LOAD_BYTES: usize = 2_000;
 /// What reading a piece takes at most, in milliseconds.
 const LOAD_MS: i64 = 60;
+/// What an assignment takes at most that is computed elsewhere: no time, that of a heartbeat, or so long that the coordinator moves.
+const ASSIGN_MS: [i64; 3] = [20, 500, 2_500];
 
 /// A coordinator's place.
 pub struct Seat {
@@ -130,6 +132,9 @@ impl World {
         }
         let serves = self.nodes[node].process.as_ref().is_some_and(|it| it.life.serving);
         let next_id = self.producer_ids + 1;
+        if let Some(key) = key {
+            self.hear(node, route.party, key, &asked);
+        }
         let Some(seat) = key.filter(|_| serves).and_then(|key| self.seat(node, key)) else {
             return self.answer(node, route, NodeResponse::NotCoordinator);
         };
@@ -192,6 +197,20 @@ impl World {
         self.settle_seat(node, key);
     }
 
+    /// Does something to the groups of a partition, if they are coordinated here, still or again.
+    pub(super) fn tell_groups(
+        &mut self,
+        node: usize,
+        key: Key,
+        act: impl FnOnce(&mut ottla_groups::Shard, i64),
+    ) {
+        let now = self.moment(node);
+        let Some(seat) = self.seat(node, key) else { return };
+        let Coordinator::Groups(keeper) = &mut seat.coordinator else { return };
+        act(keeper.shard_mut().at(now), now.running_ms);
+        self.settle_seat(node, key);
+    }
+
     /// Has a coordinator do what it wants to do.
     fn settle_seat(&mut self, node: usize, key: Key) {
         let now = self.moment(node);
@@ -229,6 +248,12 @@ impl World {
                 }
                 Said::Mark(wanted) => {
                     markers.push(wanted);
+                    continue;
+                }
+                Said::Assign(assign) => {
+                    let most = ASSIGN_MS[self.random.index(ASSIGN_MS.len())];
+                    let (after, incarnation) = (self.random.between(1, most), self.nodes[node].incarnation);
+                    self.post(after, Event::Assigned { node, incarnation, key: seat.key, assign });
                     continue;
                 }
                 Said::Group { token, response } => {

@@ -137,9 +137,10 @@ impl World {
         }
         if let Some((.., doing)) = self.sharers[sharer].asking.take() {
             self.sharers[sharer].lose(doing);
+            self.hang_up(Party::Sharer(sharer));
         }
         if self.troubled && self.random.chance(self.plan.churn) && self.sharer_strays(sharer) {
-            return;
+            return self.hang_up(Party::Sharer(sharer));
         }
         if self.sharers[sharer].is_off {
             self.sharers[sharer].begin(sharer);

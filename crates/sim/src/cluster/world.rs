@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Arguments;
 use std::sync::Arc;
 
+use ottla_groups::Assign;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_quorum::{QuorumError, Replica, Time};
@@ -13,6 +14,7 @@ use ottla_security::authorizer::Authorizer;
 use uuid::Uuid;
 
 use super::ask::{Ask, Key, NodeResponse, Party, Purpose, Route};
+use super::connections::Heard;
 use super::consumers::Consumer;
 use super::members::Member;
 use super::node::{self, Node};
@@ -109,6 +111,19 @@ pub enum Event {
         incarnation: u64,
         key: Key,
         seat: u64,
+    },
+    /// The assignment of a group has been computed beside its coordinator.
+    Assigned {
+        node: usize,
+        incarnation: u64,
+        key: Key,
+        assign: Assign,
+    },
+    /// A node sees that a client has ended its connection.
+    HungUp {
+        node: usize,
+        incarnation: u64,
+        all: Vec<Heard>,
     },
     /// A worker's turn; only the newest counts.
     Worker {
@@ -255,6 +270,8 @@ impl World {
             Event::Wake { node, .. }
             | Event::Tick { node, .. }
             | Event::Load { node, .. }
+            | Event::Assigned { node, .. }
+            | Event::HungUp { node, .. }
             | Event::PeerRefused { node, .. } => Some(*node),
             Event::Answer { route: Route { party: Party::Node { index, .. }, .. }, .. } => Some(*index),
             _ => None,
@@ -335,6 +352,14 @@ impl World {
                     self.load_seat(node, key, seat);
                 }
             }
+            Event::Assigned { node, incarnation, key, assign } if self.runs(node, incarnation) => {
+                self.note(format_args!("{} has computed {assign:?}", node + 1));
+                self.tell_groups(node, key, |shard, now_ms| shard.assigned(now_ms, assign.run()));
+            }
+            Event::HungUp { node, incarnation, all } if self.runs(node, incarnation) => {
+                self.hung_up(node, all)
+            }
+            Event::Assigned { .. } | Event::HungUp { .. } => {}
             Event::Create => self.create_topics(),
             Event::Audit => {
                 self.post(AUDIT_MS, Event::Audit);
@@ -397,7 +422,7 @@ impl World {
     }
 
     /// Where somebody is on the network: clients are beside all nodes.
-    fn place(&self, party: Party) -> usize {
+    pub(super) fn place(&self, party: Party) -> usize {
         match party {
             Party::Node { index, .. } => index,
             Party::Client(client) => self.nodes.len() + client,

@@ -1,5 +1,6 @@
 //! 37: within its lock a record has one holder; delivery counts never fall, of one leader's word nor in the log; what a member
-//! was told is over never comes again; and nothing is over that nobody was done with.
+//! was told is over never comes again; nothing is over that nobody was done with; and what is handed out for the first time comes
+//! in the order of the log.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +42,8 @@ struct Page {
     records: BTreeMap<i64, Known>,
     /// All before it are over, as is stored.
     start: i64,
+    /// What each machine has last handed out for the first time.
+    newest: BTreeMap<u64, i64>,
 }
 
 /// All of them.
@@ -91,6 +94,10 @@ impl Shares {
             return;
         }
         for range in acquired {
+            if range.delivery_count == 1 {
+                let before = self.page(of).newest.insert(machine, range.last).unwrap_or(-1);
+                hold!(37, before < range.first, "{} of {of} is first given after {before}", range.first);
+            }
             for offset in range.first..=range.last {
                 let known = self.page(of).records.entry(offset).or_default();
                 // Who does not know yet that others lead hands out what he knows.

@@ -1,0 +1,80 @@
+//! Connections of members: a node remembers who it heard on each, and tells the coordinator when the client ends it. Those that live
+//! end theirs, too.
+
+use std::collections::BTreeMap;
+
+use ottla_groups::Request;
+use ottla_groups::share::ShareRequest;
+
+use super::ask::{Key, Party};
+use super::coordinator::Asked;
+use super::world::{Event, World};
+
+/// Who a node has heard, by the client whose connection it was.
+pub type Connections = BTreeMap<String, Vec<Heard>>;
+
+/// A member that was heard.
+#[derive(Debug)]
+pub struct Heard {
+    key: Key,
+    group: String,
+    member: String,
+    /// On the node's clock.
+    heard_ms: i64,
+    /// How long it had been silent then.
+    apart_ms: i64,
+}
+
+/// The group and the member that show by a request that they live.
+fn sender(asked: &Asked) -> Option<(&String, &String)> {
+    match asked {
+        Asked::Group(_, Request::JoinGroup { request, .. }) => Some((&request.group_id, &request.member_id)),
+        Asked::Group(_, Request::SyncGroup(it)) => Some((&it.group_id, &it.member_id)),
+        Asked::Group(_, Request::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
+        Asked::ConsumerGroup(it) => Some((&it.group_id, &it.member_id)),
+        Asked::StreamsGroup(it) => Some((&it.group_id, &it.member_id)),
+        Asked::ShareGroup(ShareRequest::Heartbeat(it)) => Some((&it.group_id, &it.member_id)),
+        _ => None,
+    }
+}
+
+impl World {
+    /// A request for the coordinator on a partition has come to a node.
+    pub(super) fn hear(&mut self, node: usize, party: Party, key: Key, asked: &Asked) {
+        let Some((group, member)) = sender(asked).filter(|_| self.plan.expels_early) else { return };
+        let heard_ms = self.nodes[node].time(self.now).monotonic;
+        let Some(process) = &mut self.nodes[node].process else { return };
+        let all = process.connections.entry(party.to_string()).or_default();
+        match all.iter_mut().find(|it| it.member == *member) {
+            Some(it) => (it.apart_ms, it.heard_ms) = (heard_ms - it.heard_ms, heard_ms),
+            None => {
+                all.push(Heard { key, group: group.clone(), member: member.clone(), heard_ms, apart_ms: 0 })
+            }
+        }
+    }
+
+    /// A client ends its connections. Nodes see that late or never, and may hear it by the next one before.
+    pub(super) fn hang_up(&mut self, party: Party) {
+        for node in 0..self.nodes.len() {
+            let process = self.nodes[node].process.as_mut();
+            let Some(all) = process.and_then(|it| it.connections.remove(&party.to_string())) else {
+                continue;
+            };
+            let Some(after) = self.network.arrivals(self.place(party), node).into_iter().next() else {
+                continue;
+            };
+            let incarnation = self.nodes[node].incarnation;
+            self.post(after, Event::HungUp { node, incarnation, all });
+        }
+    }
+
+    /// A node sees that the connection has ended on which it heard these.
+    pub(super) fn hung_up(&mut self, node: usize, all: Vec<Heard>) {
+        for Heard { key, group, member, heard_ms, apart_ms } in all {
+            self.note(format_args!("{} has lost the connection of {member} of {group}", node + 1));
+            self.tell_groups(node, key, |shard, now_ms| {
+                shard.member_disconnected(now_ms, &group, &member, heard_ms, apart_ms);
+            });
+        }
+    }
+}
