@@ -2,10 +2,10 @@
 //
 //   java -cp CLASSES:JARS Pace BOOTSTRAP write TOPIC PARTITIONS
 //   java -cp CLASSES:JARS Pace BOOTSTRAP joins TOPIC ROUNDS
-//   java -cp CLASSES:JARS Pace BOOTSTRAP members TOPIC CLASSIC CONSUMER SHARE
+//   java -cp CLASSES:JARS Pace BOOTSTRAP members TOPIC CLASSIC CONSUMER SHARE STREAMS
 //
 // `write` writes a record every 5 ms, to one partition after the other; its value is the time. `joins` has members join one after the
-// other, each a group of its own, and then each a group with a member that is at work; it prints `first PROTOCOL MICROSECONDS` and
+// other, each a group of its own, and (but for Kafka Streams) each a group with a member at work; it prints `first PROTOCOL MICROSECONDS` and
 // `second PROTOCOL MICROSECONDS` until the first record. `members` is a member of a group of each protocol, by these names, and prints
 // `PROTOCOL PARTITION WRITTEN RECEIVED` for each record. `write` and `members` go on until standard input ends.
 
@@ -13,27 +13,37 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Properties;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Function;
+import java.util.function.Supplier;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.apache.kafka.streams.KafkaStreams;
+import org.apache.kafka.streams.StreamsBuilder;
+import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.processor.api.ContextualProcessor;
+import org.apache.kafka.streams.processor.api.Record;
 
 public class Pace {
-    private static final List<String> PROTOCOLS = List.of("classic", "consumer", "share");
+    private static final List<String> PROTOCOLS = List.of("classic", "consumer", "share", "streams");
+    private static final Duration POLL = Duration.ofMillis(200);
     /** So many members of each protocol join a group with another one. */
     private static final int SECONDS = 6;
 
     public static void main(String[] args) throws Exception {
+        System.setProperty("org.slf4j.simpleLogger.defaultLogLevel", "warn");
         switch (args[1]) {
             case "write" -> write(args[0], args[2], Integer.parseInt(args[3]));
             case "joins" -> joins(args[0], args[2], Integer.parseInt(args[3]));
-            default -> members(args[0], args[2], List.of(args).subList(3, 6));
+            default -> members(args[0], args[2], List.of(args).subList(3, 7));
         }
         System.out.flush();
         Runtime.getRuntime().halt(0);
@@ -52,29 +62,76 @@ public class Pace {
         }
     }
 
-    /** A member of a group of any protocol. */
-    private record Member(Function<Duration, ConsumerRecords<String, String>> poll, Runnable close) {
+    /** A member of a group of any protocol. It gives `PARTITION WRITTEN RECEIVED` of each record. */
+    private record Member(Supplier<List<String>> poll, Runnable close) {
         static Member join(String bootstrap, String protocol, String group, String topic) {
             Properties p = new Properties();
             p.put("bootstrap.servers", bootstrap);
+            if (protocol.equals("streams")) return streams(p, group, topic);
             p.put("group.id", group);
             if (protocol.equals("share")) {
                 var consumer = new KafkaShareConsumer<>(p, new StringDeserializer(), new StringDeserializer());
                 consumer.subscribe(List.of(topic));
-                return new Member(consumer::poll, () -> consumer.close());
+                return new Member(() -> given(consumer.poll(POLL)), () -> consumer.close());
             }
             p.put("group.protocol", protocol);
             var consumer = new KafkaConsumer<>(p, new StringDeserializer(), new StringDeserializer());
             consumer.subscribe(List.of(topic));
-            return new Member(consumer::poll, () -> consumer.close());
+            return new Member(() -> given(consumer.poll(POLL)), () -> consumer.close());
+        }
+
+        /** An application without state. */
+        static Member streams(Properties p, String group, String topic) {
+            p.put("application.id", group);
+            p.put("group.protocol", "streams");
+            var given = new LinkedBlockingQueue<String>();
+            StreamsBuilder builder = new StreamsBuilder();
+            builder.stream(topic, Consumed.with(Serdes.String(), Serdes.String()))
+                .process(() -> new ContextualProcessor<String, String, Void, Void>() {
+                    @Override
+                    public void process(Record<String, String> record) {
+                        given.add(given(context().recordMetadata().orElseThrow().partition(), record.value()));
+                    }
+                });
+            KafkaStreams streams = new KafkaStreams(builder.build(), p);
+            streams.start();
+            return new Member(() -> {
+                List<String> all = new ArrayList<>();
+                try {
+                    String first = given.poll(POLL.toMillis(), TimeUnit.MILLISECONDS);
+                    if (first != null) all.add(first);
+                } catch (InterruptedException e) {
+                    throw new IllegalStateException(e);
+                }
+                given.drainTo(all);
+                return all;
+            }, streams::close);
+        }
+
+        static List<String> given(ConsumerRecords<String, String> records) {
+            List<String> all = new ArrayList<>();
+            for (ConsumerRecord<String, String> record : records) all.add(given(record.partition(), record.value()));
+            return all;
+        }
+
+        static String given(int partition, String written) {
+            return partition + " " + written + " " + System.currentTimeMillis();
         }
     }
 
     private static void joins(String bootstrap, String topic, int rounds) throws Exception {
+        // What takes milliseconds has the machine to itself; what waits for heartbeats does so side by side.
         for (int round = 0; round < rounds; round++)
-            for (String protocol : PROTOCOLS) timed("first", bootstrap, protocol, "first-" + protocol + "-" + round, topic);
+            for (String protocol : List.of("classic", "consumer"))
+                timed("first", bootstrap, protocol, "first-" + protocol + "-" + round, topic);
         List<Thread> threads = new ArrayList<>();
-        for (String protocol : PROTOCOLS) {
+        for (String protocol : List.of("share", "streams")) {
+            threads.add(new Thread(() -> {
+                for (int round = 0; round < rounds / 2; round++)
+                    timed("first", bootstrap, protocol, "first-" + protocol + "-" + round, topic);
+            }));
+        }
+        for (String protocol : List.of("classic", "consumer", "share")) {
             threads.add(new Thread(() -> {
                 for (int at = 0; at < SECONDS; at++) second(bootstrap, protocol, "second-" + protocol + "-" + at, topic, at);
             }));
@@ -87,7 +144,7 @@ public class Pace {
     private static void timed(String which, String bootstrap, String protocol, String group, String topic) {
         long start = System.nanoTime();
         Member member = Member.join(bootstrap, protocol, group, topic);
-        while (member.poll.apply(Duration.ofMillis(200)).isEmpty()) { }
+        while (member.poll.get().isEmpty()) { }
         System.out.println(which + " " + protocol + " " + (System.nanoTime() - start) / 1_000);
         member.close.run();
     }
@@ -95,10 +152,10 @@ public class Pace {
     /** A member joins a group whose first member reads everything, and sends a heartbeat every few seconds: each time at another moment. */
     private static void second(String bootstrap, String protocol, String group, String topic, int at) {
         Member first = Member.join(bootstrap, protocol, group, topic);
-        while (first.poll.apply(Duration.ofMillis(200)).isEmpty()) { }
+        while (first.poll.get().isEmpty()) { }
         AtomicBoolean done = new AtomicBoolean();
         Thread reads = new Thread(() -> {
-            while (!done.get()) first.poll.apply(Duration.ofMillis(200));
+            while (!done.get()) first.poll.get();
             first.close.run();
         });
         reads.start();
@@ -121,9 +178,7 @@ public class Pace {
             threads.add(new Thread(() -> {
                 while (!stop.get()) {
                     StringBuilder lines = new StringBuilder();
-                    for (ConsumerRecord<String, String> record : member.poll.apply(Duration.ofMillis(200)))
-                        lines.append(protocol).append(' ').append(record.partition()).append(' ').append(record.value())
-                            .append(' ').append(System.currentTimeMillis()).append('\n');
+                    for (String given : member.poll.get()) lines.append(protocol).append(' ').append(given).append('\n');
                     System.out.print(lines);
                     System.out.flush();
                 }

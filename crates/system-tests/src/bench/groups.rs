@@ -12,34 +12,48 @@ use super::report::Figures;
 use crate::cluster::coordinators::partition_of;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::cluster::wire;
-use crate::process;
 use crate::programs::{Java, Program};
 use crate::server::System;
+use crate::{peers, process};
 
 const TOPIC: &str = "paced";
 const PARTITIONS: i32 = 4;
-const PROTOCOLS: [&str; 3] = ["classic", "consumer", "share"];
+const PROTOCOLS: [&str; 4] = ["classic", "consumer", "share", "streams"];
 /// Partitions of `__consumer_offsets`.
 const COORDINATORS: i32 = 5;
 /// Longer than the session of a killed member, and the time in which another one takes over.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// All of it, on one cluster.
-pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()> {
-    let java = Java::of("groups", "Pace")?;
+/// What can be measured by itself.
+pub const PARTS: [&str; 2] = ["group-joins", "group-kills"];
+
+/// All of it, or `only` one of its [`PARTS`], on one cluster.
+pub fn measure(system: System, scale: Scale, only: Option<&str>, figures: &mut Figures) -> Result<()> {
+    let java = Java::with(peers::streams_jars()?, "groups", "Pace")?;
     let mut nodes = Nodes::make(system, "bench-groups", Shape::Combined(3), Voters::Static)?;
     nodes.start_all()?;
     nodes.ready()?;
     let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;
     ensure!(code == 0, "CreateTopics: error {code}");
     nodes.whole(TOPIC)?;
-    let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
-    let start = |name: &str, words: &[&str]| Program::start(&dir, name, java.command(&bootstrap, words));
-    let mut writer = start("writer", &["write", TOPIC, &PARTITIONS.to_string()])?;
+    let write = java.command(&nodes.bootstrap(), &["write", TOPIC, &PARTITIONS.to_string()]);
+    let mut writer = Program::start(nodes.dir(), "writer", write)?;
+    let [of_joins, of_kills] = PARTS.map(|part| only.is_none_or(|only| only == part));
+    if of_joins {
+        joins(&java, &nodes.bootstrap(), scale, figures)?;
+    }
+    if of_kills {
+        kills(&java, &mut nodes, figures)?;
+    }
+    writer.works()?;
+    nodes.no_panic()
+}
 
+/// Members join groups of their own, and groups with another one.
+fn joins(java: &Java, bootstrap: &str, scale: Scale, figures: &mut Figures) -> Result<()> {
     // The first ones are for a JVM to compile what is used much.
     let rounds = if scale.latency < 1_000 { 4 } else { 16 };
-    let mut joins = java.command(&bootstrap, &["joins", TOPIC, &rounds.to_string()]);
+    let mut joins = java.command(bootstrap, &["joins", TOPIC, &rounds.to_string()]);
     let said = process::checked(&mut joins, 2 * LIMIT)?;
     for protocol in PROTOCOLS {
         let times = |which: &str| -> Vec<f64> {
@@ -48,16 +62,26 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
                 said.lines().filter_map(|line| line.strip_prefix(&words)?.trim().parse::<f64>().ok());
             micros.map(|micros| micros / 1000.0).collect()
         };
-        let mut first = times("first").split_off(rounds / 2);
+        let mut first = times("first");
+        first.drain(..first.len() / 2);
         first.sort_by(f64::total_cmp);
         let median = first.get(first.len() / 2).context("a member that joined")?;
         figures.put(&format!("{protocol} group: from joining to the first record"), "ms", *median);
+        if protocol == "streams" {
+            continue;
+        }
         let second = times("second");
         ensure!(!second.is_empty(), "nobody joined another member: {said}");
         let mean = second.iter().sum::<f64>() / second.len() as f64;
         figures.put(&format!("{protocol} group: joining another member, to the first record"), "ms", mean);
     }
+    Ok(())
+}
 
+/// A member of a group of each protocol is killed, all at once, and then their coordinator.
+fn kills(java: &Java, nodes: &mut Nodes, figures: &mut Figures) -> Result<()> {
+    let (dir, bootstrap) = (nodes.dir().to_owned(), nodes.bootstrap());
+    let start = |name: &str, words: &[&str]| Program::start(&dir, name, java.command(&bootstrap, words));
     let groups = groups_of_one_coordinator();
     let words = [&["members", TOPIC][..], &groups.each_ref().map(String::as_str)[..]].concat();
     let mut survivor = start("survivor", &words)?;
@@ -69,9 +93,17 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
     }
     // Both have their part, and nothing is under way any more.
     thread::sleep(Duration::from_secs(12));
+    // Java's share consumer goes on reading what was taken from it, if it acknowledges records of that afterwards.
+    let read = received(&survivor, now_ms() - 3_000)?;
     let killed_ms = now_ms();
     victim.kill()?;
     for (protocol, ms) in next(&mut survivor, killed_ms)? {
+        if read.keys().filter(|(of, _)| of == protocol).count() == PARTITIONS as usize {
+            println!(
+                "{protocol} group: no figure for kill -9 of a member: the other one read all partitions"
+            );
+            continue;
+        }
         figures.put(&format!("{protocol} group: kill -9 of a member, to the next record"), "ms", ms);
     }
     let coordinator = wire::coordinator(nodes.ports()[0], &groups[0])?;
@@ -80,8 +112,7 @@ pub fn measure(system: System, scale: Scale, figures: &mut Figures) -> Result<()
     for (protocol, ms) in next(&mut survivor, killed_ms)? {
         figures.put(&format!("{protocol} group: kill -9 of the coordinator, to the next record"), "ms", ms);
     }
-    writer.works()?;
-    nodes.no_panic()
+    Ok(())
 }
 
 fn now_ms() -> i64 {
@@ -90,7 +121,7 @@ fn now_ms() -> i64 {
 }
 
 /// A group of each protocol, all on one partition of `__consumer_offsets`.
-fn groups_of_one_coordinator() -> [String; 3] {
+fn groups_of_one_coordinator() -> [String; 4] {
     PROTOCOLS.map(|protocol| {
         let mut names = (0..).map(|at| format!("{protocol}-{at}"));
         names.find(|name| partition_of(name, COORDINATORS) == 0).expect("one of so many")
@@ -103,26 +134,31 @@ fn shares(member: &Program) -> Vec<&'static str> {
     PROTOCOLS.into_iter().filter(|protocol| said.lines().any(|line| line.starts_with(protocol))).collect()
 }
 
+/// When a member was given its first record of those written since `from_ms`, by protocol and partition.
+fn received(member: &Program, from_ms: i64) -> Result<BTreeMap<(String, i64), i64>> {
+    let (said, mut first) = (member.said(), BTreeMap::new());
+    // The last line may be under way.
+    for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
+        let (protocol, numbers) = line.split_once(' ').context("a protocol")?;
+        let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
+        let [partition, written_ms, received_ms] = numbers[..] else { continue };
+        if written_ms >= from_ms {
+            first.entry((protocol.to_owned(), partition)).or_insert(received_ms);
+        }
+    }
+    Ok(first)
+}
+
 /// Until the member is given a record of each partition by each protocol that was written since `from_ms`: how long each protocol
 /// took to the last of them, ms.
 fn next(member: &mut Program, from_ms: i64) -> Result<BTreeMap<&'static str, f64>> {
     let start = Instant::now();
     loop {
         member.works()?;
-        let said = member.said();
-        let mut first: BTreeMap<(&str, i64), i64> = BTreeMap::new();
-        // The last line may be under way.
-        for line in said[..said.rfind('\n').unwrap_or(0)].lines() {
-            let (protocol, numbers) = line.split_once(' ').context("a protocol")?;
-            let numbers: Vec<i64> = numbers.split(' ').map(str::parse).collect::<Result<_, _>>()?;
-            let [partition, written_ms, received_ms] = numbers[..] else { continue };
-            if written_ms >= from_ms {
-                first.entry((protocol, partition)).or_insert(received_ms);
-            }
-        }
+        let first = received(member, from_ms)?;
         if first.len() == PROTOCOLS.len() * PARTITIONS as usize {
             let last = |protocol: &str| {
-                let all = first.iter().filter(|((of, _), _)| *of == protocol);
+                let all = first.iter().filter(|((of, _), _)| of == protocol);
                 all.map(|(_, received_ms)| received_ms - from_ms).max().unwrap_or_default() as f64
             };
             return Ok(PROTOCOLS.into_iter().map(|protocol| (protocol, last(protocol))).collect());

@@ -30,7 +30,7 @@ const USAGE: &str = "\
 usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--program FILE] [--write]
 
   --quick      a tenth of the records and partitions: shows that it runs, not what is true
-  --only PART  one part of it
+  --only PART  one part of it; group-joins and group-kills are the halves of groups
   --program    another build of ours in place of the checkout's: the one before a change, for a paired run
   --write      puts the figures into the tables of docs/RESULTS.md
 ";
@@ -82,7 +82,8 @@ pub fn run(words: &[&str]) -> Result<()> {
             other => bail!("bench: '{other}'?\n\n{USAGE}"),
         }
     }
-    ensure!(only.is_none_or(|part| PARTS.contains(&part)), "{USAGE}");
+    let half = only.filter(|part| groups::PARTS.contains(part));
+    ensure!(half.is_some() || only.is_none_or(|part| PARTS.contains(&part)), "{USAGE}");
     ensure!(!(quick && write), "--quick shows that it runs, not what is true: nothing to write");
     let lacking = machine::lacking(&[Need::Jdk, Need::Maven]);
     if let Some(need) = lacking.first() {
@@ -122,8 +123,8 @@ pub fn run(words: &[&str]) -> Result<()> {
         if wanted("share") {
             share::measure(system, &load, &mut figures)?;
         }
-        if wanted("groups") {
-            groups::measure(system, scale, &mut figures)?;
+        if wanted("groups") || half.is_some() {
+            groups::measure(system, scale, half, &mut figures)?;
         }
         // Long: only where it is asked for.
         if only == Some("scale") {

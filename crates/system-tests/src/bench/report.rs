@@ -77,6 +77,7 @@ const GOALS: &[(&str, &str, Goal)] = &[
     ("classic group: ", " record", Goal::AtMost(0.5)),
     ("consumer group: ", " record", Goal::AtMost(0.5)),
     ("share group: ", " record", Goal::AtMost(0.5)),
+    ("streams group: ", " record", Goal::AtMost(0.5)),
     ("share group: ", "rate", Goal::AtLeast(3.0)),
     ("share group: ", "CPU", Goal::AtMost(0.25)),
     ("kafka-con", "rate", Goal::AtLeast(2.0)),
