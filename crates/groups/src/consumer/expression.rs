@@ -49,9 +49,49 @@ impl PartialEq for VisibleTopics {
 
 fn compile(expression: &str) -> Result<Regex, regex_lite::Error> {
     let build = |text: &str| RegexBuilder::new(text).size_limit(SIZE_LIMIT).build();
+    let expression = &translated(expression);
     // By itself first: `a)|(b` would be right only with something around it.
     build(expression)?;
     build(&format!("^(?:{expression})$"))
+}
+
+/// The same without what RE2 has and the library has not: quoted text, as Java's `Pattern.quote` makes it, and Unicode's classes of
+/// letters and numbers, of which the names of topics have only ASCII's.
+fn translated(expression: &str) -> String {
+    const CLASSES: [(&str, &str); 8] = [
+        ("L", "alpha"),
+        ("{L}", "alpha"),
+        ("{Latin}", "alpha"),
+        ("{Lu}", "upper"),
+        ("{Ll}", "lower"),
+        ("N", "digit"),
+        ("{N}", "digit"),
+        ("{Nd}", "digit"),
+    ];
+    let (mut text, mut rest, mut brackets) = (String::new(), expression, 0_usize);
+    while let Some((before, escaped)) = rest.split_once('\\') {
+        text.push_str(before);
+        brackets = (brackets + before.matches('[').count()).saturating_sub(before.matches(']').count());
+        let (letter, behind) = escaped.split_at(escaped.chars().next().map_or(0, char::len_utf8));
+        let class = CLASSES.iter().find_map(|(name, class)| Some((class, behind.strip_prefix(name)?)));
+        rest = match (letter, class) {
+            ("Q", _) => {
+                let (quoted, behind) = behind.split_once("\\E").unwrap_or((behind, ""));
+                text.push_str(&regex_lite::escape(quoted));
+                behind
+            }
+            ("p" | "P", Some((class, behind))) => {
+                let class = format!("[:{}{class}:]", if letter == "P" { "^" } else { "" });
+                text.push_str(&if brackets > 0 { class } else { format!("[{class}]") });
+                behind
+            }
+            _ => {
+                text.extend(["\\", letter]);
+                behind
+            }
+        };
+    }
+    text + rest
 }
 
 /// Whether an expression can be understood.
@@ -108,6 +148,22 @@ impl Resolve {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn quoted_text_and_classes_of_letters_are_understood_as_by_re2() {
+        for (expression, yes, no) in [
+            (r"\Qa.b\E-.*", "a.b-1", "axb-1"),
+            (r"x\Q.[", "x.[", "xy["),
+            (r"\pL+\p{Nd}", "aZ7", "a_7"),
+            (r"[\p{Lu}_]+\.\PN", "A_.x", "A_.1"),
+            (r"[[:digit:]]\p{Ll}", "1a", "1A"),
+            (r"a\\Q.", r"a\Qx", "a."),
+        ] {
+            let regex = compile(expression).unwrap();
+            assert!(regex.is_match(yes) && !regex.is_match(no), "{expression}");
+        }
+        assert!(compile("a\\").is_err() && compile(r"\p{Nothing}").is_err());
+    }
 
     #[test]
     fn expressions_are_of_the_whole_name_and_cannot_blow_up() {
