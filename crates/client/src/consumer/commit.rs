@@ -1,19 +1,24 @@
 //! Offsets: committed, looked up, at the ends, by time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::OffsetCommitRequest;
 use ottla_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use tokio::time::Instant;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 use super::group::Identity;
 use super::{Committed, Consumer, ConsumerError, Mode, tasks};
 use crate::{
     Cluster, ClusterError, CoordinatorKind, Isolation, OffsetAndTimestamp, OffsetSpec, TopicPartition,
 };
+
+/// Longer than a coordinator has its members wait between two heartbeats.
+const EPOCH_WITHIN: Duration = Duration::from_secs(20);
 
 impl Consumer {
     /// Commits the positions of everything that polls have handed out.
@@ -37,7 +42,12 @@ impl Consumer {
         if offsets.is_empty() {
             return Ok(());
         }
-        send(&self.cluster, &group, &request).await
+        commit(&self.cluster, &group, request, self.epochs()).await
+    }
+
+    /// The epoch of a consumer group's member, as it changes.
+    fn epochs(&self) -> Option<watch::Receiver<i32>> {
+        Some(self.membership.as_ref()?.heart.as_ref()?.epoch.clone())
     }
 
     fn consumed(&self) -> Vec<(TopicPartition, Committed)> {
@@ -55,7 +65,11 @@ impl Consumer {
     ) -> Result<(String, OffsetCommitRequest), ConsumerError> {
         let membership = self.membership.as_ref().ok_or(ConsumerError::NoGroup)?;
         let member = matches!(self.mode, Mode::Topics(_) | Mode::Matching { .. });
-        let identity = if member { membership.identity.clone() } else { Identity::nobody() };
+        let identity = if member {
+            Identity { generation: membership.generation(), ..membership.identity.clone() }
+        } else {
+            Identity::nobody()
+        };
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for (partition, committed) in offsets {
             topics.entry(&partition.topic).or_default().push(OffsetCommitRequestPartition {
@@ -95,9 +109,9 @@ impl Consumer {
             return;
         }
         if let Ok((group, request)) = self.commit_request(&offsets) {
-            let cluster = self.cluster.clone();
+            let (cluster, epochs) = (self.cluster.clone(), self.epochs());
             tokio::spawn(async move {
-                if let Err(error) = send(&cluster, &group, &request).await {
+                if let Err(error) = commit(&cluster, &group, request, epochs).await {
                     tracing::warn!("group {group}: offsets are not committed: {error}");
                 }
             });
@@ -177,6 +191,26 @@ impl Consumer {
             Err(code) => Err(ConsumerError::Partition { partition, code }),
         });
         sound.collect()
+    }
+}
+
+/// A member's epoch may have risen while its commit was under way: then it commits again, once a heartbeat has told it.
+async fn commit(
+    cluster: &Cluster,
+    group: &str,
+    mut request: OffsetCommitRequest,
+    mut epochs: Option<watch::Receiver<i32>>,
+) -> Result<(), ConsumerError> {
+    loop {
+        let sent = send(cluster, group, &request).await;
+        let is_stale = sent.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::StaleMemberEpoch));
+        let Some(epochs) = epochs.as_mut().filter(|_| is_stale) else { return sent };
+        let stale = request.generation_id_or_member_epoch;
+        request.generation_id_or_member_epoch =
+            match timeout(EPOCH_WITHIN, epochs.wait_for(|epoch| *epoch > stale)).await {
+                Ok(Ok(epoch)) => *epoch,
+                _ => return Err(ConsumerError::CommitFailed),
+            };
     }
 }
 

@@ -59,6 +59,11 @@ impl Consumer {
                 Ok(())
             }
             Event::Lost { generation, error } => self.lost(generation, error),
+            Event::Target(target) => {
+                self.aim_at(target);
+                Ok(())
+            }
+            Event::Expelled(error) => self.expelled(error),
         }
     }
 

@@ -11,9 +11,10 @@ use tokio::time::{Instant, timeout};
 use super::assignor::Subscription;
 use super::group::{self, Identity, Joined};
 use super::partition_state::PartitionState;
+use super::reconcile::Heart;
 use super::settings::GroupSettings;
 use super::tasks::Event;
-use super::{Consumer, ConsumerError, Mode, Polled, Start};
+use super::{Consumer, ConsumerError, Mode, Polled, Start, heartbeat};
 use crate::TopicPartition;
 
 /// How long a commit may hold up a change of the assignment.
@@ -35,8 +36,10 @@ pub(super) struct Membership {
     pub(super) identity: Identity,
     stage: Stage,
     beat: Option<JoinHandle<()>>,
-    began: Instant,
-    polled: Arc<AtomicU64>,
+    /// In a consumer group, in place of the stage and the beat.
+    pub(super) heart: Option<Heart>,
+    pub(super) began: Instant,
+    pub(super) polled: Arc<AtomicU64>,
     /// What the leader shared out: when topics grow it is shared out anew.
     shared_out: Option<BTreeMap<Arc<str>, i32>>,
 }
@@ -48,10 +51,16 @@ impl Membership {
             identity: Identity::nobody(),
             stage: Stage::Out,
             beat: None,
+            heart: None,
             began: Instant::now(),
             polled: Arc::default(),
             shared_out: None,
         }
+    }
+
+    /// The generation of a classic group, or the member's epoch.
+    pub(super) fn generation(&self) -> i32 {
+        self.heart.as_ref().map_or(self.identity.generation, |heart| *heart.epoch.borrow())
     }
 
     /// The owner has polled.
@@ -88,9 +97,9 @@ impl Consumer {
         self.membership.as_ref().map_or("", |membership| &membership.identity.member)
     }
 
-    /// The generation of the group that it is in; −1 for none.
+    /// The generation of the group that it is in, or its epoch in a consumer group; −1 for none.
     pub fn generation(&self) -> i32 {
-        self.membership.as_ref().map_or(-1, |membership| membership.identity.generation)
+        self.membership.as_ref().map_or(-1, Membership::generation)
     }
 
     /// Gives up what has to be given up before joining, and joins.
@@ -106,6 +115,9 @@ impl Consumer {
             Mode::Matching { topics, .. } => topics.iter().cloned().collect(),
             Mode::Nothing | Mode::Assigned => return,
         };
+        if self.settings.group.as_ref().is_some_and(|group| group.is_assigned_remotely) {
+            return self.reconcile(topics).await;
+        }
         let out = |membership: &&mut Membership| matches!(membership.stage, Stage::Out);
         let Some(membership) = self.membership.as_mut().filter(out) else { return };
         let cooperative = membership.settings.cooperative();
@@ -197,11 +209,16 @@ impl Consumer {
         membership.stop_beating();
         membership.identity = Identity::nobody();
         membership.stage = Stage::Out;
+        self.lose_all();
+        error.map_or(Ok(()), Err)
+    }
+
+    /// Others have all that it had.
+    pub(super) fn lose_all(&mut self) {
         let all: Vec<TopicPartition> = std::mem::take(&mut self.places).into_keys().collect();
         if !all.is_empty() {
             self.told.push_back((Polled::Lost(all), Vec::new()));
         }
-        error.map_or(Ok(()), Err)
     }
 
     /// Joining has failed for good; the next poll tries again from the beginning.
@@ -236,7 +253,7 @@ impl Consumer {
     }
 
     /// Commits what was consumed before partitions go, if commits are made for the owner.
-    async fn commit_before_change(&mut self) {
+    pub(super) async fn commit_before_change(&mut self) {
         if self.settings.auto_commit.is_some() {
             match timeout(COMMIT_WITHIN, self.commit()).await {
                 Ok(Ok(())) => {}
@@ -263,12 +280,15 @@ impl Consumer {
             if let Stage::Joining(task) = &membership.stage {
                 task.abort();
             }
-            let leave = group::leave(
-                &self.cluster,
-                &membership.settings,
-                &membership.identity,
-                "the consumer is being closed",
-            );
+            let has_heart = membership.heart.take().is_some();
+            let (cluster, Membership { settings, identity, .. }) = (&self.cluster, &membership);
+            let leave = async {
+                if has_heart {
+                    heartbeat::leave(cluster, settings, &identity.member).await;
+                } else if !settings.is_assigned_remotely {
+                    group::leave(cluster, settings, identity, "the consumer is being closed").await;
+                }
+            };
             let _ = timeout(COMMIT_WITHIN, leave).await;
         }
         committed

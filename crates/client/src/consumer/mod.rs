@@ -10,8 +10,10 @@ mod error;
 mod events;
 pub(crate) mod fetched;
 mod group;
+pub(crate) mod heartbeat;
 mod membership;
 mod partition_state;
+mod reconcile;
 mod settings;
 mod tasks;
 
@@ -92,7 +94,7 @@ pub struct ConsumerStats {
     pub fetches: u64,
     /// Bytes of batches that were handed out.
     pub bytes: u64,
-    /// Generations of the group that this member joined.
+    /// Generations of the group that this member joined; in a consumer group, the assignments that it took.
     pub joins: u64,
 }
 

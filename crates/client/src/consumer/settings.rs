@@ -44,6 +44,9 @@ pub(super) struct GroupSettings {
     pub(super) heartbeat: Duration,
     pub(super) max_poll: Duration,
     pub(super) strategies: Vec<Strategy>,
+    /// `group.protocol=consumer`: the coordinator assigns, by `remote_assignor` if it is named, and says when to beat.
+    pub(super) is_assigned_remotely: bool,
+    pub(super) remote_assignor: Option<String>,
     pub(super) rack: Option<String>,
 }
 
@@ -57,10 +60,7 @@ impl GroupSettings {
 impl Settings {
     pub(super) fn new(properties: &Properties) -> Result<Settings, ConsumerError> {
         properties.check(Role::Consumer)?;
-        if properties.text("group.protocol").eq_ignore_ascii_case("consumer") {
-            let text = "group.protocol=consumer (KIP-848) is not served by this client yet: use classic";
-            return Err(ConsumerError::NotServed(text.to_owned()));
-        }
+        check_protocol(properties)?;
         let reset = properties.text("auto.offset.reset");
         let reset = reset_of(reset).ok_or_else(|| PropertiesError::Value {
             key: "auto.offset.reset",
@@ -87,6 +87,20 @@ impl Settings {
             request_timeout: properties.millis_of_int("request.timeout.ms")?,
         })
     }
+}
+
+fn is_assigned_remotely(properties: &Properties) -> bool {
+    properties.text("group.protocol").eq_ignore_ascii_case("consumer")
+}
+
+/// What the coordinator of a consumer group decides is refused, as Java's consumer does.
+fn check_protocol(properties: &Properties) -> Result<(), PropertiesError> {
+    let classic = ["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms"];
+    let set: Vec<&str> = classic.into_iter().filter(|key| properties.optional(key).is_some()).collect();
+    if set.is_empty() || !is_assigned_remotely(properties) {
+        return Ok(());
+    }
+    Err(PropertiesError::Conflict(format!("{} cannot be set when group.protocol=CONSUMER", set.join(", "))))
 }
 
 fn group(properties: &Properties) -> Result<Option<GroupSettings>, ConsumerError> {
@@ -118,6 +132,8 @@ fn group(properties: &Properties) -> Result<Option<GroupSettings>, ConsumerError
         heartbeat,
         max_poll: properties.millis_of_int("max.poll.interval.ms")?,
         strategies,
+        is_assigned_remotely: is_assigned_remotely(properties),
+        remote_assignor: properties.optional("group.remote.assignor").map(str::to_owned),
         rack: properties.optional("client.rack").map(str::to_owned),
     }))
 }
@@ -182,6 +198,8 @@ mod tests {
         let beats = properties.clone().with("session.timeout.ms", "3000");
         assert!(Settings::new(&beats).unwrap_err().to_string().starts_with("Heartbeat must be set lower"));
         let newer = properties.with("group.protocol", "consumer");
-        assert!(Settings::new(&newer).unwrap_err().to_string().contains("not served"));
+        assert!(Settings::new(&newer).unwrap().group.unwrap().is_assigned_remotely);
+        let mixed = Settings::new(&newer.with("session.timeout.ms", "9000")).unwrap_err().to_string();
+        assert_eq!(mixed, "session.timeout.ms cannot be set when group.protocol=CONSUMER");
     }
 }

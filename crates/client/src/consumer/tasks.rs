@@ -7,6 +7,7 @@ use ottla_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, Of
 use ottla_protocol::messages::{FetchResponse, MetadataResponse, OffsetFetchRequest};
 
 use super::group::Joined;
+use super::heartbeat::Target;
 use super::settings::Reset;
 use super::{Committed, ConsumerError, Start};
 use crate::{CallError, Cluster, ClusterError, CoordinatorKind, Isolation, OffsetSpec, TopicPartition};
@@ -28,6 +29,10 @@ pub(super) enum Event {
     Rejoin { generation: i32 },
     /// This member is none any more.
     Lost { generation: i32, error: Option<ConsumerError> },
+    /// A consumer group says what this member reads.
+    Target(Target),
+    /// It does not have this member any more.
+    Expelled(Option<ConsumerError>),
 }
 
 /// Offsets of groups are asked for by the topics' names up to this version.

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::{Event, PAUSE};
+use crate::consumer::heartbeat::is_final;
 use crate::{Cluster, ConsumerError, CoordinatorKind, exception};
 
 /// So often a member asks while nothing was given to it: the coordinator gives partitions soon after they are asked for.
@@ -99,13 +100,5 @@ impl Member {
             subscribed_topic_names: joins.then(|| self.topics.clone()),
         };
         self.cluster.ask_coordinator(CoordinatorKind::Group, &self.group, &request, self.within).await
-    }
-}
-
-/// Whether asking again is no use: the cluster has no share groups, or not for this client.
-fn is_final(error: &crate::ClusterError) -> bool {
-    match error {
-        crate::ClusterError::Call { why: crate::CallError::Unsupported { .. }, .. } => true,
-        error => error.code().is_some_and(|code| !exception::retriable(code)),
     }
 }

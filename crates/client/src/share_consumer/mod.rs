@@ -118,7 +118,7 @@ impl ShareConsumer {
         Ok(ShareConsumer {
             cluster,
             settings,
-            member: ottla_records::uuid_text::encode(&Uuid::new_v4()),
+            member: crate::consumer::heartbeat::member_id(),
             topics: Vec::new(),
             assigned: Vec::new(),
             names: HashMap::new(),

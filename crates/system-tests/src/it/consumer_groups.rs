@@ -46,6 +46,7 @@ const SCRIPT: Script = Script {
 pub fn run(tally: &mut Tally, system: System) {
     tally.check("one script: the answers and the records of Apache Kafka", || SCRIPT.compare(system));
     tally.check("the release's console consumer, and the tools that show its group", || console(system));
+    tally.check("our console consumer, which commits and leaves", || own_console(system));
     tally.check("a group so large that it is assigned beside its coordinator", || large(system));
     tally.check("kill -9 of a member and of the coordinator: no partition has two owners", || kills(system));
 }
@@ -89,6 +90,39 @@ fn has_read(site: &Site, partitions: i32) -> Result<Program> {
         Ok(read.len() == 300)
     })?;
     Ok(consumer)
+}
+
+fn own_console(system: System) -> Result<()> {
+    let site = Site::fresh("consumer-groups-own")?;
+    let server = Server::start(system, &site)?;
+    drop(has_read(&site, PARTITIONS)?);
+    let bootstrap = site.bootstrap();
+    let mut read = BTreeSet::new();
+    for _ in 0..2 {
+        let mut consumer = System::Ottla.program("kafka-console-consumer")?;
+        consumer.args([
+            "--bootstrap-server",
+            &bootstrap,
+            "--topic",
+            TOPIC,
+            "--group",
+            "ours",
+            "--from-beginning",
+        ]);
+        consumer.args(["--command-property", "group.protocol=consumer", "--max-messages", "150"]);
+        let said = process::checked(&mut consumer, LIMIT)?;
+        read.extend(said.lines().filter_map(|line| line.parse::<u32>().ok()));
+    }
+    ensure!(read.len() == 300, "two in turn have read {} different records", read.len());
+    let mut groups = System::Ottla.program("kafka-consumer-groups")?;
+    let groups = process::checked(
+        groups.args(["--bootstrap-server", &bootstrap, "--list", "--type", "--state"]),
+        LIMIT,
+    )?;
+    let is_ours = |line: &str| line.split_whitespace().eq(["ours", "Consumer", "Empty"]);
+    ensure!(groups.lines().any(is_ours), "{groups}");
+    no_panic(&server.log())?;
+    server.stop().map(drop)
 }
 
 fn large(system: System) -> Result<()> {

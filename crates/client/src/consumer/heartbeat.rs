@@ -1,0 +1,216 @@
+//! Membership in a consumer group (KIP-848): heartbeats are all there is, and their answers say what the member reads
+//! (`ConsumerHeartbeatRequestManager`).
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use ottla_protocol::ErrorCode;
+use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::ConsumerError;
+use super::settings::GroupSettings;
+use super::tasks::Event;
+use crate::{CallError, Cluster, ClusterError, CoordinatorKind, TopicPartition, exception};
+
+const JOINS: i32 = 0;
+const LEAVES: i32 = -1;
+/// A static member that keeps its partitions until it is back, or its session ends.
+const PAUSES: i32 = -2;
+
+type Partitions = BTreeSet<(Uuid, i32)>;
+
+/// What the consumer has to say to its group.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Wish {
+    pub(super) topics: Vec<Arc<str>>,
+    /// The last [`Target`] that it has reached.
+    pub(super) reached: u64,
+}
+
+/// What the consumer is to read.
+#[derive(Debug)]
+pub(super) struct Target {
+    /// From 1.
+    pub(super) number: u64,
+    pub(super) partitions: BTreeSet<TopicPartition>,
+}
+
+/// A member from its joining until the group does not have it any more.
+pub(super) struct Member {
+    pub(super) cluster: Cluster,
+    pub(super) settings: GroupSettings,
+    pub(super) id: String,
+    pub(super) wish: watch::Receiver<Wish>,
+    pub(super) epoch: watch::Sender<i32>,
+    /// Milliseconds from `began` to the last poll: a consumer that does not poll leaves (KIP-62).
+    pub(super) polled: Arc<AtomicU64>,
+    pub(super) began: Instant,
+    pub(super) tell: mpsc::UnboundedSender<Event>,
+}
+
+/// What a member was given.
+#[derive(Default)]
+struct Held {
+    /// What the group said last; nothing before it has.
+    given: Option<Partitions>,
+    names: HashMap<Uuid, Arc<str>>,
+    /// What the consumer was told last, and the number of that.
+    told: Partitions,
+    number: u64,
+    /// What it may be reading: all that it was told since the last target that it has reached.
+    claimed: Partitions,
+}
+
+impl Member {
+    /// Is a member until the task is ended, or tells why it is none any more.
+    pub(super) async fn live(mut self) {
+        let error = self.beat().await.err();
+        // The consumer may be gone.
+        let _ = self.tell.send(Event::Expelled(error));
+    }
+
+    async fn beat(&mut self) -> Result<(), ConsumerError> {
+        let (mut held, mut failures) = (Held::default(), 0);
+        loop {
+            let last_poll = Duration::from_millis(self.polled.load(Ordering::Relaxed));
+            if self.began.elapsed().saturating_sub(last_poll) > self.settings.max_poll {
+                tracing::warn!(
+                    "group {}: no poll within max.poll.interval.ms: this member leaves",
+                    self.settings.id
+                );
+                leave(&self.cluster, &self.settings, &self.id).await;
+                return Ok(());
+            }
+            let wish = self.wish.borrow_and_update().clone();
+            if wish.reached == held.number {
+                held.claimed.clone_from(&held.told);
+            }
+            let answer = match ask(&self.cluster, &self.settings, &self.request(&wish, &held.claimed)).await {
+                Err(error) if is_final(&error) => return Err(error.into()),
+                answer => {
+                    answer.inspect_err(|error| tracing::debug!("group {}: {error}", self.settings.id)).ok()
+                }
+            };
+            let code = answer
+                .as_ref()
+                .map_or(Some(ErrorCode::NotCoordinator), |it| ErrorCode::from_i16(it.error_code));
+            let pause = match (code.unwrap_or(ErrorCode::UnknownServerError), answer) {
+                (ErrorCode::None, Some(answer)) => {
+                    let interval =
+                        Duration::from_millis(answer.heartbeat_interval_ms.max(1).unsigned_abs().into());
+                    let knows_all = self.hear(answer, &wish, &mut held).await;
+                    failures = if knows_all { 0 } else { failures + 1 };
+                    if knows_all { interval } else { self.cluster.pause(failures).min(interval) }
+                }
+                (ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch, _) => return Ok(()),
+                (code, _) if exception::retriable(code) => {
+                    self.cluster.forget_coordinator(CoordinatorKind::Group, &self.settings.id);
+                    failures += 1;
+                    self.cluster.pause(failures)
+                }
+                (code, answer) => {
+                    return Err(ConsumerError::Group {
+                        code,
+                        message: answer.and_then(|it| it.error_message),
+                    });
+                }
+            };
+            tokio::select! {
+                Ok(()) = self.wish.changed() => {}
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Says everything each time: so an answer that is lost takes nothing with it.
+    fn request(&self, wish: &Wish, claimed: &Partitions) -> ConsumerGroupHeartbeatRequest {
+        let mut by_topic: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
+        claimed.iter().for_each(|(topic, index)| by_topic.entry(*topic).or_default().push(*index));
+        let owned =
+            by_topic.into_iter().map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
+        ConsumerGroupHeartbeatRequest {
+            rack_id: self.settings.rack.clone(),
+            rebalance_timeout_ms: self.settings.max_poll.as_millis() as i32,
+            subscribed_topic_names: Some(wish.topics.iter().map(ToString::to_string).collect()),
+            server_assignor: self.settings.remote_assignor.clone(),
+            topic_partitions: Some(owned.collect()),
+            ..bare(&self.settings, &self.id, (*self.epoch.borrow()).max(JOINS))
+        }
+    }
+
+    /// Tells the consumer what has changed. Returns whether the names of all topics are known that it was given.
+    async fn hear(&self, answer: ConsumerGroupHeartbeatResponse, wish: &Wish, held: &mut Held) -> bool {
+        self.epoch
+            .send_if_modified(|epoch| std::mem::replace(epoch, answer.member_epoch) != answer.member_epoch);
+        if let Some(assignment) = answer.assignment {
+            let topics = assignment.topic_partitions.into_iter();
+            let each = topics.flat_map(|it| it.partitions.into_iter().map(move |index| (it.topic_id, index)));
+            held.given = Some(each.collect());
+        }
+        let Some(given) = &held.given else { return true };
+        if given.iter().any(|(topic, _)| !held.names.contains_key(topic)) {
+            let names: Vec<&str> = wish.topics.iter().map(|name| &**name).collect();
+            // What is not told now is asked for again.
+            let topics =
+                self.cluster.metadata(Some(&names)).await.map(|answer| answer.topics).unwrap_or_default();
+            held.names
+                .extend(topics.into_iter().filter_map(|topic| Some((topic.topic_id, topic.name?.into()))));
+        }
+        let known: Partitions =
+            given.iter().filter(|(topic, _)| held.names.contains_key(topic)).copied().collect();
+        let knows_all = known.len() == given.len();
+        if known != held.told || held.number == 0 {
+            let named = |(topic, index): &(Uuid, i32)| TopicPartition::new(held.names[topic].clone(), *index);
+            let partitions = known.iter().map(named).collect();
+            held.claimed.extend(&known);
+            (held.told, held.number) = (known, held.number + 1);
+            let _ = self.tell.send(Event::Target(Target { number: held.number, partitions }));
+        }
+        knows_all
+    }
+}
+
+/// Members make their own.
+pub(crate) fn member_id() -> String {
+    ottla_records::uuid_text::encode(&Uuid::new_v4())
+}
+
+fn bare(settings: &GroupSettings, member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatRequest {
+    ConsumerGroupHeartbeatRequest {
+        group_id: settings.id.clone(),
+        member_id: member.to_owned(),
+        member_epoch,
+        instance_id: settings.instance.clone(),
+        ..Default::default()
+    }
+}
+
+async fn ask(
+    cluster: &Cluster,
+    settings: &GroupSettings,
+    request: &ConsumerGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, ClusterError> {
+    cluster.ask_coordinator(CoordinatorKind::Group, &settings.id, request, settings.session).await
+}
+
+/// Whether asking again is no use: the cluster has no groups of this kind, or not for this client.
+pub(crate) fn is_final(error: &ClusterError) -> bool {
+    match error {
+        ClusterError::Call { why: CallError::Unsupported { .. }, .. } => true,
+        error => error.code().is_some_and(|code| !exception::retriable(code)),
+    }
+}
+
+/// Leaves the group. What the coordinator says changes nothing.
+pub(super) async fn leave(cluster: &Cluster, settings: &GroupSettings, member: &str) {
+    let epoch = if settings.instance.is_some() { PAUSES } else { LEAVES };
+    if let Err(error) = ask(cluster, settings, &bare(settings, member, epoch)).await {
+        tracing::debug!("group {}: leaving: {error}", settings.id);
+    }
+}
