@@ -154,7 +154,8 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
         wanted: Wanted {
-            max_records: request.max_records.max(0).into(),
+            // A first batch is given however large it is, but not to a member that asks for no bytes at all.
+            max_records: if max_bytes == 0 { 0 } else { request.max_records.max(0).into() },
             batch_size: request.batch_size.max(1).into(),
             mode,
         },

@@ -20,7 +20,7 @@ const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
 /// A member of the group `g`, which reads partition 0 of one topic.
-struct Member {
+pub(crate) struct Member {
     client: Client,
     id: String,
     topic_id: Uuid,
@@ -29,7 +29,7 @@ struct Member {
 }
 
 impl Member {
-    fn join(server: &Server, topic: &str, topic_id: Uuid) -> Member {
+    pub(crate) fn join(server: &Server, topic: &str, topic_id: Uuid) -> Member {
         let (mut client, id) = (server.client(), Uuid::new_v4().to_string());
         find_group(&mut client, "g");
         let request = ShareGroupHeartbeatRequest {
@@ -50,33 +50,39 @@ impl Member {
     }
 
     /// The records that it gets, with how often they were handed out.
-    fn get(&mut self) -> Vec<(i64, i64, i16)> {
+    pub(crate) fn get(&mut self) -> Vec<(i64, i64, i16)> {
         let since = Instant::now();
         loop {
-            let partition = fetching::FetchPartition { partition_index: 0, ..Default::default() };
-            let topic = fetching::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
-            let request = ShareFetchRequest {
-                group_id: Some("g".into()),
-                member_id: Some(self.id.clone()),
-                share_session_epoch: self.epoch,
-                max_wait_ms: 200,
-                min_bytes: 1,
-                max_records: 100,
-                batch_size: 100,
-                topics: vec![topic],
-                ..Default::default()
-            };
-            let answer = self.client.ask(1, &request);
-            assert_eq!(answer.error_code, 0, "{answer:?}");
-            self.epoch += 1;
-            let partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
-            let got = partitions.flat_map(|it| it.acquired_records);
-            let got: Vec<_> = got.map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect();
+            let got = self.ask_for(i32::MAX);
             if !got.is_empty() {
                 return got;
             }
             assert!(since.elapsed() < PATIENCE, "nothing is handed out");
         }
+    }
+
+    /// What one fetch of so many bytes gets.
+    pub(crate) fn ask_for(&mut self, max_bytes: i32) -> Vec<(i64, i64, i16)> {
+        let partition = fetching::FetchPartition { partition_index: 0, ..Default::default() };
+        let topic = fetching::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
+        let request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.epoch,
+            max_wait_ms: 200,
+            min_bytes: 1,
+            max_bytes,
+            max_records: 100,
+            batch_size: 100,
+            topics: vec![topic],
+            ..Default::default()
+        };
+        let answer = self.client.ask(1, &request);
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        self.epoch += 1;
+        let partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
+        let got = partitions.flat_map(|it| it.acquired_records);
+        got.map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }
 
     fn say(&mut self, offset: i64, what: i8) {
@@ -101,7 +107,7 @@ impl Member {
     }
 }
 
-fn set(server: &Server, group: &[(&str, &str)]) {
+pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
     let config = |(name, value): &(&str, &str)| AlterableConfig {
         name: (*name).into(),
         config_operation: 0,
@@ -152,7 +158,7 @@ fn letters(
     }
 }
 
-const NODE: &str = "share.coordinator.state.topic.replication.factor=1\n\
+pub(crate) const NODE: &str = "share.coordinator.state.topic.replication.factor=1\n\
                     share.coordinator.state.topic.num.partitions=1\n\
                     share.coordinator.state.topic.min.isr=1\n";
 

@@ -20,6 +20,7 @@ mod quotas;
 mod replicas;
 mod restart;
 mod sessions;
+mod shares;
 mod support;
 mod topics;
 mod transactions;
