@@ -19,7 +19,7 @@ use crate::security::tokens::DelegationTokens;
 use crate::security::{Rules, Sasl};
 use crate::services::Services;
 
-/// Who logs in more often than this is refused.
+/// Who repeats a login more often than this is refused. The first repetition may come at once: a token may be about to end.
 const PAUSE_MS: i64 = 1_000;
 
 /// How a client logged in, and for how many milliseconds that counts; nothing: as long as its connection.
@@ -35,6 +35,8 @@ pub(crate) struct Session {
     login: Cell<Login>,
     /// When the client logged in last.
     began_ms: Cell<i64>,
+    /// From when on it may begin the next login.
+    next_ms: Cell<i64>,
     /// A login that is under way again.
     again: RefCell<Option<Authenticator>>,
 }
@@ -47,7 +49,8 @@ impl std::fmt::Debug for Session {
 
 impl Session {
     pub(crate) fn new(rules: Arc<Rules>, login: Login, now_ms: i64) -> Session {
-        Session { rules, login: Cell::new(login), began_ms: Cell::new(now_ms), again: RefCell::default() }
+        let (began_ms, next_ms) = (Cell::new(now_ms), Cell::new(now_ms));
+        Session { rules, login: Cell::new(login), began_ms, next_ms, again: RefCell::default() }
     }
 
     /// Answers what belongs to a login; `None` for every other request, as long as the login counts.
@@ -68,9 +71,10 @@ impl Session {
                     Ok(None)
                 };
             }
-            if age_ms < PAUSE_MS {
+            if now_ms < self.next_ms.get() {
                 return Ok(None);
             }
+            self.next_ms.set(now_ms + PAUSE_MS);
             *again = Some(Authenticator::again(mechanism, &call.context.principal.name));
         }
         let (Some(login), Some(sasl)) = (&mut *again, &self.rules.sasl) else { return Ok(None) };
