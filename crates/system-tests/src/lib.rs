@@ -12,6 +12,7 @@ pub mod dist;
 pub mod docs;
 pub mod fixtures;
 pub mod frame;
+pub mod issuer;
 pub mod it;
 pub mod librdkafka;
 pub mod machine;

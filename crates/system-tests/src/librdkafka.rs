@@ -29,15 +29,22 @@ pub struct Built {
 
 /// Fetches, configures and builds, unless that was done.
 pub fn build() -> Result<Built> {
-    made("", &["--disable-ssl"])
+    made("", &["--disable-ssl", "--disable-curl", "--disable-zstd"])
 }
 
-/// The same with TLS and SCRAM, which it takes from OpenSSL.
-pub fn with_tls() -> Result<Built> {
-    let built = made("-tls", &[])?;
-    let config = fs::read_to_string(built.tests.with_file_name("config.h"))?;
-    ensure!(config.contains("#define WITH_SSL 1"), "lacking: OpenSSL's headers (apt-get install libssl-dev)");
-    Ok(built)
+/// The same with TLS and SCRAM, which it takes from OpenSSL, with tokens, which it fetches by libcurl, and with zstd. Nothing
+/// is measured with it, so it is built the quick way.
+pub fn whole() -> Result<Built> {
+    let with = [
+        "--enable-ssl",
+        "--enable-curl",
+        "--enable-zstd",
+        "--disable-optimization",
+        "--disable-debug-symbols",
+    ];
+    made("-whole", &with).context(
+        "it needs the headers of OpenSSL, libcurl and zstd (apt-get install libssl-dev libcurl4-openssl-dev libzstd-dev)",
+    )
 }
 
 fn made(kind: &str, more: &[&str]) -> Result<Built> {
@@ -55,8 +62,7 @@ fn made(kind: &str, more: &[&str]) -> Result<Built> {
     fs::create_dir_all(directory())?;
     process::checked(Command::new("cp").arg("-r").arg(&package).arg(&dir), Duration::from_secs(120))?;
     // What the machine happens to have must not decide which tests there are.
-    let options =
-        ["--disable-gssapi", "--disable-zstd", "--disable-lz4-ext", "--disable-curl", "--disable-syslog"];
+    let options = ["--disable-gssapi", "--disable-lz4-ext", "--disable-syslog"];
     process::checked(Command::new("./configure").args(options).args(more).current_dir(&dir), LIMIT)?;
     let jobs = std::thread::available_parallelism().map_or(2, usize::from);
     process::checked(Command::new("make").arg(format!("-j{jobs}")).arg("libs").current_dir(&dir), LIMIT)?;
@@ -91,7 +97,7 @@ fn fetch() -> Result<(PathBuf, String)> {
     let packages = metadata["packages"].as_array().context("cargo metadata lists no packages")?;
     let package = packages.iter().find(|p| p["name"] == "rdkafka-sys").context("rdkafka-sys is not there")?;
     let path = package["manifest_path"].as_str().context("a package has a manifest")?;
-    // 4.10.0+2.12.1: the package's version, then librdkafka's.
+    // 4.11.1+2.16.0: the package's version, then librdkafka's.
     let version =
         package["version"].as_str().and_then(|v| v.split('+').nth(1)).context("a version of librdkafka")?;
     Ok((Path::new(path).with_file_name("librdkafka"), version.to_owned()))

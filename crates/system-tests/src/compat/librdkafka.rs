@@ -3,14 +3,15 @@
 //! Only tests that talk to a broker count: those that need none, or bring a simulated one, say nothing about it. B is
 //! what Apache Kafka passes on as many nodes. A test that fails beside others gets a second try alone, on either system.
 
+mod mode;
 mod secured;
 mod suite;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::json;
 
 use crate::cluster::nodes::{Nodes, Shape, Voters};
@@ -18,18 +19,36 @@ use crate::librdkafka::{self, directory};
 use crate::machine::Need;
 use crate::peers::HEAP_OF_SERVER;
 use crate::server::{self, Server, Site, System};
-use suite::{Suite, Unit, Verdict};
+pub use mode::Mode;
+use suite::{Door, Suite, Unit, Verdict};
 
 /// What to run.
 pub struct Choice {
-    /// One system only; for ours, B is then what an earlier run with Apache Kafka has left.
+    /// One system only; for ours, B is then what an earlier run with Apache Kafka has left, or every test that does
+    /// not skip itself.
     pub against: Option<System>,
     /// One node, or three with three replicas of everything.
     pub nodes: usize,
     /// Tests whose name contains this.
     pub only: Option<String>,
-    /// Over TLS and by logins: the tests that are about these, and some of the others.
-    pub secured: bool,
+    /// Which tests, and how their clients are set.
+    pub mode: Mode,
+}
+
+impl Choice {
+    /// The options that tell one run of the whole from another.
+    fn options(&self) -> String {
+        match self.mode {
+            Mode::Classic => format!("--nodes {}", self.nodes),
+            Mode::Secured => "--secured".to_owned(),
+            mode => format!("--{} --nodes {}", mode.name(), self.nodes),
+        }
+    }
+
+    /// A word for the files of such a run.
+    fn name(&self) -> String {
+        self.options().replace("--", "").replace(' ', "-")
+    }
 }
 
 /// Verdicts by the test's name.
@@ -38,46 +57,64 @@ type Verdicts = BTreeMap<String, Verdict>;
 /// Runs the judge.
 pub fn run(choice: &Choice) -> Result<()> {
     ensure!(Need::Compiler.find().is_some(), "lacking: {}", Need::Compiler.how());
-    if choice.secured {
-        return secured::run(choice);
-    }
-    let suite = Suite::new(librdkafka::build()?)?;
-    let units = suite.units(choice.only.as_deref());
+    let built = match choice.mode {
+        Mode::Classic | Mode::Consumer => librdkafka::build(),
+        Mode::Share | Mode::Secured => librdkafka::whole(),
+    };
+    let suite = Suite::new(built?)?;
+    let mut units = suite.units(choice.only.as_deref());
+    units.retain(|unit| choice.only.is_some() || choice.mode.has(unit));
     ensure!(!units.is_empty(), "no such test");
     println!("librdkafka {}: {} tests that talk to a broker", suite.version(), units.len());
+    let of = |system| -> Result<Verdicts> {
+        if system == System::Ottla {
+            server::build()?;
+        }
+        let verdicts = match choice.mode {
+            Mode::Secured => secured::at(&suite, system, &units, choice.only.is_some())?,
+            _ => on_both_scenarios(&suite, system, choice, &units)?,
+        };
+        report(system, &verdicts);
+        Ok(verdicts)
+    };
+    let kept = directory().join(format!("apache-{}-{}.json", suite.version(), choice.name()));
     if choice.against == Some(System::Ottla) {
-        let apache = read_verdicts(choice.nodes)?;
-        let ottla = on_both_scenarios(&suite, System::Ottla, choice.nodes, &units)?;
-        return compare(&suite, &apache, &ottla, choice);
+        let ottla = of(System::Ottla)?;
+        return compare(&suite, read_passed(&kept)?.as_deref(), &ottla, choice);
     }
-    let apache = on_both_scenarios(&suite, System::Apache, choice.nodes, &units)?;
+    let apache = of(System::Apache)?;
+    let passed: Vec<String> =
+        apache.into_iter().filter(|(_, it)| it.passed()).map(|(name, _)| name).collect();
     if choice.only.is_none() {
-        write_verdicts(choice.nodes, &apache)?;
+        fs::write(&kept, format!("{:#}\n", json!(passed)))?;
     }
     if choice.against == Some(System::Apache) {
-        report(System::Apache, &apache);
         return Ok(());
     }
-    let ottla = on_both_scenarios(&suite, System::Ottla, choice.nodes, &units)?;
-    compare(&suite, &apache, &ottla, choice)
+    compare(&suite, Some(&passed), &of(System::Ottla)?, choice)
 }
 
-fn on_both_scenarios(suite: &Suite, system: System, nodes: usize, units: &[Unit]) -> Result<Verdicts> {
-    if system == System::Ottla {
-        server::build()?;
-    }
+fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Unit]) -> Result<Verdicts> {
+    let nodes = choice.nodes;
+    let door = |bootstrap| Door { bootstrap, environment: choice.mode.environment(), ..Door::default() };
     let mut verdicts = Verdicts::new();
     for (scenario, auto_create) in [("default", "true"), ("noautocreate", "false")] {
         let units: Vec<&Unit> = units.iter().filter(|unit| unit.scenario == scenario).collect();
         if units.is_empty() {
             continue;
         }
-        let name = if system == System::Apache { "apache" } else { "ottla" };
+        let whose = if system == System::Apache { "apache" } else { "ottla" };
+        let name = format!("librdkafka-{whose}-{}-{scenario}", choice.name());
         let copies = nodes.to_string();
         let mut settings = vec![
             ("num.partitions", "4"),
             ("offsets.topic.num.partitions", "4"),
             ("transaction.state.log.num.partitions", "4"),
+            ("share.coordinator.state.topic.num.partitions", "4"),
+            ("share.coordinator.state.topic.replication.factor", &copies),
+            ("share.coordinator.state.topic.min.isr", if nodes == 1 { "1" } else { "2" }),
+            // As librdkafka's own clusters have it: some tests wait for a lock to end.
+            ("group.share.min.record.lock.duration.ms", "1000"),
             // Kafka's default: some tests count the rebalances of members that come in one after the other.
             ("group.initial.rebalance.delay.ms", "3000"),
             ("auto.create.topics.enable", auto_create),
@@ -86,21 +123,21 @@ fn on_both_scenarios(suite: &Suite, system: System, nodes: usize, units: &[Unit]
             ("allow.everyone.if.no.acl.found", "true"),
         ];
         if nodes == 1 {
-            let site = Site::fresh(&format!("librdkafka-{name}-{scenario}"))?;
+            let site = Site::fresh(&name)?;
             let site = settings.iter().fold(site, |site, (key, value)| site.with(key, *value));
             let mut server = Server::start(system, &site)?;
-            verdicts.extend(suite.run(&server.bootstrap().into(), &site.dir, &units)?);
+            verdicts.extend(suite.run(&door(server.bootstrap()), &site.dir, &units)?);
             ensure!(server.alive(), "{} ended during the tests: see {}", system.name(), site.dir.display());
             server.stop()?;
             continue;
         }
         settings.push(("default.replication.factor", &copies));
-        let (name, shape) = (format!("librdkafka-{name}-{nodes}-{scenario}"), Shape::Combined(nodes));
+        let shape = Shape::Combined(nodes);
         let mut several =
             Nodes::of_kinds(&[system], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
         several.start_all()?;
         several.ready()?;
-        verdicts.extend(suite.run(&several.bootstrap().into(), several.dir(), &units)?);
+        verdicts.extend(suite.run(&door(several.bootstrap()), several.dir(), &units)?);
         let ids: Vec<i32> = several.all.iter().map(|node| node.id).collect();
         let alive = ids.into_iter().all(|id| several.is_there(id));
         ensure!(alive, "a node of {} ended during the tests: see {}", system.name(), several.dir().display());
@@ -129,27 +166,30 @@ fn names(tests: &[&String]) -> String {
     tests.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn compare(suite: &Suite, apache: &Verdicts, ottla: &Verdicts, choice: &Choice) -> Result<()> {
-    report(System::Apache, apache);
-    report(System::Ottla, ottla);
-    let bar: Vec<&String> = apache
-        .iter()
-        .filter(|(name, v)| v.passed() && ottla.contains_key(*name))
-        .map(|(name, _)| name)
-        .collect();
-    let failed: Vec<&String> =
-        bar.iter().copied().filter(|name| !ottla.get(*name).is_some_and(Verdict::passed)).collect();
+/// `apache`: the tests that Apache Kafka passes, where that is known.
+fn compare(suite: &Suite, apache: Option<&[String]>, ottla: &Verdicts, choice: &Choice) -> Result<()> {
+    let counts = |name: &String, verdict: &Verdict| match apache {
+        Some(passed) => passed.contains(name),
+        None => !matches!(verdict, Verdict::Skipped(_)),
+    };
+    let bar: Vec<&String> =
+        ottla.iter().filter(|(name, it)| counts(name, it)).map(|(name, _)| name).collect();
+    ensure!(
+        !bar.is_empty(),
+        "compat librdkafka: no test counts: each skips itself, or fails with Apache Kafka"
+    );
+    let failed: Vec<&String> = bar.iter().copied().filter(|name| !ottla[*name].passed()).collect();
     let passed = bar.len() - failed.len();
     println!("failed: {}", if failed.is_empty() { "none".to_owned() } else { names(&failed) });
     println!("librdkafka {}: passed {passed} of {}", suite.version(), bar.len());
-    if choice.only.is_none() {
+    if choice.only.is_none() && apache.is_some() {
         let result = json!({
             "librdkafka": suite.version(), "passed": passed, "of": bar.len(), "failed": failed,
         });
-        fs::write(directory().join("result.json"), format!("{result:#}\n"))?;
+        fs::write(directory().join(format!("result-{}.json", choice.name())), format!("{result:#}\n"))?;
         let others = if failed.is_empty() { String::new() } else { format!("; not {}", names(&failed)) };
         let found = format!("{passed} of the {} tests that Apache Kafka passes{others}", bar.len());
-        crate::results::judged(&format!("compat librdkafka --nodes {}", choice.nodes), &found)?;
+        crate::results::judged(&format!("compat librdkafka {}", choice.options()), &found)?;
     }
     if !failed.is_empty() {
         bail!("compat librdkafka: {} of {} tests failed", failed.len(), bar.len());
@@ -157,30 +197,11 @@ fn compare(suite: &Suite, apache: &Verdicts, ottla: &Verdicts, choice: &Choice) 
     Ok(())
 }
 
-/// Where the verdicts on Apache Kafka with so many nodes are kept.
-fn of_apache(nodes: usize) -> PathBuf {
-    directory().join(if nodes == 1 { "apache.json".to_owned() } else { format!("apache-{nodes}.json") })
-}
-
-fn write_verdicts(nodes: usize, verdicts: &Verdicts) -> Result<()> {
-    let passed: BTreeMap<&str, bool> = verdicts.iter().map(|(name, v)| (name.as_str(), v.passed())).collect();
-    fs::write(of_apache(nodes), format!("{:#}\n", json!(passed)))?;
-    Ok(())
-}
-
-/// What Apache Kafka passed in an earlier run.
-fn read_verdicts(nodes: usize) -> Result<Verdicts> {
-    let mut file = of_apache(nodes);
-    if !file.exists() && of_apache(1).exists() {
-        println!("B is what Apache Kafka passed on one node: no result of {nodes} is here");
-        file = of_apache(1);
+/// What Apache Kafka passed in an earlier run, if there was one.
+fn read_passed(file: &Path) -> Result<Option<Vec<String>>> {
+    if !file.exists() {
+        println!("B is every test that does not skip itself: no result of Apache Kafka is here");
+        return Ok(None);
     }
-    let text =
-        fs::read_to_string(&file).context("run it against Apache Kafka first: no result of that is here")?;
-    let passed: BTreeMap<String, bool> = serde_json::from_str(&text)?;
-    let verdict = |passed| match passed {
-        true => Verdict::Passed { alone: false },
-        false => Verdict::Failed("in an earlier run".to_owned()),
-    };
-    Ok(passed.into_iter().map(|(name, passed)| (name, verdict(passed))).collect())
+    Ok(Some(serde_json::from_str(&fs::read_to_string(file)?)?))
 }

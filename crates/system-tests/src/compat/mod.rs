@@ -3,6 +3,7 @@
 pub mod clients;
 pub mod config;
 pub mod disk;
+pub mod franz_go;
 pub mod librdkafka;
 pub mod mixed;
 pub mod tools;
@@ -10,7 +11,7 @@ pub mod wire;
 
 use anyhow::{Context, Result, bail};
 
-use crate::server::System;
+use crate::server::{self, System};
 
 const USAGE: &str = "\
 usage: cargo xtask compat JUDGE
@@ -20,9 +21,12 @@ usage: cargo xtask compat JUDGE
                                    client libraries in their versions, against one server
   config                           the table of keys and the parser against Apache Kafka's own
   disk [--against apache|ottla]    one directory under Apache Kafka and the other, in turn; its tools on the files
-  librdkafka [--against apache|ottla] [--nodes 1|3] [--only NAME] [--secured]
+  franz-go [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE]
+                                   franz-go's own tests of a broker: chains of groups, transactions and share groups
+  librdkafka [--against apache|ottla] [--nodes 1|3] [--only NAME] [--program FILE] [--consumer|--share|--secured]
                                    librdkafka's own tests of a broker: passed P of the B that Apache Kafka passes
-                                   (with --secured over TLS and by logins)
+                                   (--consumer: with group.protocol=consumer; --share: its share consumer;
+                                   --secured: over TLS and by logins; --program: another build of ours)
   mixed [GROUP [WORD]]             Apache Kafka's nodes and ours in one cluster; a cluster moved over and back
                                    (with WORD only the checks that have it in their names)
   tools [TOOL ...] [--only WORD]   Kafka's command line tools: Apache's and ours, on Apache and on ours
@@ -46,8 +50,23 @@ pub fn run(words: &[&str]) -> Result<()> {
             }
             clients::run(&choice)
         }
+        ["franz-go", rest @ ..] => {
+            let mut choice = franz_go::Choice { against: System::Ottla, nodes: 3, only: None };
+            let mut rest = rest.iter();
+            while let Some(word) = rest.next() {
+                match *word {
+                    "--against" => choice.against = System::parse(rest.next().copied().unwrap_or_default())?,
+                    "--nodes" => choice.nodes = one_or_three(rest.next())?,
+                    "--only" => choice.only = Some((*rest.next().context(USAGE)?).to_owned()),
+                    "--program" => server::take_program(rest.next().context(USAGE)?)?,
+                    other => bail!("compat franz-go: '{other}'?\n\n{USAGE}"),
+                }
+            }
+            franz_go::run(&choice)
+        }
         ["librdkafka", rest @ ..] => {
-            let mut choice = librdkafka::Choice { against: None, nodes: 1, only: None, secured: false };
+            use librdkafka::Mode;
+            let mut choice = librdkafka::Choice { against: None, nodes: 1, only: None, mode: Mode::Classic };
             let mut rest = rest.iter();
             while let Some(word) = rest.next() {
                 match *word {
@@ -56,7 +75,10 @@ pub fn run(words: &[&str]) -> Result<()> {
                     }
                     "--nodes" => choice.nodes = one_or_three(rest.next())?,
                     "--only" => choice.only = rest.next().map(|name| (*name).to_owned()),
-                    "--secured" => choice.secured = true,
+                    "--program" => server::take_program(rest.next().context(USAGE)?)?,
+                    "--consumer" => choice.mode = Mode::Consumer,
+                    "--share" => choice.mode = Mode::Share,
+                    "--secured" => choice.mode = Mode::Secured,
                     other => bail!("compat librdkafka: '{other}'?\n\n{USAGE}"),
                 }
             }

@@ -1,25 +1,29 @@
-//! librdkafka's tests of TLS and logins, and some of the others, at listeners that ask for a certificate or a password.
+//! librdkafka's tests of TLS and logins, and some of the others, at listeners that ask for a certificate, a password or a
+//! token.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use super::Verdicts;
 use super::suite::{Door, Suite, Unit};
-use super::{Choice, Verdicts, report};
 use crate::certificates::certificates;
 use crate::cluster::nodes::{Nodes, Shape, Voters};
 use crate::peers::HEAP_OF_SERVER;
-use crate::server::{self, System, free_ports};
-use crate::{librdkafka, process};
+use crate::server::{System, free_ports};
+use crate::{issuer, process};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
-/// What is run without `--only`: what is about TLS and logins; records, groups and transactions in each form.
-const TESTS: [&str; 8] = [
+const BEARER: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
+
+/// What is run by certificate and by password: what is about TLS and logins; records, groups and transactions.
+pub(super) const TESTS: &[&str] = &[
     "0097_ssl_verify",
+    "0135_sasl_credentials",
     "0142_reauthentication",
     "0081_admin/do_test_UserScramCredentials",
     "0011_produce_batch",
@@ -29,45 +33,37 @@ const TESTS: [&str; 8] = [
     "0103_transactions",
 ];
 
-pub(super) fn run(choice: &Choice) -> Result<()> {
-    let suite = Suite::new(librdkafka::with_tls()?)?;
-    let mut units = suite.units(choice.only.as_deref());
-    let named = |unit: &Unit| unit.names().iter().any(|name| TESTS.iter().any(|test| name.starts_with(test)));
-    units.retain(|unit| unit.scenario == "default" && (choice.only.is_some() || named(unit)));
-    ensure!(!units.is_empty(), "no such test");
-    let of = |system| -> Result<Verdicts> {
-        let verdicts = at(&suite, system, &units)?;
-        report(system, &verdicts);
-        Ok(verdicts)
-    };
-    let apache = of(System::Apache)?;
-    if choice.against == Some(System::Apache) {
-        return Ok(());
-    }
-    server::build()?;
-    let ottla = of(System::Ottla)?;
-    let bar: BTreeSet<&String> = apache.iter().filter(|(_, it)| it.passed()).map(|(name, _)| name).collect();
-    let failed: Vec<&&String> =
-        bar.iter().filter(|name| !ottla.get(**name).is_some_and(|it| it.passed())).collect();
-    println!("librdkafka {}, secured: passed {} of {}", suite.version(), bar.len() - failed.len(), bar.len());
-    ensure!(!bar.is_empty() && failed.is_empty(), "failed: {failed:?}");
-    Ok(())
+/// What is run with tokens.
+pub(super) const WITH_TOKENS: &[&str] =
+    &["0126_oauthbearer_oidc", "0142_reauthentication", "0012_produce_consume"];
+
+/// The ports of the three nodes' listeners, by what these ask for.
+struct Ports<'p> {
+    /// A password, or a token of the issuer.
+    login: &'p [u16],
+    certificate: &'p [u16],
+    /// A token that nobody has signed: with these the tests say how long a token lives.
+    unsigned: &'p [u16],
 }
 
-/// The tests at three nodes, by each way in.
-fn at(suite: &Suite, system: System, units: &[Unit]) -> Result<Verdicts> {
+/// The tests at three nodes, by each way in; `each`: each of them by each way.
+pub(super) fn at(suite: &Suite, system: System, units: &[Unit], each: bool) -> Result<Verdicts> {
     let name = format!("librdkafka-secured-{system:?}");
-    let mut nodes =
-        Nodes::of_kinds(&[system], HEAP_OF_SERVER, &name, Shape::Combined(3), Voters::Static, &[])?;
+    let issuer =
+        format!("http://localhost:{}", issuer::serve(&process::scratch(&format!("{name}-issuer"))?)?.0);
+    // Apache Kafka asks no address that it was not told of.
+    let allowed: &str = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={issuer}/keys").leak();
+    let jvm = [HEAP_OF_SERVER, &[allowed]].concat().leak();
+    let mut nodes = Nodes::of_kinds(&[system], jvm, &name, Shape::Combined(3), Voters::Static, &[])?;
     let dir = nodes.dir().to_path_buf();
     certificates(&dir)?;
     let taken: Vec<Option<u16>> =
         nodes.all.iter().flat_map(|node| [node.port, node.controller_port]).collect();
     let free: Vec<u16> =
-        free_ports::<12>()?.into_iter().filter(|port| !taken.contains(&Some(*port))).take(6).collect();
-    let (logins, certificates) = free.split_at_checked(3).context("six more ports")?;
-    for (at, id) in (1..=3).enumerate() {
-        configure(&mut nodes, id, &dir, [logins[at], certificates[at]])?;
+        free_ports::<15>()?.into_iter().filter(|port| !taken.contains(&Some(*port))).collect();
+    let ports = Ports { login: &free[..3], certificate: &free[3..6], unsigned: &free[6..9] };
+    for id in 1..=3 {
+        configure(&mut nodes, id, &dir, &ports, &issuer)?;
     }
     nodes.start_all()?;
     nodes.ready()?;
@@ -77,8 +73,12 @@ fn at(suite: &Suite, system: System, units: &[Unit]) -> Result<Verdicts> {
     process::checked(&mut alter, Duration::from_secs(90))?;
 
     let mut verdicts = Verdicts::new();
-    for (way, door) in doors(&dir, logins, certificates)? {
-        let told = suite.run(&door, &dir.join(way), &units.iter().collect::<Vec<_>>())?;
+    for (way, tests, door) in doors(&dir, &ports, &issuer)? {
+        let units: Vec<&Unit> = units
+            .iter()
+            .filter(|unit| unit.scenario == "default" && (each || unit.is_among(tests)))
+            .collect();
+        let told = suite.run(&door, &dir.join(way), &units)?;
         verdicts.extend(told.into_iter().map(|(name, verdict)| (format!("{name} ({way})"), verdict)));
     }
     let alive = (1..=3).all(|id| nodes.is_there(id));
@@ -87,12 +87,15 @@ fn at(suite: &Suite, system: System, units: &[Unit]) -> Result<Verdicts> {
     Ok(verdicts)
 }
 
-/// A node with a listener that asks for a password, and one that asks for a certificate.
-fn configure(nodes: &mut Nodes, id: i32, dir: &Path, [login, certificate]: [u16; 2]) -> Result<()> {
+/// A node with a listener of each kind.
+fn configure(nodes: &mut Nodes, id: i32, dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<()> {
+    let [login, certificate, unsigned] =
+        [ports.login, ports.certificate, ports.unsigned].map(|of| of[id as usize - 1]);
     let node = nodes.node(id);
     let (port, controller) = (node.port.context("a broker")?, node.controller_port.context("a controller")?);
     let listeners = format!(
-        "PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller},LOGIN://localhost:{login},CERT://localhost:{certificate}"
+        "PLAINTEXT://localhost:{port},CONTROLLER://localhost:{controller},LOGIN://localhost:{login},\
+         CERT://localhost:{certificate},UNSIGNED://localhost:{unsigned}"
     );
     let store = |file: &str| dir.join(file).display().to_string();
     nodes.configure(
@@ -101,28 +104,39 @@ fn configure(nodes: &mut Nodes, id: i32, dir: &Path, [login, certificate]: [u16;
             ("listeners", &listeners),
             (
                 "listener.security.protocol.map",
-                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_SSL,CERT:SSL",
+                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,LOGIN:SASL_SSL,CERT:SSL,UNSIGNED:SASL_SSL",
             ),
             ("inter.broker.listener.name", "PLAINTEXT"),
-            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
+            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512,OAUTHBEARER"),
             ("listener.name.login.plain.sasl.jaas.config", &format!("{PLAIN} user_ann=\"ann-secret\";")),
             ("listener.name.login.scram-sha-512.sasl.jaas.config", &format!("{SCRAM};")),
+            ("listener.name.login.oauthbearer.sasl.jaas.config", &format!("{BEARER};")),
+            ("listener.name.login.oauthbearer.sasl.server.callback.handler.class", VALIDATOR),
+            ("listener.name.login.sasl.oauthbearer.jwks.endpoint.url", &format!("{issuer}/keys")),
+            ("listener.name.login.sasl.oauthbearer.expected.audience", "kafka"),
+            ("listener.name.login.sasl.oauthbearer.expected.issuer", "judge"),
+            ("listener.name.unsigned.sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("listener.name.unsigned.oauthbearer.sasl.jaas.config", &format!("{BEARER};")),
             ("ssl.keystore.location", &store("server.p12")),
             ("ssl.keystore.password", "store-secret"),
             ("ssl.truststore.location", &store("trust.jks")),
             ("ssl.truststore.password", "store-secret"),
             ("listener.name.cert.ssl.client.auth", "required"),
-            // The test of logins that are done again takes seven times as long.
+            // The test of logins that are done again takes some fifteen times as long.
             ("connections.max.reauth.ms", "5000"),
             ("num.partitions", "4"),
+            ("share.coordinator.state.topic.num.partitions", "4"),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-            ("super.users", "User:ANONYMOUS;User:ann;User:CN=Alice,O=Acme"),
+            ("super.users", "User:ANONYMOUS;User:ann;User:alice;User:admin;User:CN=Alice,O=Acme"),
         ],
     )
 }
 
+/// A way in: its name, its tests, its settings.
+type Way = (&'static str, &'static [&'static str], Door);
+
 /// The ways in, with the files and variables that librdkafka's own environment gives its tests.
-fn doors(dir: &Path, logins: &[u16], certificates: &[u16]) -> Result<Vec<(&'static str, Door)>> {
+fn doors(dir: &Path, ports: &Ports<'_>, issuer: &str) -> Result<Vec<Way>> {
     let script = "set -e
 openssl pkcs12 -export -inkey client.key -in client.pem -certfile ca.pem -out client.p12 -passout pass:store-secret
 openssl x509 -in client.pem -outform der -out client.der
@@ -143,6 +157,9 @@ openssl x509 -in ca.pem -outform der -out ca.der";
         ("SSL_ca_der", file("ca.der")),
         ("SSL_all_cas_pem", file("ca.pem")),
         ("SSL_client_auth", "required".to_owned()),
+        ("VALID_OIDC_URL", format!("{issuer}/token")),
+        ("INVALID_OIDC_URL", format!("{issuer}/token/foreign")),
+        ("EXPIRED_TOKEN_OIDC_URL", format!("{issuer}/token/expired")),
     ];
     let environment = variables.map(|(name, value)| (name.to_owned(), value));
     let own = format!(
@@ -156,13 +173,20 @@ openssl x509 -in ca.pem -outform der -out ca.der";
         settings: format!("{settings}{own}"),
         environment: environment.to_vec(),
     };
-    let by = |mechanism: &str| {
-        let who = "sasl.username=ann\nsasl.password=ann-secret\n";
-        door(logins, format!("security.protocol=sasl_ssl\nsasl.mechanism={mechanism}\n{who}"))
+    let by = |ports: &[u16], mechanism: &str, who: &str| {
+        door(ports, format!("security.protocol=sasl_ssl\nsasl.mechanism={mechanism}\n{who}"))
     };
+    let ann = "sasl.username=ann\nsasl.password=ann-secret\n";
+    let issued = format!(
+        "sasl.oauthbearer.method=oidc\nsasl.oauthbearer.token.endpoint.url={issuer}/token\n\
+         sasl.oauthbearer.client.id=judge\nsasl.oauthbearer.client.secret=issuer-secret\n"
+    );
+    let unsigned = "enable.sasl.oauthbearer.unsecure.jwt=true\nsasl.oauthbearer.config=principal=admin\n";
     Ok(vec![
-        ("certificate", door(certificates, "security.protocol=ssl\n".to_owned())),
-        ("PLAIN", by("PLAIN")),
-        ("SCRAM", by("SCRAM-SHA-512")),
+        ("certificate", TESTS, door(ports.certificate, "security.protocol=ssl\n".to_owned())),
+        ("PLAIN", TESTS, by(ports.login, "PLAIN", ann)),
+        ("SCRAM", TESTS, by(ports.login, "SCRAM-SHA-512", ann)),
+        ("OIDC", WITH_TOKENS, by(ports.login, "OAUTHBEARER", &issued)),
+        ("unsigned", WITH_TOKENS, by(ports.unsigned, "OAUTHBEARER", unsigned)),
     ])
 }

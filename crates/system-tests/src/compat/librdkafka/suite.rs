@@ -30,8 +30,10 @@ const BROKER: &str = "4.3.1";
 const ADMIN: &str = "0081_admin";
 
 /// Tests of which one part needs what the others do not, with a piece of each part's name.
-const PARTED: [(&str, &[&str]); 2] = [
+const PARTED: [(&str, &[&str]); 3] = [
     ("0061_consumer_lag", &["lag without transactions", "lag with transactions"]),
+    // Its other parts are about how a client comes by a token: by an assertion, or from the services of a cloud.
+    ("0126_oauthbearer_oidc", &["client_credentials", "invalid_token_endpoint", "expired_token"]),
     (
         "0137_barrier_batch_consume",
         &[
@@ -85,6 +87,11 @@ impl Unit {
             None => self.tests.clone(),
         }
     }
+
+    /// Whether one of its names begins with one of these.
+    pub(super) fn is_among(&self, beginnings: &[&str]) -> bool {
+        self.names().iter().any(|name| beginnings.iter().any(|beginning| name.starts_with(beginning)))
+    }
 }
 
 /// Where the tests find a broker, and how they come in.
@@ -95,12 +102,6 @@ pub struct Door {
     pub settings: String,
     /// What they are told by variables.
     pub environment: Vec<(String, String)>,
-}
-
-impl From<String> for Door {
-    fn from(bootstrap: String) -> Door {
-        Door { bootstrap, ..Door::default() }
-    }
 }
 
 /// The built test program with the tests it has.
@@ -196,8 +197,10 @@ impl Suite {
         TcpStream::connect(one).with_context(|| format!("nobody listens on {one}"))?;
         let part = unit.part.as_deref().unwrap_or_default();
         let name = format!("{}{}{suffix}", unit.number(), part.replace(' ', "-"));
-        let (log, report) =
-            (target.logs.join(format!("{name}.log")), target.logs.join(format!("{name}.json")));
+        let log = target.logs.join(format!("{name}.log"));
+        // The program cuts this path off after 127 bytes, so it gets one from where it runs.
+        let short = format!("report-{}-{name}.json", std::process::id());
+        let report = self.built.tests.join(&short);
         let _ = fs::remove_file(&report);
         let output = File::create(&log)?;
         let mut command = Command::new("./test-runner");
@@ -207,7 +210,7 @@ impl Suite {
             .env("LD_LIBRARY_PATH", "../src:../src-cpp")
             .env("RDKAFKA_TEST_CONF", target.logs.join("test.conf"))
             .env("TEST_KAFKA_VERSION", BROKER)
-            .env("TEST_REPORT", &report)
+            .env("TEST_REPORT", &short)
             .env("TESTS", unit.number())
             .env("KAFKA_PATH", &target.kafka)
             .env("BROKERS", &target.door.bootstrap)
@@ -227,8 +230,9 @@ impl Suite {
             bail!("took longer than {} s", LIMIT.as_secs());
         }
         let log = without_colours(&String::from_utf8_lossy(&fs::read(&log)?));
-        let report = fs::read_to_string(&report).unwrap_or_default();
-        let report: Value = serde_json::from_str(&report).unwrap_or_default();
+        let written = fs::read_to_string(&report).unwrap_or_default();
+        let _ = fs::remove_file(&report);
+        let report: Value = serde_json::from_str(&written).unwrap_or_default();
         // A part of which nothing has passed has skipped itself.
         let any_part =
             |part: &str| log.lines().any(|l| l.contains("[ ") && l.contains(part) && l.contains(": PASS"));
@@ -265,7 +269,7 @@ fn write_tools(home: &Path) -> Result<()> {
     fs::create_dir_all(&bin)?;
     let jars = peers::install()?;
     for name in ["kafka-topics.sh", "kafka-acls.sh", "kafka-configs.sh"] {
-        let command = peers::tool(&jars, name)?;
+        let command = peers::quick_tool(&jars, name)?;
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let line: Vec<String> = words.map(|word| format!("'{}'", word.to_string_lossy())).collect();
         let file = bin.join(name);

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use super::LIMIT;
-use super::issuer::base64;
+use crate::issuer::base64;
 use crate::it::grpc;
 use crate::it::ops::{HttpResponse, send};
 use crate::process;

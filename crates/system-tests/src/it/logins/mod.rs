@@ -2,7 +2,6 @@
 //! `ottla dev --secure`, whose printed settings are run as they stand.
 
 mod console;
-mod issuer;
 mod pasted;
 mod scram;
 mod tokens;

@@ -8,9 +8,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use super::issuer::{self, Key, base64, now};
 use super::{LIMIT, fed};
 use crate::clients::python;
+use crate::issuer::{self, Key, base64, now};
 use crate::machine::Need;
 use crate::process;
 use crate::server::{Server, Site, System, free_ports};

@@ -4,16 +4,18 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{LIMIT, fed};
 use crate::process;
 
+/// How long OpenSSL may take on a busy machine.
+const LIMIT: Duration = Duration::from_secs(90);
+
 /// As standard base64, or as URLs have it, without an end.
-pub(super) fn base64(bytes: &[u8], for_urls: bool) -> String {
+pub fn base64(bytes: &[u8], for_urls: bool) -> String {
     let last = if for_urls { b"-_" } else { b"+/" };
     let letters: Vec<u8> = (b'A'..=b'Z').chain(b'a'..=b'z').chain(b'0'..=b'9').chain(*last).collect();
     let mut out = String::new();
@@ -30,15 +32,15 @@ pub(super) fn base64(bytes: &[u8], for_urls: bool) -> String {
     out
 }
 
-pub(super) fn now() -> u64 {
+pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs())
 }
 
 /// A key that signs tokens.
-pub(super) struct Key(PathBuf);
+pub struct Key(PathBuf);
 
 impl Key {
-    pub(super) fn new(file: PathBuf) -> Result<Key> {
+    pub fn new(file: PathBuf) -> Result<Key> {
         let mut make = Command::new("openssl");
         make.args(["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out"]).arg(&file);
         process::checked(&mut make, LIMIT)?;
@@ -57,7 +59,7 @@ impl Key {
     }
 
     /// A token with these claims, beside those that every good one has.
-    pub(super) fn token(&self, head: &Value, claims: &Value) -> Result<String> {
+    pub fn token(&self, head: &Value, claims: &Value) -> Result<String> {
         let mut all =
             json!({"sub": "alice", "iss": "judge", "aud": "kafka", "iat": now(), "exp": now() + 300});
         for (name, value) in claims.as_object().into_iter().flatten() {
@@ -67,7 +69,7 @@ impl Key {
         let text = format!("{}.{}", part(head), part(&all));
         let mut sign = Command::new("bash");
         let script = format!("openssl dgst -sha256 -sign '{}' | od -An -v -tx1", self.0.display());
-        let signed = fed(sign.args(["-c", &script]), &text)?;
+        let signed = process::fed(sign.args(["-c", &script]), &text, LIMIT)?;
         ensure!(signed.status.success(), "openssl:{}", signed.tail());
         let bytes: Result<Vec<u8>, _> =
             signed.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16)).collect();
@@ -76,8 +78,8 @@ impl Key {
 }
 
 /// Answers on a port of this machine, as long as this program runs: its keys at `/keys`, a token at `/token` for whoever
-/// knows the client's secret.
-pub(super) fn serve(dir: &Path) -> Result<(u16, Key)> {
+/// knows the client's secret. Those of `/token/expired` and `/token/foreign` must not come in.
+pub fn serve(dir: &Path) -> Result<(u16, Key)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let port = listener.local_addr()?.port();
     let (key, own) = (Key::new(dir.join("issuer.pem"))?, Key(dir.join("issuer.pem")));
@@ -113,7 +115,12 @@ fn answer(stream: TcpStream, key: &Key) -> Result<()> {
         && head.contains(&secret)
         && form.starts_with(b"grant_type=client_credentials")
     {
-        let token = key.token(&json!({"alg": "RS256", "kid": "judge"}), &json!({}))?;
+        let claims = match head.split(' ').nth(1) {
+            Some("/token/expired") => json!({"iat": now() - 600, "exp": now() - 300}),
+            Some("/token/foreign") => json!({"aud": "others"}),
+            _ => json!({}),
+        };
+        let token = key.token(&json!({"alg": "RS256", "kid": "judge"}), &claims)?;
         ("200 OK", json!({"access_token": token, "token_type": "Bearer", "expires_in": 300}).to_string())
     } else {
         ("401 Unauthorized", "{}".to_owned())
