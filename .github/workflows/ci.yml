@@ -56,3 +56,30 @@ jobs:
           tool: cargo-semver-checks
       # A disk that fills up takes the right to mount one; hosts of their own, the right to make namespaces.
       - run: ${{ (matrix.stage == 'it' || matrix.stage == 'docs') && 'sudo -E env "PATH=$PATH"' || '' }} cargo xtask ci ${{ matrix.stage }}
+
+  # The judges of directories and of mixed clusters once more, with the newest Apache Kafka at its own metadata version.
+  newer-kafka:
+    strategy:
+      fail-fast: false
+      matrix:
+        judge: [disk, mixed]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    env:
+      KAFKA_VERSION: 4.4.0
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: "17"
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.m2/repository
+          key: ${{ matrix.judge }}-${{ env.KAFKA_VERSION }}-${{ hashFiles('Cargo.lock', 'crates/system-tests/judges/**/pom.xml') }}
+      - name: kcat
+        if: matrix.judge == 'mixed'
+        run: sudo apt-get update -q && sudo apt-get install -y -q kcat
+      - run: cargo xtask ci ${{ matrix.judge }}
