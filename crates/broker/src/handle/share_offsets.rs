@@ -70,6 +70,8 @@ async fn describe_group(
     }
     let known = match asked(services, &group_id, ShareRequest::Known(group_id.clone())).await {
         Some(ShareResponse::Known(Ok(known))) => known,
+        // As OffsetFetch has it: a group that is not there is nowhere yet.
+        Some(ShareResponse::Known(Err(ErrorCode::GroupIdNotFound))) => Partitions::new(),
         Some(ShareResponse::Known(Err(error))) => return refused(error),
         _ => return refused(ErrorCode::NotCoordinator),
     };
@@ -159,6 +161,17 @@ async fn ends(
     ends
 }
 
+/// Of a group that was not found, whether there is none or one of another kind, in the words of ShareGroupDescribe.
+async fn why(services: &Arc<Services>, group: &str, error: ErrorCode) -> Option<String> {
+    if error != ErrorCode::GroupIdNotFound {
+        return None;
+    }
+    match asked(services, group, ShareRequest::Describe(vec![group.to_owned()])).await {
+        Some(ShareResponse::Describe(mut groups)) => groups.pop()?.error_message,
+        _ => None,
+    }
+}
+
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: AlterShareGroupOffsetsRequest = call.owned()?;
     call.afford(request.topics.iter().map(|it| 1 + it.partitions.len()).sum(), PARTITION_BYTES)?;
@@ -193,8 +206,12 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 _ => Some(ErrorCode::NotCoordinator),
             };
             if let Some(error) = error {
-                let error_code = error.code();
-                return to.with(&AlterShareGroupOffsetsResponse { error_code, ..Default::default() });
+                let (error_code, error_message) = (error.code(), why(&services, &group, error).await);
+                return to.with(&AlterShareGroupOffsetsResponse {
+                    error_code,
+                    error_message,
+                    ..Default::default()
+                });
             }
         }
         let responses = request.topics.into_iter().map(|topic| {
@@ -240,8 +257,12 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let gone = match error {
             Ok(gone) => gone,
             Err(error) => {
-                let error_code = error.code();
-                return to.with(&DeleteShareGroupOffsetsResponse { error_code, ..Default::default() });
+                let (error_code, error_message) = (error.code(), why(&services, &group, error).await);
+                return to.with(&DeleteShareGroupOffsetsResponse {
+                    error_code,
+                    error_message,
+                    ..Default::default()
+                });
             }
         };
         let requests = gone.into_iter().map(|at| (at, state::Request::Delete)).collect();
