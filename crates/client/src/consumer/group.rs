@@ -120,7 +120,7 @@ async fn attempt(
         identity.member.clone_from(&joined.member_id);
         return Err(Setback::Again { pause: false });
     }
-    judged(joined.error_code)?;
+    judged(joined.error_code, &settings.id)?;
     (identity.member, identity.generation) = (joined.member_id.clone(), joined.generation_id);
     let leads = joined.leader == joined.member_id && !joined.skip_assignment;
     let shared_out = if leads { Some(share_out(cluster, &joined).await?) } else { None };
@@ -138,7 +138,7 @@ async fn attempt(
         assignments: shared_out.iter().flat_map(|(shares, _)| shares.iter().map(given)).collect(),
     };
     let synced = call(cluster, &settings.id, &request, patience).await?;
-    judged(synced.error_code)?;
+    judged(synced.error_code, &settings.id)?;
     let assignment = assignor::read_assignment(&synced.assignment).map_err(|error| {
         tracing::warn!("group {}: an assignment that cannot be read: {error}", settings.id);
         Setback::Again { pause: true }
@@ -203,7 +203,7 @@ async fn call<R: Request>(
     }
 }
 
-fn judged(code: i16) -> Result<(), Setback> {
+fn judged(code: i16, group: &str) -> Result<(), Setback> {
     let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
     Err(match code {
         ErrorCode::None => return Ok(()),
@@ -211,7 +211,10 @@ fn judged(code: i16) -> Result<(), Setback> {
         ErrorCode::CoordinatorLoadInProgress | ErrorCode::RequestTimedOut => Setback::Again { pause: true },
         ErrorCode::RebalanceInProgress => Setback::Again { pause: false },
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration => Setback::Forgotten,
-        code => Setback::Fatal(ConsumerError::Group { code, message: None }),
+        code => Setback::Fatal(ConsumerError::Group {
+            code,
+            message: exception::group_denied(code.code(), group),
+        }),
     })
 }
 
@@ -254,7 +257,7 @@ pub(super) async fn beat(
             Err(_) => ErrorCode::CoordinatorNotAvailable.code(),
         };
         let generation = identity.generation;
-        match judged(code) {
+        match judged(code, &settings.id) {
             Ok(()) => {}
             Err(Setback::Again { pause: false }) => {
                 // Told once; the coordinator hears heartbeats on until the member joins.

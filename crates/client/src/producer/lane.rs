@@ -199,7 +199,10 @@ impl Shared {
             }
             code => {
                 let name = self.state.lock().topics[topic].name.clone();
-                let message = told.error_message.clone();
+                let message = match code {
+                    ErrorCode::TopicAuthorizationFailed => Some(exception::topic_denied(&name)),
+                    _ => told.error_message.clone(),
+                };
                 let partition = TopicPartition::new(name, partition as i32);
                 Err(Failure::Final(ProducerError::Rejected { partition, code, message }))
             }
