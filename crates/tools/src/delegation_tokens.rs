@@ -168,7 +168,7 @@ fn explained(thrown: Thrown) -> Thrown {
     let thrown = executed(thrown);
     if plain {
         return thrown.caused(
-            "    cause: tokens are only for clients that have authenticated, and this connection is a plain one\n    next: security.protocol and sasl.* in the file given with --command-config, where the cluster has SASL",
+            "    cause: tokens are only for users who have logged in themselves: this connection has no login, or one by a token\n    next: security.protocol and a user's sasl.* in the file given with --command-config, where the cluster has SASL",
         );
     }
     thrown
@@ -239,7 +239,7 @@ async fn describe(cluster: &Cluster, owners: Vec<(String, String)>, out: &mut Ou
             principal_name,
         })
         .collect();
-    // Kafka's client leaves the list out when it is empty: all tokens that may be seen.
+    // No list means all tokens that may be seen, as the help says. Kafka's tool sends an empty one, and is shown none.
     let request = DescribeDelegationTokenRequest { owners: (!owners.is_empty()).then_some(owners) };
     let answer = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
     Thrown::of_item(answer.error_code, None).map_err(explained)?;

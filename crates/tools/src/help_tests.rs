@@ -27,10 +27,11 @@ fn tables_are_kafkas_byte_for_byte() {
         ("client_metrics", client_metrics::parser(), 0x54591fd65704404a_u64),
         ("log_dirs", log_dirs::parser(), 0x2c6e7f345cce15ff_u64),
         ("delegation_tokens", delegation_tokens::parser(), 0x1a43a39684c87bb9_u64),
-        ("share_groups", share_groups::parser(), 0xd9345f888f800373_u64),
-        ("streams_groups", streams_groups::parser(), 0x6df7006e164fa9a9_u64),
         ("streams_reset", streams_reset::parser(), 0x79776a5fcc5a076a_u64),
         ("replica_verification", replica_verification::parser(), 0x3d976388d8da8b72_u64),
+        // As of 4.4.0, which has more flags.
+        ("share_groups", share_groups::parser(), 0xdbc4668bf7155ce6_u64),
+        ("streams_groups", streams_groups::parser(), 0x2d8277585df19cc8_u64),
     ] {
         let help = parser.help();
         assert_eq!(digest(help.as_bytes()), seen, "{name}:\n{help}");

@@ -47,7 +47,11 @@ options! {
         "The timeout that can be set for some use cases. For example, it can be used when describing the \
         group to specify the maximum amount of time in milliseconds to wait before the group stabilizes.";
     Flag "--members",
-        "Describe members of the group. This option may be used with the '--describe' option only.";
+        "Describe members of the group. This option may be used with the --describe option only.";
+    Flag "--execute", "Execute the offset reset operation. Supported operation: reset-offsets.";
+    Flag "--export",
+        "Generate offset reset information in CSV format for export to a file. Supported operation: \
+        reset-offsets.";
 }
 
 options! {
@@ -62,21 +66,9 @@ options! {
     /// What every tool of groups has that resets offsets.
     pub(crate) RESET
 
-    Flag "--execute", "Execute operation. Supported operations: reset-offsets.";
-    Text "--to-datetime" <"datetime">,
-        "Reset offsets to offset from datetime. Format: 'YYYY-MM-DDThh:mm:ss.sss'";
-}
-
-options! {
-    /// What only the tools of consumer and streams groups have for that.
-    pub(crate) RESET_ANYWHERE
-
-    Flag "--export", "Export operation execution to a CSV file. Supported operations: reset-offsets.";
     Flag "--to-current", "Reset offsets to current offset.";
     Long "--to-offset" <"offset">, "Reset offsets to a specific offset.";
     Text "--from-file" <"path to CSV file">, "Reset offsets to values defined in CSV file.";
-    Text "--by-duration" <"duration">,
-        "Reset offsets to offset by duration from current timestamp. Format: 'PnDTnHnMnS'";
-    Long "--shift-by" <"number-of-offsets">,
-        "Reset offsets shifting current offset by 'n', where 'n' can be positive or negative.";
+    Text "--to-datetime" <"datetime">,
+        "Reset offsets to offset from datetime. Format: 'YYYY-MM-DDThh:mm:ss.sss'";
 }

@@ -65,8 +65,9 @@ fn kills(system: System) -> Result<()> {
     nodes.no_panic()
 }
 
-/// Both tools of streams groups show it, and the same.
+/// Both tools of streams groups show it, and the same; ours is that of 4.4.
 fn shown(system: System, bootstrap: &str) -> Result<()> {
+    let _judge = Judge::of("4.4.0");
     let describe = |words: &[&str]| -> Result<String> {
         let arguments =
             [&["--bootstrap-server", bootstrap, "--describe", "--group", GROUP][..], words].concat();

@@ -63,7 +63,8 @@ impl Command {
         }
         if found.has("list") || found.has("all-groups") {
             let named = found.has("state") || found.has("type");
-            return if named { executed(no_brokers(&thrown)) } else { rethrown(no_brokers(&thrown)) };
+            let thrown = no_brokers(&thrown);
+            return if named { executed(thrown) } else { unlisted(self.kind, thrown) };
         }
         // What the first call of each action is named.
         let call = match (self.kind, found.has("delete")) {
@@ -100,6 +101,11 @@ pub(crate) fn no_brokers(thrown: &Thrown) -> Thrown {
     Thrown::new(KAFKA_EXCEPTION, "Failed to find brokers to send ListGroups").caused(&thrown.causes)
 }
 
+/// Why groups of a kind were not listed: the tool of share groups tells the bare cause.
+fn unlisted(kind: &str, thrown: Thrown) -> Thrown {
+    if kind.eq_ignore_ascii_case("share") { thrown } else { rethrown(thrown) }
+}
+
 fn capital(word: &str) -> String {
     let mut letters = word.chars();
     letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
@@ -124,7 +130,7 @@ pub(crate) async fn list(
 ) -> Result<(), Failure> {
     use crate::share_groups::layout;
     if !found.has("state") {
-        for group in listed(cluster, of, &[]).await.map_err(rethrown)? {
+        for group in listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))? {
             writeln!(out, "{}", group.group_id)?;
         }
         return Ok(());
@@ -138,7 +144,7 @@ pub(crate) async fn list(
 /// The groups that `--all-groups` or `--group` mean.
 pub(crate) async fn names(cluster: &Cluster, of: &str, found: &Found) -> Result<Vec<String>, Failure> {
     if found.has("all-groups") {
-        let groups = listed(cluster, of, &[]).await.map_err(rethrown)?;
+        let groups = listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))?;
         return Ok(groups.into_iter().map(|group| group.group_id).collect());
     }
     Ok(found.values("group").into_iter().map(str::to_owned).collect())
@@ -151,34 +157,37 @@ pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), Thrown>
     answer.results.iter().try_for_each(|result| Thrown::of_item(result.error_code, None))
 }
 
+/// What `--describe` shows of a group of any kind, one at a time.
+pub(crate) const VIEWS: [&str; 3] = ["members", "offsets", "state"];
+
 /// What the tools of share and streams groups look at first: options that mean nothing alone, help, the server, `--describe`.
-pub(crate) fn check_first(p: &Parser, found: &Found, about: &str, out: &mut Out) -> Result<(), Stop> {
-    available(
-        found,
-        &[
-            ("members", &["describe"][..]),
-            ("offsets", &["describe"]),
-            ("state", &["describe", "list"]),
-            ("verbose", &["describe"]),
-        ],
-    )?;
+pub(crate) fn check_first(
+    p: &Parser,
+    found: &Found,
+    about: &str,
+    views: &[&str],
+    out: &mut Out,
+) -> Result<(), Stop> {
+    for option in views.iter().copied().chain(["verbose"]) {
+        let with: &[&str] = if option == "state" { &["describe", "list"] } else { &["describe"] };
+        available(found, &[(option, with)])?;
+    }
     p.help_or_version(found, about, out)?;
     p.check_required(found, &["bootstrap-server"])?;
-    check_describe(p, found)
+    check_describe(p, found, views)
 }
 
 /// What goes with `--describe`.
-pub(crate) fn check_describe(p: &Parser, found: &Found) -> Result<(), Stop> {
+pub(crate) fn check_describe(p: &Parser, found: &Found, views: &[&str]) -> Result<(), Stop> {
     if !found.has("describe") {
         return Ok(());
     }
     if !found.has("group") && !found.has("all-groups") {
         return Err(p.usage("Option [describe] takes one of these options: [all-groups], [group]"));
     }
-    if ["members", "offsets", "state"].iter().filter(|option| found.has(option)).count() > 1 {
-        return Err(
-            p.usage("Option [describe] takes at most one of these options: [members], [offsets], [state]")
-        );
+    if views.iter().filter(|option| found.has(option)).count() > 1 {
+        let views = views.join("], [");
+        return Err(p.usage(format!("Option [describe] takes at most one of these options: [{views}]")));
     }
     if found.has_argument("state") {
         return Err(p.usage("Option [describe] does not take a value for [state]"));

@@ -8,7 +8,7 @@ use ottla_protocol::ErrorCode;
 
 use super::layout::{self, OffsetRow};
 use super::server::{self, Group};
-use super::{Failure, error_line, rethrown};
+use super::{Failure, error_line, executed, rethrown};
 use crate::absent;
 use crate::args::jopt::Found;
 use crate::runtime::{Out, Thrown};
@@ -21,16 +21,12 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
     };
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
     for name in names {
-        let described = server::describe(cluster, &name).await;
-        if described
-            .as_ref()
-            .is_err_and(|thrown| thrown.class == exception::class(ErrorCode::GroupIdNotFound))
-        {
-            // What Kafka's tool said before 4.0; what 4.3's says follows.
-            let hint = absent::hint(&name, &absent::groups(cluster).await);
-            eprintln!("Error: Consumer group '{name}' does not exist.{hint}");
-        }
-        let group = server::got(described)?;
+        let group = match server::describe(cluster, &name).await {
+            Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => {
+                return Err(not_found(cluster, &name, thrown).await.into());
+            }
+            described => server::got(described)?,
+        };
         groups.insert(name, group);
     }
     let verbose = found.has("verbose");
@@ -59,6 +55,20 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
         }
     }
     Ok(())
+}
+
+/// The error for a name that no consumer group has, with the tool or the name that was meant.
+async fn not_found(cluster: &Cluster, name: &str, thrown: Thrown) -> Thrown {
+    let others = server::list(cluster, &["Share".to_owned(), "Streams".to_owned()], &[], None).await;
+    if let Some(other) = others.unwrap_or_default().iter().find(|group| group.group_id == name) {
+        let kind = other.group_type.to_lowercase();
+        return executed(thrown)
+            .caused(&format!("    next: it is a {kind} group: kafka-{kind}-groups describes it"));
+    }
+    // What Kafka's tool said before 4.0; what 4.3's says follows.
+    let hint = absent::hint(name, &absent::groups(cluster).await);
+    eprintln!("Error: Consumer group '{name}' does not exist.{hint}");
+    executed(thrown)
 }
 
 /// Says what the state of a group means, and whether there is anything to show.

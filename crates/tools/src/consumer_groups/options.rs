@@ -81,10 +81,16 @@ options! {
         classic,consumer\nThis option may be used with the '--list' option only.";
     Text "--validate-regex" <"regex">,
         "Validate that the syntax of the provided regular expression is valid according to the RE2 format.";
+    Flag "--execute", "Execute operation. Supported operations: reset-offsets.";
+    Flag "--export", "Export operation execution to a CSV file. Supported operations: reset-offsets.";
+    Text "--by-duration" <"duration">,
+        "Reset offsets to offset by duration from current timestamp. Format: 'PnDTnHnMnS'";
+    Long "--shift-by" <"number-of-offsets">,
+        "Reset offsets shifting current offset by 'n', where 'n' can be positive or negative.";
 }
 
 pub(crate) fn parser() -> Parser {
-    Parser::of(&[shared::TO_AN_END, shared::RESET, shared::RESET_ANYWHERE, OPTIONS])
+    Parser::of(&[shared::TO_AN_END, shared::RESET, OPTIONS])
 }
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
@@ -105,7 +111,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     let has_scope = found.has("group") || found.has("all-groups");
     // In the order of the Java set that Kafka prints.
     let scopes = "[all-groups], [group]";
-    command::check_describe(p, found)?;
+    command::check_describe(p, found, &command::VIEWS)?;
     if found.has("delete") {
         if !has_scope {
             return Err(p.usage(format!("Option [delete] takes one of these options: {scopes}")));

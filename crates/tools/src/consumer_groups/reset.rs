@@ -132,14 +132,7 @@ impl Reset<'_> {
         }
         if found.has("to-current") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
-            let without = partitions.iter().filter(|at| !committed.contains_key(*at));
-            let mut offsets = server::offsets(self.cluster, without, OffsetSpec::Latest).await?;
-            for at in partitions {
-                if let Some((offset, _)) = committed.get(at) {
-                    offsets.insert(at.clone(), *offset);
-                }
-            }
-            return Ok(offsets);
+            return Ok(current(self.cluster, partitions, &committed).await?);
         }
         // In the order of the Java set that Kafka prints.
         let message = "Option '[reset-offsets]' requires one of the following scenarios: [[shift-by], [to-offset], \
@@ -172,6 +165,18 @@ pub(crate) async fn within(cluster: &Cluster, wanted: &Offsets) -> Result<Offset
     for warning in warnings {
         runtime::log("WARN", &warning, "org.apache.kafka.tools.OffsetsUtils");
     }
+    Ok(offsets)
+}
+
+/// Where a group stands; in a partition in which it stands nowhere yet, the end.
+pub(crate) async fn current(
+    cluster: &Cluster,
+    partitions: &[TopicPartition],
+    own: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
+) -> Result<Offsets, Thrown> {
+    let without = partitions.iter().filter(|at| !own.contains_key(*at));
+    let mut offsets = server::offsets(cluster, without, OffsetSpec::Latest).await?;
+    offsets.extend(partitions.iter().filter_map(|at| Some((at.clone(), own.get(at)?.0))));
     Ok(offsets)
 }
 

@@ -167,9 +167,10 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
 pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<(), Thrown> {
     let lower = kind.to_lowercase();
     match state {
-        None if kind == "Share" => {
-            Err(Thrown::illegal_argument(format!("Group '{name}' is not a {lower} group.")))
-        }
+        None if kind == "Share" => Err(Thrown::new(
+            exception::class(ErrorCode::GroupIdNotFound),
+            format!("Group '{name}' is not a {lower} group."),
+        )),
         None => {
             Err(Thrown::illegal_argument(format!("Group '{name}' does not exist or is not a {lower} group.")))
         }

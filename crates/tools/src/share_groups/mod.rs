@@ -2,6 +2,7 @@
 
 pub(crate) mod layout;
 mod options;
+mod reset;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +14,7 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use ottla_client::{Cluster, CoordinatorKind, Node, OffsetSpec, TopicPartition, exception};
+use ottla_client::{Cluster, CoordinatorKind, Node, TopicPartition};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -28,7 +29,7 @@ use ottla_protocol::messages::{
 
 use crate::args::jopt::Found;
 use crate::consumer_groups::command::{self, Command};
-use crate::consumer_groups::{Failure, error_line, executed, plan, reset, rethrown, server};
+use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
 use crate::runtime::{self, Out, Stop, Thrown};
 use layout::Offset;
 
@@ -64,7 +65,7 @@ async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Fail
     } else if found.has("delete") {
         delete(cluster, found, out).await
     } else if found.has("reset-offsets") {
-        reset_offsets(cluster, found, out).await
+        reset::reset(cluster, found, out).await
     } else {
         delete_offsets(cluster, found, out).await
     }
@@ -146,7 +147,7 @@ async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
             may_show(name, state, 1, out)?;
             write!(out, "{}", layout::state(group, coordinator, verbose))?;
         } else {
-            let offsets = offsets(cluster, name).await.map_err(rethrown)?;
+            let offsets = offsets(cluster, name).await?;
             match offsets.is_empty() {
                 true => writeln!(out, "\nShare group '{name}' has no offset information.")?,
                 false => write!(out, "{}", layout::offsets(name, &offsets, verbose))?,
@@ -198,7 +199,7 @@ async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartitio
 }
 
 async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let there = command::listed(cluster, OF, &[]).await.map_err(rethrown)?;
+    let there = command::listed(cluster, OF, &[]).await?;
     let wanted: Vec<String> = match found.has("all-groups") {
         true => there.iter().map(|group| group.group_id.clone()).collect(),
         false => found.values("group").into_iter().map(str::to_owned).collect(),
@@ -213,41 +214,6 @@ async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), F
         results.insert(name, result);
     }
     layout::deletions("share", results, out)
-}
-
-async fn reset_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let name = found.value("group").unwrap_or_default();
-    match described(cluster, name).await {
-        Ok(group) if !matches!(group.described.group_state.as_str(), "Empty" | "Dead") => {
-            return Err(Stop::error(format!("Share group '{name}' is not empty.")).into());
-        }
-        Ok(_) => {}
-        Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => {}
-        Err(thrown) if thrown.class == exception::class(ErrorCode::UnsupportedVersion) => {
-            return Err(executed(thrown).into());
-        }
-        Err(thrown) => return Err(Stop::error(thrown.message).and_err(thrown.causes).into()),
-    }
-    let partitions = if found.has("topic") {
-        reset::named(cluster, &found.values("topic")).await?
-    } else {
-        offsets(cluster, name).await?.into_keys().collect()
-    };
-    reset::check(cluster, &partitions).await?;
-    let targets = if found.has("to-earliest") {
-        server::offsets(cluster, &partitions, OffsetSpec::Earliest).await?
-    } else if found.has("to-latest") {
-        server::offsets(cluster, &partitions, OffsetSpec::Latest).await?
-    } else {
-        let timestamp = plan::date_time(found.value("to-datetime").unwrap_or_default())?;
-        reset::at_time(cluster, &partitions, timestamp, out).await?
-    };
-    if found.has("execute") {
-        alter(cluster, name, &targets).await?;
-    }
-    let targets = plan::java_order(targets.into_iter().collect());
-    write!(out, "{}", crate::consumer_groups::layout::resets(&[(name.to_owned(), targets)]))?;
-    Ok(())
 }
 
 /// Has a group that has no members begin at these offsets.
@@ -272,11 +238,24 @@ pub(crate) async fn alter(
     }
     let request = AlterShareGroupOffsetsRequest { group_id: name.to_owned(), topics };
     let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
-    for part in answer.responses.iter().flat_map(|topic| &topic.partitions) {
-        Thrown::of_item(part.error_code, part.error_message.as_deref())?;
+    let mut failed: Vec<(TopicPartition, Thrown)> = Vec::new();
+    if let Err(thrown) = Thrown::of_item(answer.error_code, answer.error_message.as_deref()) {
+        failed.extend(targets.keys().map(|at| (at.clone(), thrown.clone())));
+    } else {
+        for topic in &answer.responses {
+            for part in &topic.partitions {
+                let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
+                let wrong = Thrown::of_item(part.error_code, part.error_message.as_deref()).err();
+                failed.extend(wrong.map(|thrown| (at, thrown)));
+            }
+        }
     }
-    Ok(())
+    let failed = java_order(failed);
+    let Some((_, first)) = failed.first() else { return Ok(()) };
+    let partitions = runtime::java_list(failed.iter().map(|(at, _)| at));
+    let message =
+        format!("{} Failed altering group offsets for the following partitions: {partitions}", first.message);
+    Err(Thrown { message, ..first.clone() })
 }
 
 async fn delete_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {

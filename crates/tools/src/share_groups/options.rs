@@ -1,4 +1,4 @@
-//! The options of `kafka-share-groups`, and which of them go together.
+//! The options of `kafka-share-groups` as Apache Kafka 4.4 has them, and which of them go together.
 
 use crate::args;
 use crate::args::jopt::{Found, Parser};
@@ -6,43 +6,47 @@ use crate::consumer_groups::command;
 use crate::runtime::{Out, Stop};
 use crate::shared;
 
-const ABOUT: &str = "This tool helps to list, describe, reset and delete share groups.";
+const ABOUT: &str = "This tool helps to list, describe, delete and manage the offsets of share groups.";
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
-const SCENARIOS: [&str; 3] = ["to-datetime", "to-earliest", "to-latest"];
+const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
+const SCENARIOS: [&str; 6] =
+    ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
 
 options! {
     OPTIONS
 
-    Text "--group" <"share group">, "The share group we wish to act on.";
+    Text "--group" <"group id">, "The share group id.";
     Text "--topic" <"topic">,
-        "The topic whose offset information should be deleted or included in the reset offset process. When \
-        resetting offsets, partitions can be specified using this format: 'topic1:0,1,2', where 0,1,2 are \
-        the partitions to be included.";
-    Flag "--all-topics", "Consider all topics assigned to a share group in the 'reset-offsets' process.";
+        "The topic whose offset information should be deleted or reset. When resetting offsets, partitions \
+        can be specified using this format: `topic:0,1,2`, where 0,1,2 are the partitions to be included.";
+    Flag "--all-topics", "Apply to all topics. Supported operation: reset-offsets.";
     Flag "--list", "List all share groups.";
     Flag "--describe", "Describe share group, members and offset information.";
     Flag "--all-groups", "Apply to all share groups.";
     Flag "--delete", "Delete share group.";
     Flag "--reset-offsets",
-        "Reset offsets of share group. Supports one share group at the time, and instances must be \
+        "Reset offsets of share group. Supports one share group at a time, and instances must be \
         inactive.\nHas 2 execution options: --dry-run to plan which offsets to reset, and --execute to reset \
-        the offsets. \nYou must choose one of the following reset specifications: --to-datetime, \
-        --to-earliest, --to-latest.\nTo define the scope use --all-topics or --topic.\nFails if neither \
-        '--dry-run' nor '--execute' is specified.";
+        the offsets. \nAdditionally, the --export option can be used to generate the offsets in CSV format \
+        for export to a file.\nYou must choose one of the following reset specifications: --to-datetime, \
+        --to-earliest, --to-latest, --from-file, --to-current, --to-offset.\nTo define the scope, use \
+        --all-topics or --topic. The scope must be specified unless you use --from-file.\nFails if neither \
+        --dry-run nor --execute is specified.";
     Flag "--delete-offsets",
-        "Delete offsets of share group. Supports one share group at the time, and multiple topics.";
+        "Delete offsets of share group. Supports one share group at a time, and multiple topics.";
     Flag "--dry-run",
-        "Only show results without executing changes on share groups. Supported operations: reset-offsets.";
+        "Output offset reset information without executing the operation. Supported operation: \
+        reset-offsets.";
     Flag "--offsets",
         "Describe the group and list all topic partitions in the group along with their offset information. \
-        This is the default sub-action and may be used with the '--describe' option only.";
+        This is the default sub-action and may be used with the --describe option only.";
     Text "--state" [],
-        "When specified with '--describe', includes the state of the group.\nWhen specified with '--list', \
+        "When specified with --describe, it displays the state of the group.\nWhen specified with --list, \
         it displays the state of all groups. It can also be used to list groups with specific states. Valid \
         values are Empty, Stable and Dead.";
     Flag "--verbose",
         "Provide additional information, if any, when describing the group. This option may be used with the \
-        '--describe' option only.";
+        --describe option only.";
 }
 
 pub(crate) fn parser() -> Parser {
@@ -57,17 +61,20 @@ pub(crate) fn parser() -> Parser {
 }
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    command::check_first(p, found, ABOUT, out)?;
+    command::check_first(p, found, ABOUT, &command::VIEWS, out)?;
     let refuse = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
     let has = |name: &str| found.has(name);
     let scoped = has("group") || has("all-groups");
     if has("delete") {
-        refuse(!scoped, "Option [delete] takes the options [group] or [all-groups]")?;
+        refuse(!scoped, "Option [delete] takes the options [group] or [all-groups].")?;
         refuse(
             has("group") && has("all-groups"),
             "Option [delete] takes either [group] or [all-groups], not both.",
         )?;
-        refuse(has("topic"), "Option [delete] does not take the option: [topic]")?;
+        refuse(
+            has("topic") || has("all-topics"),
+            "Option [delete] does not take the options [topic] or [all-topics].",
+        )?;
     }
     refuse(
         has("delete-offsets") && !(has("group") && has("topic")),
@@ -77,18 +84,20 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         command::check_dry_or_real(p, found, false)?;
         refuse(!has("group"), "Option [reset-offsets] takes the option: [group]")?;
         refuse(
-            !has("topic") && !has("all-topics"),
-            "Option [reset-offsets] takes one of these options: [all-topics], [topic]",
+            !SCOPES.iter().any(|scope| has(scope)),
+            "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]",
         )?;
+        command::check_scenarios(p, found, &SCOPES)?;
         refuse(
             !SCENARIOS.iter().any(|scenario| has(scenario)),
-            "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]",
+            "Option [reset-offsets] takes one of these options: [from-file], [to-current], [to-datetime], \
+             [to-earliest], [to-latest], [to-offset]",
         )?;
         command::check_scenarios(p, found, &SCENARIOS)?;
     }
     p.check_invalid(found, "group", &["all-groups"])?;
     p.check_invalid(found, "group", &["list"])?;
-    p.check_invalid(found, "topic", &["list", "describe"])?;
+    p.check_invalid(found, "topic", &["list", "describe", "delete"])?;
     refuse(
         ACTIONS.iter().filter(|action| has(action)).count() != 1,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.",

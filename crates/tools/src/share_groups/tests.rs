@@ -36,7 +36,23 @@ fn misuse_is_told_in_kafkas_words() {
         ),
         (
             "--reset-offsets --group g --topic t --dry-run",
-            "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]",
+            "Option [reset-offsets] takes one of these options: [from-file], [to-current], [to-datetime], [to-earliest], [to-latest], [to-offset]",
+        ),
+        (
+            "--reset-offsets --group g --to-offset 1 --dry-run",
+            "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]",
+        ),
+        (
+            "--reset-offsets --group g --topic t --from-file f --dry-run",
+            "Option \"[topic]\" can't be used with option \"[from-file]\"",
+        ),
+        (
+            "--reset-offsets --group g --all-topics --to-current --to-offset 1 --dry-run",
+            "Option \"[to-offset]\" can't be used with option \"[to-current]\"",
+        ),
+        (
+            "--delete --group g --all-topics",
+            "Option [delete] does not take the options [topic] or [all-topics].",
         ),
         (
             "--reset-offsets --group g --topic t --dry-run --to-latest --to-earliest",
@@ -118,7 +134,7 @@ fn what_could_not_be_deleted_is_told() {
         text,
         "\nError: Deletion of some share groups failed:\n\
          * Group 'b' could not be deleted due to: org.apache.kafka.common.errors.GroupNotEmptyException: Share group 'b' is not EMPTY.\n\
-         * Group 'c' could not be deleted due to: java.lang.IllegalArgumentException: Group 'c' is not a share group.\n\
+         * Group 'c' could not be deleted due to: org.apache.kafka.common.errors.GroupIdNotFoundException: Group 'c' is not a share group.\n\
          \nThese share groups were deleted successfully: 'a'\n"
     );
     let unsupported = Thrown {

@@ -7,6 +7,7 @@ use ottla_client::{Node, TopicPartition, streams};
 use ottla_protocol::messages::streams_group_describe_response::{Assignment, DescribedGroup, TaskIds};
 
 use super::subtopologies;
+use crate::consumer_groups::java_order;
 use crate::consumer_groups::layout::{length, pad};
 use crate::runtime::Thrown;
 
@@ -84,7 +85,7 @@ pub(super) fn offsets(
         "LOG-END-OFFSET",
         "OFFSET-LAG",
     ]);
-    for (at, standing) in standing {
+    for (at, standing) in java_order(standing.iter().map(|(at, it)| (at.clone(), it)).collect()) {
         text += &line([
             group,
             &at.topic,
@@ -102,20 +103,30 @@ pub(super) fn offsets(
 pub(super) fn state(group: &DescribedGroup, coordinator: &Node, verbose: bool) -> String {
     let at = format!("{}:{} ({})", coordinator.host, coordinator.port, coordinator.id);
     let (group_width, at_width) = (length(&group.group_id).max(15), length(&at).max(25));
-    let line = |cells: [&str; 6]| {
-        let [name, at, state, epoch, target, members] = cells;
-        let mut cells = vec![(name, group_width), (at, at_width), (state, 25)];
+    let assignor = group.assignor_name.as_deref().unwrap_or_default();
+    let assignor_width = length(assignor).max(15);
+    let line = |cells: [&str; 7]| {
+        let [name, at, assignor, state, epoch, target, members] = cells;
+        let mut cells = vec![(name, group_width), (at, at_width), (assignor, assignor_width), (state, 25)];
         if verbose {
             cells.extend([(epoch, 15), (target, 25)]);
         }
         cells.push((members, 0));
         row(&cells)
     };
-    let head =
-        line(["GROUP", "COORDINATOR (ID)", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"]);
+    let head = line([
+        "GROUP",
+        "COORDINATOR (ID)",
+        "ASSIGNOR",
+        "STATE",
+        "GROUP-EPOCH",
+        "TARGET-ASSIGNMENT-EPOCH",
+        "#MEMBERS",
+    ]);
     head + &line([
         &group.group_id,
         &at,
+        assignor,
         &group.group_state,
         &group.group_epoch.to_string(),
         &group.assignment_epoch.to_string(),

@@ -6,6 +6,7 @@ mod options;
 mod reset;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 #[cfg(test)]
 pub(crate) use options::parser;
@@ -61,6 +62,8 @@ fn streams_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 async fn act(cluster: &Cluster, p: &Parser, found: &Found, out: &mut Out) -> Result<(), Failure> {
     if found.has("list") {
         command::list(cluster, OF, &STATES, found, out).await
+    } else if found.has("topology") {
+        topology::describe(cluster, found, out).await
     } else if found.has("describe") {
         describe(cluster, found, out).await
     } else if found.has("reset-offsets") {
@@ -74,8 +77,21 @@ async fn act(cluster: &Cluster, p: &Parser, found: &Found, out: &mut Out) -> Res
 
 /// A group, and the node that keeps it.
 async fn described(cluster: &Cluster, name: &str) -> Result<(DescribedGroup, Node), Thrown> {
+    described_with(cluster, name, false).await
+}
+
+/// The same, and on demand what its application has said of its topology.
+async fn described_with(
+    cluster: &Cluster,
+    name: &str,
+    include_topology_description: bool,
+) -> Result<(DescribedGroup, Node), Thrown> {
     let coordinator = server::coordinator(cluster, name).await?;
-    let request = StreamsGroupDescribeRequest { group_ids: vec![name.to_owned()], ..Default::default() };
+    let request = StreamsGroupDescribeRequest {
+        group_ids: vec![name.to_owned()],
+        include_topology_description,
+        ..Default::default()
+    };
     let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let Some(mut described) = answer.groups.into_iter().find(|group| group.group_id == name) else {
         let message = format!("the coordinator did not describe {name}");
@@ -240,7 +256,8 @@ async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(Stri
         topic_names: topics.to_vec(),
         timeout_ms: TIMEOUT_MS,
     };
-    let answer = cluster.controller(&request).await?;
+    let mut answer = cluster.controller(&request).await?;
+    answer.responses.sort_by(|one, other| one.name.cmp(&other.name));
     let failed = answer.responses.into_iter().filter_map(|result| {
         let outcome = Thrown::of_item(result.error_code, result.error_message.as_deref());
         Some((result.name.unwrap_or_default(), outcome.err()?))

@@ -1,4 +1,4 @@
-//! The options of `kafka-streams-groups`, and which of them go together.
+//! The options of `kafka-streams-groups` as Apache Kafka 4.4 has them, and which of them go together.
 
 use crate::args;
 use crate::args::jopt::{Found, Parser};
@@ -7,57 +7,65 @@ pub(super) use crate::consumer_groups::options::SCENARIOS;
 use crate::runtime::{Out, Stop};
 use crate::shared;
 
-const ABOUT: &str = "This tool helps to list, or describe streams groups.";
+const ABOUT: &str = "This tool helps to list, describe, delete and manage the offsets of streams groups.";
 const ACTIONS: [&str; 5] = ["list", "describe", "reset-offsets", "delete", "delete-offsets"];
+const VIEWS: [&str; 4] = ["members", "offsets", "state", "topology"];
 
 options! {
     OPTIONS
 
-    Text "--group" <"streams group">, "The streams group we wish to act on.";
+    Text "--group" <"group id">, "The streams group id.";
     Text "--input-topic" <"topic">,
-        "The input topic whose committed offset should be deleted or reset. In `reset-offsets` case, \
-        partitions can be specified using this format: `topic1:0,1,2`, where 0,1,2 are the partition to be \
-        included in the process. Multiple input topics can be specified. Supported operations: \
-        delete-offsets, reset-offsets.";
+        "The input topic whose committed offset should be deleted or reset. In --reset-offsets case, \
+        partitions can be specified using this format: `topic:0,1,2`, where 0,1,2 are the partitions to be \
+        included. Multiple input topics can be specified. Supported operations: delete-offsets, \
+        reset-offsets.";
     Flag "--all-input-topics",
-        "Consider all source topics used in the topology of the group. Supported operations: delete-offsets, \
+        "Consider all input topics used in the topology of the group. Supported operations: delete-offsets, \
         reset-offsets.";
     Flag "--list", "List all streams groups.";
     Flag "--describe", "Describe streams group and list offset lag related to given group.";
     Flag "--all-groups", "Apply to all streams groups.";
     Flag "--delete",
-        "Pass in groups to delete topic partition offsets and ownership information over the entire streams \
-        group. For instance --group g1 --group g2";
+        "Delete topic partition offsets and ownership information for one or more streams groups.";
     Flag "--delete-offsets",
-        "Delete offsets of streams group. Supports one streams group at the time, and multiple topics.";
+        "Delete offsets of streams group. Supports one streams group at a time, and multiple topics.";
     Text "--state" [],
-        "When specified with '--list', it displays the state of all groups. It can also be used to list \
+        "When specified with --list, it displays the state of all groups. It can also be used to list \
         groups with specific states. Valid values are Empty, NotReady, Stable, Assigning, Reconciling, and \
         Dead.";
     Flag "--offsets",
         "Describe the group and list all topic partitions in the group along with their offset \
-        information.This is the default sub-action and may be used with the '--describe' option only.";
+        information.This is the default sub-action and may be used with the --describe option only.";
+    Flag "--topology",
+        "Describe the topology of the streams group, as recorded by the broker's topology description \
+        plugin. This option may be used with the '--describe' option only.";
     Flag "--reset-offsets",
         "Reset offsets of streams group. The instances should be inactive.\nHas 2 execution options: \
         --dry-run to plan which offsets to reset, and --execute to update the offsets.\nIf you use \
-        --execute, all internal topics linked to the group will also be deleted.\nYou must choose one of the \
-        following reset specifications: --to-datetime, --by-duration, --to-earliest, --to-latest, \
-        --shift-by, --from-file, --to-current, --to-offset.\nTo define the scope use --all-input-topics or \
-        --input-topic. One scope must be specified unless you use '--from-file'.\nFails if neither \
-        '--dry-run' nor '--execute' is specified.";
+        --execute, all internal topics linked to the group will also be deleted.\nAdditionally, the --export \
+        option can be used to generate the offsets in CSV format for export to a file.\nYou must choose one \
+        of the following reset specifications: --to-datetime, --by-duration, --to-earliest, --to-latest, \
+        --shift-by, --from-file, --to-current, --to-offset.\nTo define the scope, use --all-input-topics or \
+        --input-topic. The scope must be specified unless you use --from-file.\nFails if neither \
+        --dry-run nor --execute is specified.";
+    Text "--by-duration" <"duration">,
+        "Reset offsets by duration from current timestamp. Format: 'PnDTnHnMnS'";
+    Long "--shift-by" <"number-of-offsets">,
+        "Reset offsets shifting current offset by 'n', where 'n' can be positive or negative.";
     Text "--delete-internal-topic" <>,
-        "Delete specified internal topic of the streams group. Supported operations: reset-offsets.This \
+        "Delete specified internal topic of the streams group. Supported operation: reset-offsets.This \
         option is applicable only when --execute is used.";
     Flag "--delete-all-internal-topics",
         "Delete all internal topics linked to the streams group. Supported operations: reset-offsets, \
         delete.With reset-offsets, this option is applicable only when --execute is used.";
     Flag "--verbose",
-        "Use with --describe --state  to show group epoch and target assignment epoch.\nUse with --describe \
+        "Use with --describe --state to show group epoch and target assignment epoch.\nUse with --describe \
         --members to show for each member the member epoch, target assignment epoch, current assignment, \
         target assignment, and whether member is still using the classic rebalance protocol.\nUse with \
-        --describe --offsets  and --describe  to show leader epochs for each partition.";
+        --describe --offsets and --describe to show leader epochs for each partition.";
     Flag "--dry-run",
-        "Only show results without executing changes on streams group. Supported operations: reset-offsets.";
+        "Only show results without executing changes on streams group. Supported operation: reset-offsets.";
 }
 
 pub(crate) fn parser() -> Parser {
@@ -67,13 +75,12 @@ pub(crate) fn parser() -> Parser {
         shared::GROUPS,
         shared::TO_AN_END,
         shared::RESET,
-        shared::RESET_ANYWHERE,
         OPTIONS,
     ])
 }
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
-    command::check_first(p, found, ABOUT, out)?;
+    command::check_first(p, found, ABOUT, &VIEWS, out)?;
     let refuse = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
     let has = |name: &str| found.has(name);
     let scoped = has("group") || has("all-groups");
@@ -122,7 +129,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
         (has("dry-run") || has("execute")) && !has("reset-offsets"),
         "Only Option [reset-offsets] accepts [execute] or [dry-run]",
     )?;
-    p.check_invalid(found, "list", &["members", "offsets"])?;
+    p.check_invalid(found, "list", &["members", "offsets", "topology"])?;
     p.check_invalid(found, "group", &["all-groups"])?;
     p.check_invalid(found, "group", &["list"])?;
     p.check_invalid(found, "input-topic", &["list", "describe", "delete"])?;

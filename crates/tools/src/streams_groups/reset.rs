@@ -80,7 +80,9 @@ async fn partitions(
         return Ok(Vec::new());
     }
     if !found.has("from-file") {
-        return Err(p.usage("One of the reset scopes should be defined: --all-topics, --topic.").into());
+        return Err(p
+            .usage("One of the reset scopes should be defined: --all-input-topics, --input-topic.")
+            .into());
     }
     Ok(Vec::new())
 }
@@ -106,7 +108,7 @@ async fn targets(
         match plan.remove(name) {
             Some(wanted) => wanted,
             None => {
-                writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found")))?;
+                writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found.")))?;
                 Offsets::new()
             }
         }
@@ -120,12 +122,7 @@ async fn targets(
         let then = groups::reset::now_ms().saturating_sub(plan::duration_ms(text)?);
         return groups::reset::at_time(cluster, partitions, then, out).await;
     } else if found.has("to-current") {
-        let own = own().await?;
-        let without = partitions.iter().filter(|at| !own.contains_key(*at));
-        let mut offsets = server::offsets(cluster, without, OffsetSpec::Latest).await?;
-        let with = partitions.iter().filter_map(|at| Some((at.clone(), own.get(at)?.0)));
-        offsets.extend(with);
-        return Ok(offsets);
+        return Ok(groups::reset::current(cluster, partitions, &own().await?).await?);
     } else {
         let scenarios: Vec<String> = options::SCENARIOS.iter().map(|name| format!("[{name}]")).collect();
         let message = format!(

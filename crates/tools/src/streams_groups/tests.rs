@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use ottla_client::{Node, TopicPartition};
 use ottla_protocol::ApiKey;
 use ottla_protocol::messages::streams_group_describe_response::{
-    Assignment, DescribedGroup, Member, Subtopology, TaskIds, TopicInfo, Topology,
+    Assignment, DescribedGroup, Member, Subtopology, TaskIds, TopicInfo, Topology, TopologyDescription,
+    TopologyDescriptionGlobalStore, TopologyDescriptionNode, TopologyDescriptionSubtopology,
 };
 
 use super::layout::{self, PartitionLag};
-use super::streams_groups;
+use super::{streams_groups, topology};
 use crate::consumer_groups::command::refused;
 use crate::runtime::{Reason, Thrown};
 
@@ -42,6 +43,11 @@ fn misuse_is_told_in_kafkas_words() {
         (
             "--delete-internal-topic t --delete --group g",
             "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+        ),
+        ("--list --topology", "Option(s) [topology] are unavailable given other options on the command line"),
+        (
+            "--describe --group g --topology --state",
+            "Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]",
         ),
         ("--list --verbose", "Option(s) [verbose] are unavailable given other options on the command line"),
     ] {
@@ -79,6 +85,7 @@ fn group() -> DescribedGroup {
         assignment_epoch: 4,
         topology: Some(Topology { epoch: 5, subtopologies: Some(vec![part]) }),
         members: vec![member],
+        assignor_name: Some("sticky".into()),
         ..DescribedGroup::default()
     }
 }
@@ -100,8 +107,8 @@ fn groups_are_tables_of_kafkas_widths() {
     let node = Node { id: 1, host: "localhost".into(), port: 9092, rack: None, fenced: false };
     assert_eq!(
         layout::state(&group(), &node, false),
-        "GROUP           COORDINATOR (ID)          STATE                     #MEMBERS\n\
-         g               localhost:9092 (1)        Stable                    1\n"
+        "GROUP           COORDINATOR (ID)          ASSIGNOR        STATE                     #MEMBERS\n\
+         g               localhost:9092 (1)        sticky          Stable                    1\n"
     );
     assert_eq!(
         layout::members(&group(), false),
@@ -122,6 +129,59 @@ fn groups_are_tables_of_kafkas_widths() {
         layout::offsets("g", &standing, true)
             .ends_with("0          -               1               7               3              \n")
     );
+}
+
+#[test]
+fn a_topology_is_shown_as_kafka_streams_prints_it() {
+    let names = |names: &[&str]| -> Vec<String> { names.iter().map(|name| (*name).to_owned()).collect() };
+    let node = |node_type, name: &str, own: &[&str], after: &[&str]| TopologyDescriptionNode {
+        name: name.into(),
+        node_type,
+        source_topics: names(own),
+        sink_topic: names(own).pop(),
+        stores: names(own),
+        successors: names(after),
+    };
+    let nodes = vec![
+        node(1, "read", &["b", "a"], &["write", "count"]),
+        node(2, "count", &["store"], &["write"]),
+        node(3, "write", &[], &[]),
+    ];
+    let global = TopologyDescriptionGlobalStore {
+        source: node(1, "rates", &["r"], &["keep"]),
+        processor: node(2, "keep", &[], &[]),
+    };
+    let topology_description = Some(TopologyDescription {
+        subtopologies: vec![TopologyDescriptionSubtopology { subtopology_id: "0".into(), nodes }],
+        global_stores: vec![global],
+    });
+    let described = DescribedGroup { topology_description, topology_description_status: 3, ..group() };
+    let lines = [
+        "Topologies:",
+        "   Sub-topology: 0",
+        "    Source: read (topics: [a, b])",
+        "      --> count, write",
+        "    Processor: count (stores: [store])",
+        "      --> write",
+        "      <-- read",
+        "    Sink: write (topic: null)",
+        "      <-- count, read",
+        "",
+        "   Sub-topology: 1 for global store (will not generate tasks)",
+        "    Source: rates (topics: [r])",
+        "      --> keep",
+        "    Processor: keep (stores: [])",
+        "      --> none",
+        "      <-- rates",
+        "",
+    ];
+    assert_eq!(topology::shown(&described), Ok(lines.join("\n") + "\n"));
+    for (status, why) in
+        [(0, "NOT_REQUESTED"), (1, "is stored for streams group 'g'"), (2, "failed to fetch")]
+    {
+        let without = DescribedGroup { topology_description_status: status, ..group() };
+        assert!(topology::shown(&without).is_err_and(|said| said.contains(why)), "{status}");
+    }
 }
 
 #[test]

@@ -94,6 +94,12 @@ fn listing_failed(code: i16, sent: &str) -> Thrown {
 pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Described), Thrown> {
     let mut found = cluster.find_coordinators(CoordinatorKind::Transaction, &[id]).await?;
     let node = match found.remove(id) {
+        Some(Err(error)) if error.code() == Some(ErrorCode::TransactionalIdAuthorizationFailed) => {
+            let message = format!(
+                "FindCoordinator request for transactionalId `CoordinatorKey(idValue='{id}', type=TRANSACTION)` failed due to authorization failure"
+            );
+            return Err(thrown(ErrorCode::TransactionalIdAuthorizationFailed.into(), message));
+        }
         Some(node) => node?,
         None => return Err(thrown(ErrorCode::CoordinatorNotAvailable.into(), "no coordinator".into())),
     };

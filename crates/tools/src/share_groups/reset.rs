@@ -1,0 +1,76 @@
+//! Where a share group starts, reset: shown (`--dry-run`), written down (`--export`) or done (`--execute`).
+
+use std::io::Write;
+
+use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
+use ottla_protocol::ErrorCode;
+
+use super::{alter, described, offsets, starts};
+use crate::args::jopt::Found;
+use crate::consumer_groups::plan::{self, Offsets};
+use crate::consumer_groups::reset::{at_time, check, current, file, named, within};
+use crate::consumer_groups::{Failure, error_line, executed, layout, server};
+use crate::runtime::{Out, Stop};
+
+pub(super) async fn reset(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
+    let name = found.value("group").unwrap_or_default();
+    inactive(cluster, name).await?;
+    let partitions = if found.has("topic") {
+        named(cluster, &found.values("topic")).await?
+    } else {
+        offsets(cluster, name).await?.into_keys().collect()
+    };
+    check(cluster, &partitions).await?;
+    let Some(targets) = targets(cluster, found, name, &partitions, out).await? else {
+        writeln!(out, "{}\n", error_line(&format!("No reset plan for group {name} found.")))?;
+        return Err(Stop::quiet(1).into());
+    };
+    if found.has("execute") {
+        alter(cluster, name, &targets).await?;
+    }
+    let mut done = vec![(name.to_owned(), plan::java_order(targets.into_iter().collect()))];
+    done.retain(|(_, targets)| !targets.is_empty());
+    match found.has("export") {
+        true => writeln!(out, "{}", plan::to_csv(&done, false))?,
+        false => write!(out, "{}", layout::resets(&done))?,
+    }
+    Ok(())
+}
+
+/// That a group has no members; one that is not there yet has none.
+async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
+    match described(cluster, name).await {
+        Ok(group) if matches!(group.described.group_state.as_str(), "Empty" | "Dead") => Ok(()),
+        Ok(_) => Err(Stop::error(format!("Share group '{name}' is not empty.")).into()),
+        Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(thrown) if thrown.class == exception::class(ErrorCode::UnsupportedVersion) => {
+            Err(executed(thrown).into())
+        }
+        Err(thrown) => Err(Stop::error(thrown.message).and_err(thrown.causes).into()),
+    }
+}
+
+/// Where the partitions are to start; nothing where a file has no line for the group.
+async fn targets(
+    cluster: &Cluster,
+    found: &Found,
+    name: &str,
+    partitions: &[TopicPartition],
+    out: &mut Out,
+) -> Result<Option<Offsets>, Failure> {
+    let targets = if let Some(offset) = found.long("to-offset") {
+        let wanted: Offsets = partitions.iter().map(|at| (at.clone(), offset)).collect();
+        within(cluster, &wanted).await?
+    } else if let Some(path) = found.value("from-file") {
+        let Some(wanted) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
+        within(cluster, &wanted).await?
+    } else if let Some(text) = found.value("to-datetime") {
+        at_time(cluster, partitions, plan::date_time(text)?, out).await?
+    } else if found.has("to-current") {
+        current(cluster, partitions, &starts(cluster, name).await?).await?
+    } else {
+        let end = if found.has("to-earliest") { OffsetSpec::Earliest } else { OffsetSpec::Latest };
+        server::offsets(cluster, partitions, end).await?
+    };
+    Ok(Some(targets))
+}
