@@ -75,13 +75,18 @@ impl Java {
         Java { jars, classes: self.classes.clone(), class: self.class }
     }
 
+    /// Its classes and its jars.
+    pub fn class_path(&self) -> String {
+        format!("{}:{}", self.classes.display(), self.jars.class_path())
+    }
+
     pub fn command(&self, way: impl Into<Way>, words: &[&str]) -> Command {
         let way = way.into();
         let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
         let mut java = Command::new(self.jars.java());
         java.args(["-Xmx96M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dpeer.log.level=WARN"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", logging.display())).arg("-cp");
-        java.arg(format!("{}:{}", self.classes.display(), self.jars.class_path()));
+        java.arg(self.class_path());
         java.arg(self.class).arg(way.bootstrap).args(words);
         way.java.map(|file| java.env("CLIENT_CONFIG", file));
         java

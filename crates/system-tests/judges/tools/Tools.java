@@ -12,6 +12,8 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.charset.StandardCharsets;
@@ -21,8 +23,8 @@ import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiConsumer;
 
-import org.apache.kafka.common.utils.Exit;
 import org.slf4j.LoggerFactory;
 
 /**
@@ -167,6 +169,21 @@ public class Tools {
         }
     }
 
+    /** Gives Kafka's Exit, which is in another package from 4.4 on, one of its procedures of two arguments. */
+    static void setOfExit(String setter, BiConsumer<Object, Object> procedure) throws Exception {
+        Class<?> exit;
+        try {
+            exit = Class.forName("org.apache.kafka.common.utils.Exit");
+        } catch (ClassNotFoundException e) {
+            exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+        }
+        Method set = List.of(exit.getMethods()).stream().filter(it -> it.getName().equals(setter)).findAny().orElseThrow();
+        set.invoke(null, Proxy.newProxyInstance(exit.getClassLoader(), set.getParameterTypes(), (self, method, args) -> {
+            procedure.accept(args[0], args[1]);
+            return null;
+        }));
+    }
+
     static byte[] bytes(DataInputStream in) throws IOException {
         return in.readNBytes(in.readInt());
     }
@@ -193,10 +210,10 @@ public class Tools {
                 return process == null ? -1 : process.in.read(into, from, count);
             }
         });
-        Exit.Procedure stop = (status, message) -> {
+        BiConsumer<Object, Object> stop = (status, message) -> {
             Process process = CURRENT.get();
             if (process != null) {
-                process.end(status);
+                process.end((Integer) status);
             }
             // Nothing after an exit happens.
             while (true) {
@@ -212,7 +229,7 @@ public class Tools {
             @Override
             public void checkExit(int status) {
                 if (CURRENT.get() != null) {
-                    stop.execute(status, null);
+                    stop.accept(status, null);
                 }
             }
 
@@ -226,13 +243,13 @@ public class Tools {
                 // Everything else is allowed.
             }
         });
-        Exit.setExitProcedure(stop);
-        Exit.setHaltProcedure(stop);
-        Exit.setShutdownHookAdder((name, hook) -> {
+        setOfExit("setExitProcedure", stop);
+        setOfExit("setHaltProcedure", stop);
+        setOfExit("setShutdownHookAdder", (name, hook) -> {
             Process process = CURRENT.get();
             if (process != null) {
                 synchronized (process.hooks) {
-                    process.hooks.add(hook);
+                    process.hooks.add((Runnable) hook);
                 }
             }
         });

@@ -27,7 +27,7 @@ pub struct Jvm {
 
 impl Jvm {
     /// Compiles the driver and starts it; what the tools log goes to `log`.
-    pub fn start(jars: &Jars, log: &Path) -> Result<Jvm> {
+    pub fn start(jars: &Jars, class_path: &str, log: &Path) -> Result<Jvm> {
         let source = process::root().join("crates/system-tests/judges/tools/Tools.java");
         let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
         let mut child = Command::new(jars.java())
@@ -35,7 +35,7 @@ impl Jvm {
             // The driver keeps a tool's System.exit from ending everything.
             .arg("-Djava.security.manager=allow")
             .arg(format!("-Dlog4j2.configurationFile={}", logging.display()))
-            .args(["-cp", &jars.class_path()])
+            .args(["-cp", class_path])
             .arg(source)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

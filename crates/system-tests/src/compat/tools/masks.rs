@@ -3,16 +3,19 @@
 //! | Mask | Replaces |
 //! | --- | --- |
 //! | `{dir}`, `{data}`, `{properties}` | the way's directory, its node's log directory and configuration |
-//! | `{port}`, `{cport}` | the ports of the way's node |
+//! | `{port}`, `{cport}`, `{sport}` | the ports of the way's node |
 //! | `{uuid}` | an UUID of 36 letters, or of Kafka's 22 (topics, directories, members) |
 //! | `{ms}` | milliseconds since 1970: thirteen digits of the years 2014 to 2033 |
-//! | `{time}` | a date with a time, with or without milliseconds |
+//! | `{time}` | a date with a time, with or without seconds and milliseconds |
+//! | `{hmac}` | the 64 bytes of a delegation token's secret |
+//! | `{request}` | the connection and the session with which Apache Kafka names a request that it denies |
 //! | `console-consumer-{n}`, `perf-consumer-{n}` | the random number of a group that nobody named |
 //! | `crc: {crc}` | the checksum of a batch, which depends on its time |
 //! | `Epoch: {epoch}` | the end of the metadata log where `kafka-features` tells it |
 //! | `{number}` | where the invocation says `figures`, every number, and `NaN` |
 //! | (shortened) | `Exception in thread "main" joptsimple.X: ` before a misuse of flags; blanks where the invocation says `figures` and where a group has a random number |
 //! | (sorted) | names of options, states and types in an error: Apache's tools have them in the order of an immutable set, which each JVM draws |
+//! | (sorted) | resources of `kafka-acls` and the rules of each: see `rules` |
 //! | (left out) | log4j's lines, `[{time}] LEVEL ...`; a Java stack trace behind its first line |
 
 /// What a way's own world is called in its outputs.
@@ -27,20 +30,32 @@ pub fn lines(text: &str, own: &Own, figures: bool) -> Vec<String> {
     for (from, to) in &own.names {
         text = text.replace(from.as_str(), to);
     }
-    let masked = tokens(&times(&text));
+    let masked = tokens(&times(&hmacs(&text)));
     // A random number's length shows in the widths of columns.
     let drawn = masked.contains("-consumer-{n}");
-    without_logs(&masked)
+    let lines = without_logs(&masked)
         .into_iter()
         .filter(|line| !is_trace(line))
         .map(|line| if figures { numbers(line) } else { line.to_owned() })
         .map(|line| if drawn { line.split_whitespace().collect::<Vec<_>>().join(" ") } else { line })
+        .map(|line| denied(&line).unwrap_or(line))
         .map(|line| sorted(&line).unwrap_or(line))
         .map(|line| match line.strip_prefix("Exception in thread \"main\" joptsimple.") {
             Some(misuse) => misuse.split_once(": ").map_or_else(|| line.clone(), |(_, said)| said.to_owned()),
             None => line,
         })
-        .collect()
+        .collect();
+    super::rules::sorted(lines)
+}
+
+/// 86 letters of base64 and `==`.
+fn hmacs(text: &str) -> String {
+    let mask = |piece: &str| {
+        let letters = piece.strip_suffix("==")?;
+        let before = letters.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || "+/".contains(c));
+        (letters.len() - before.len() == 86).then(|| format!("{before}{{hmac}}"))
+    };
+    text.split_inclusive("==").map(|piece| mask(piece).unwrap_or_else(|| piece.to_owned())).collect()
 }
 
 /// A record of log4j ends with its logger's name in brackets, which may stand some lines further.
@@ -85,6 +100,13 @@ fn is_trace(line: &str) -> bool {
     }) || line.starts_with("Caused by: ")
 }
 
+/// `Request Request(processor=1, connectionId=...) needs ALTER permission.`
+fn denied(line: &str) -> Option<String> {
+    let (before, rest) = line.split_once("Request(processor=")?;
+    let (_, after) = rest.rsplit_once(") needs ")?;
+    Some(format!("{before}{{request}} needs {after}"))
+}
+
 /// The names that an error lists, in the order of the alphabet.
 fn sorted(line: &str) -> Option<String> {
     const BEFORE: [&str; 5] = [
@@ -101,26 +123,30 @@ fn sorted(line: &str) -> Option<String> {
     Some(format!("{said}{}", names.join(", ")))
 }
 
-/// `2025-01-31 12:00:00,123`, with a `T` between, with `.` or `:` before the milliseconds, or without them.
+/// `2025-01-31 12:00:00,123`, with a `T` between, with `.` or `:` before the milliseconds, or without them; and
+/// `2025-01-31T12:00`, as tokens have it.
 fn times(text: &str) -> String {
     const SHAPE: &[u8] = b"dddd-dd-dd_dd:dd:dd";
+    const MINUTE: &[u8] = b"dddd-dd-ddTdd:dd";
     let bytes = text.as_bytes();
     let (mut out, mut at) = (String::with_capacity(text.len()), 0);
     while at < bytes.len() {
-        let found = bytes.len() - at >= SHAPE.len()
-            && SHAPE.iter().zip(&bytes[at..]).all(|(shape, byte)| match shape {
-                b'd' => byte.is_ascii_digit(),
-                b'_' => matches!(byte, b' ' | b'T'),
-                other => other == byte,
-            });
-        if !found {
+        let fits = |shape: &&[u8]| {
+            bytes.len() - at >= shape.len()
+                && shape.iter().zip(&bytes[at..]).all(|(shape, byte)| match shape {
+                    b'd' => byte.is_ascii_digit(),
+                    b'_' => matches!(byte, b' ' | b'T'),
+                    other => other == byte,
+                })
+        };
+        let Some(shape) = [SHAPE, MINUTE].into_iter().find(fits) else {
             let length = text[at..].chars().next().map_or(1, char::len_utf8);
             out.push_str(&text[at..at + length]);
             at += length;
             continue;
-        }
+        };
         out.push_str("{time}");
-        at += SHAPE.len();
+        at += shape.len();
         let digits =
             |from: usize| bytes[from.min(bytes.len())..].iter().take_while(|b| b.is_ascii_digit()).count();
         if matches!(bytes.get(at), Some(b',' | b'.' | b':')) && digits(at + 1) >= 3 {
@@ -242,6 +268,10 @@ mod tests {
             ["console-consumer-{n}-1-x perf-consumer-{n}"]
         );
         assert_eq!(masked("2025-11-21 12:00:00,123 2025-11-21T12:00:00Z"), ["{time} {time}"]);
+        assert_eq!(
+            masked(&format!(":{}== 2025-11-21T12:00 bm9uZQ==", "a+".repeat(43))),
+            [":{hmac} {time} bm9uZQ=="]
+        );
         assert_eq!(masked("Größe 1763728000"), ["Größe 1763728000"]);
     }
 

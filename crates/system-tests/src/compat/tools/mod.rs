@@ -7,7 +7,9 @@ mod expected;
 mod flags;
 mod jvm;
 mod masks;
+mod rules;
 mod script;
+mod stage;
 mod verdict;
 mod way;
 
@@ -20,12 +22,14 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use crate::peers::{self, Jars};
 use crate::process;
+use crate::programs::Java;
 use crate::server::{self, free_ports};
 use crate::tally::Tally;
 use jvm::Jvm;
 use script::{Run, Script, Step};
+use stage::Stage;
 use verdict::{Outcome, Used, Verdict};
-use way::{Apache, WAYS, World};
+use way::{Apache, ROSTER, WAYS, World};
 
 /// The invocations of every tool, in the order in which they are judged.
 const SCRIPTS: &[&str] = &[
@@ -55,9 +59,6 @@ const SCRIPTS: &[&str] = &[
     include_str!("invocations/metadata_shell.txt"),
     include_str!("invocations/consumer_perf.txt"),
     include_str!("invocations/console_consumer.txt"),
-    // Before other tools make share groups on nodes that serve them.
-    include_str!("invocations/share_groups.txt"),
-    include_str!("invocations/streams_groups.txt"),
     include_str!("invocations/console_share_consumer.txt"),
     include_str!("invocations/share_consumer_perf.txt"),
     include_str!("invocations/verifiable_share_consumer.txt"),
@@ -67,6 +68,14 @@ const SCRIPTS: &[&str] = &[
     include_str!("invocations/replica_verification.txt"),
     include_str!("invocations/streams_application_reset.txt"),
     include_str!("invocations/server_start.txt"),
+    // On nodes of their own.
+    include_str!("invocations/consumer_groups_members.txt"),
+    include_str!("invocations/share_groups.txt"),
+    include_str!("invocations/streams_groups.txt"),
+    include_str!("invocations/groups_kinds.txt"),
+    include_str!("invocations/acls_secured.txt"),
+    include_str!("invocations/acls_denied.txt"),
+    include_str!("invocations/delegation_tokens_secured.txt"),
 ];
 
 /// Which tools, and which of their invocations.
@@ -76,42 +85,65 @@ pub struct Choice {
     pub only: Option<String>,
 }
 
+impl Choice {
+    fn has_tool(&self, tool: &str) -> bool {
+        self.tools.is_empty() || self.tools.iter().any(|chosen| bare(chosen) == bare(tool))
+    }
+
+    /// An invocation is chosen by its own tool, or by that of its script.
+    fn has(&self, script: &Script, tool: &str, run: &Run) -> bool {
+        (self.has_tool(tool) || self.has_tool(&script.tool))
+            && self.only.as_ref().is_none_or(|word| run.name.contains(word.as_str()))
+    }
+}
+
+fn bare(tool: &str) -> &str {
+    tool.strip_prefix("kafka-").unwrap_or(tool)
+}
+
 /// Runs the judge.
 pub fn run(choice: &Choice) -> Result<()> {
     let scripts = SCRIPTS.iter().map(|text| script::parse(text)).collect::<Result<Vec<Script>>>()?;
-    let bare = |name: &str| name.strip_prefix("kafka-").unwrap_or(name).to_owned();
     for tool in &choice.tools {
         ensure!(scripts.iter().any(|s| bare(&s.tool) == bare(tool)), "no invocations of '{tool}'");
     }
-    let chosen = |script: &&Script| {
-        choice.tools.is_empty() || choice.tools.iter().any(|t| bare(t) == bare(&script.tool))
-    };
-    let jars = peers::install()?;
+    let chosen: Vec<&Script> = scripts
+        .iter()
+        .filter(|script| script.runs().any(|(tool, run)| choice.has(script, tool, run)))
+        .collect();
+    ensure!(!chosen.is_empty(), "no invocation has that word");
     server::build()?;
     let place = process::target().join("judges/compat-tools");
     if place.exists() {
         fs::remove_dir_all(&place)?;
     }
     fs::create_dir_all(&place)?;
-    let jvm = Jvm::start(&jars, &place.join("jvm.log"))?;
-    let mut judge =
-        Judge { jars: &jars, jvm: &jvm, place: &place, choice, worlds: start()?, used: Used::new() };
     let mut tally = Tally::new("compat tools");
-    let mut judged = Vec::new();
-    for script in scripts.iter().filter(chosen) {
-        tally.check(&script.tool, || judge.tool(script));
-        judged.push(script.tool.as_str());
+    let mut used = Used::new();
+    for stage in Stage::ALL.into_iter().filter(|stage| chosen.iter().any(|script| script.stage == *stage)) {
+        let _release = stage.release();
+        let jars = peers::install()?;
+        let class_path = match stage {
+            Stage::Groups => Java::with(jars.clone(), "groups", ROSTER)?.class_path(),
+            _ => jars.class_path(),
+        };
+        let jvm = Jvm::start(&jars, &class_path, &place.join(format!("jvm-{}.log", stage.name())))?;
+        let worlds = start(stage)?;
+        let mut judge = Judge { jars: &jars, jvm: &jvm, place: &place, choice, worlds, used: &mut used };
+        for script in chosen.iter().filter(|script| script.stage == stage) {
+            tally.check(&script.title(), || judge.tool(script));
+        }
     }
     if choice.only.is_none() {
-        let all = judged.len() == scripts.len();
-        let stale = judge.used.stale(|tool| if tool.contains('*') { all } else { judged.contains(&tool) });
+        let all = chosen.len() == scripts.len();
+        let stale = used.stale(|tool| if tool.contains('*') { all } else { choice.has_tool(tool) });
         tally.note(
             "every expected difference was met",
             if stale.is_empty() { Ok(()) } else { Err(anyhow!("{}", stale.join("\n"))) },
         );
         if all {
             let found = format!(
-                "{}, one for each tool: its four ways agree, or differ as `crates/system-tests/src/compat/tools/expected/` lists with reasons",
+                "{}, one for each script of a tool: its four ways agree, or differ as `crates/system-tests/src/compat/tools/expected/` lists with reasons",
                 tally.summary()
             );
             crate::results::judged("compat tools", &found)?;
@@ -121,13 +153,15 @@ pub fn run(choice: &Choice) -> Result<()> {
 }
 
 /// The four nodes, started at the same time.
-fn start() -> Result<Vec<World>> {
-    let ports: [u16; 8] = free_ports()?;
+fn start(stage: Stage) -> Result<Vec<World>> {
+    let ports: [u16; 12] = free_ports()?;
     thread::scope(|scope| {
         let starting: Vec<_> = WAYS
             .iter()
-            .zip(ports.chunks_exact(2))
-            .map(|(way, ports)| scope.spawn(move || World::start(*way, [ports[0], ports[1]])))
+            .zip(ports.chunks_exact(3))
+            .map(|(way, ports)| {
+                scope.spawn(move || World::start(*way, stage, [ports[0], ports[1], ports[2]]))
+            })
             .collect();
         starting.into_iter().map(|world| world.join().map_err(|_| anyhow!("a start broke off"))?).collect()
     })
@@ -139,7 +173,7 @@ struct Judge<'j> {
     place: &'j Path,
     choice: &'j Choice,
     worlds: Vec<World>,
-    used: Used,
+    used: &'j mut Used,
 }
 
 /// What was counted of one tool.
@@ -154,10 +188,10 @@ struct Count {
 impl Judge<'_> {
     /// Prepares, runs and compares everything of one tool.
     fn tool(&mut self, script: &Script) -> Result<()> {
-        let name = script.again.as_ref().map(|again| format!("-{again}")).unwrap_or_default();
-        let mut transcript = File::create(self.place.join(format!("{}{name}.txt", script.tool)))?;
+        let mut transcript = File::create(self.place.join(format!("{}.txt", script.title())))?;
         let mut count = Count::default();
         let flags = self.helps(script, &mut count, &mut transcript)?;
+        let mut tool = script.tool.as_str();
         for step in &script.steps {
             match step {
                 Step::File { name, text } => {
@@ -165,14 +199,13 @@ impl Judge<'_> {
                         world.write(name, text)?;
                     }
                 }
-                Step::Setup(setup) => thread::scope(|scope| {
-                    let running: Vec<_> =
-                        self.worlds.iter_mut().map(|world| scope.spawn(move || world.setup(setup))).collect();
-                    running
-                        .into_iter()
-                        .try_for_each(|way| way.join().map_err(|_| anyhow!("a step broke off"))?)
-                })?,
-                Step::Apache { tool, words } => self.apache(tool, words)?,
+                Step::Setup(setup) => self.everywhere(|world, _| world.setup(setup))?,
+                Step::Apache { tool, words } => {
+                    self.everywhere(|world, jvm| world.apache(tool, words, jvm))?
+                }
+                Step::Members(words) => self.everywhere(|world, jvm| world.members(words, jvm))?,
+                Step::Settle => self.everywhere(|world, _| world.settle())?,
+                Step::With(other) => tool = other,
                 Step::Copy { from, to } => {
                     for world in &self.worlds {
                         world.copy(from, to)?;
@@ -180,15 +213,15 @@ impl Judge<'_> {
                 }
                 Step::Pause(time) => thread::sleep(*time),
                 Step::Run(run) => {
-                    if self.choice.only.as_ref().is_none_or(|word| run.name.contains(word.as_str())) {
-                        self.invocation(script, run, &mut count, &mut transcript)?;
+                    if self.choice.has(script, tool, run) {
+                        self.invocation(script, tool, run, &mut count, &mut transcript)?;
                     }
                 }
             }
         }
         println!(
             "{}: {} invocations, {} comparisons: {} equal, {} as listed, {} not listed",
-            script.tool,
+            script.title(),
             count.invocations,
             count.equal + count.listed + count.unlisted,
             count.equal,
@@ -200,14 +233,12 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// Apache's tool in every way's world, all at the same time.
-    fn apache(&self, tool: &str, words: &[String]) -> Result<()> {
+    /// A step in every way's world, all at the same time.
+    fn everywhere(&mut self, step: impl Fn(&mut World, &Jvm) -> Result<()> + Sync) -> Result<()> {
+        let (step, jvm) = (&step, self.jvm);
         thread::scope(|scope| {
-            let running: Vec<_> = self
-                .worlds
-                .iter()
-                .map(|world| scope.spawn(move || world.apache(tool, words, self.jvm)))
-                .collect();
+            let running: Vec<_> =
+                self.worlds.iter_mut().map(|world| scope.spawn(move || step(world, jvm))).collect();
             running.into_iter().try_for_each(|way| way.join().map_err(|_| anyhow!("a step broke off"))?)
         })
     }
@@ -217,16 +248,12 @@ impl Judge<'_> {
         if self.choice.only.is_some() || script.again.is_some() {
             return Ok(Vec::new());
         }
-        let runs: Vec<&[String]> = script
-            .steps
-            .iter()
-            .filter_map(|step| if let Step::Run(run) = step { Some(run.words.as_slice()) } else { None })
-            .collect();
+        let runs: Vec<&[String]> = script.runs().map(|(_, run)| run.words.as_slice()).collect();
         let mut unused = Vec::new();
         let mut commands: Vec<Option<String>> = vec![None];
         while let Some(command) = commands.pop() {
             let name = command.as_ref().map_or(script.help.clone(), |command| format!("{command} --help"));
-            let outcome = self.invocation(script, &Run::of(&name)?, count, transcript)?;
+            let outcome = self.invocation(script, &script.tool, &Run::of(&name)?, count, transcript)?;
             let help = if outcome.out.is_empty() { &outcome.err } else { &outcome.out };
             let flags = flags::read(&help.join("\n"));
             ensure!(
@@ -248,17 +275,15 @@ impl Judge<'_> {
     fn invocation(
         &mut self,
         script: &Script,
+        tool: &str,
         run: &Run,
         count: &mut Count,
         transcript: &mut File,
     ) -> Result<Outcome> {
         let apache = &Apache { jvm: self.jvm, jars: self.jars, process: script.process, tries: script.tries };
         let answers: Vec<Result<way::ToolOutput>> = thread::scope(|scope| {
-            let running: Vec<_> = self
-                .worlds
-                .iter()
-                .map(|world| scope.spawn(move || world.run(&script.tool, run, apache)))
-                .collect();
+            let running: Vec<_> =
+                self.worlds.iter().map(|world| scope.spawn(move || world.run(tool, run, apache))).collect();
             running
                 .into_iter()
                 .map(|way| way.join().map_err(|_| anyhow!("a run broke off")).and_then(|answer| answer))
@@ -266,8 +291,7 @@ impl Judge<'_> {
         });
         let mut outcomes = Vec::new();
         for (world, answer) in self.worlds.iter().zip(answers) {
-            let answer =
-                answer.with_context(|| format!("{} {}: {}", script.tool, run.name, world.way.name()))?;
+            let answer = answer.with_context(|| format!("{tool} {}: {}", run.name, world.way.name()))?;
             let own = world.own();
             outcomes.push(Outcome {
                 code: answer.code,
@@ -277,13 +301,12 @@ impl Judge<'_> {
         }
         count.invocations += 1;
         let Some((reference, others)) = outcomes.split_first() else { bail!("no ways") };
-        writeln!(transcript, "$ {} {}", script.tool, run.name)?;
+        writeln!(transcript, "$ {tool} {}", run.name)?;
         for line in reference.lines() {
             writeln!(transcript, "  {line}")?;
         }
         for (world, outcome) in self.worlds[1..].iter().zip(others) {
-            let verdict =
-                verdict::judge(&script.tool, &run.name, world.way, reference, outcome, &mut self.used);
+            let verdict = verdict::judge(tool, &run.name, world.way, reference, outcome, self.used);
             for line in verdict::difference(&reference.lines(), &outcome.lines()) {
                 writeln!(transcript, "  [{}] {line}", world.way.name())?;
             }
@@ -297,7 +320,7 @@ impl Judge<'_> {
                 }
                 Verdict::Unlisted(lines) => {
                     count.unlisted += 1;
-                    println!("{} {}: {}", script.tool, run.name, world.way.name());
+                    println!("{tool} {}: {}", run.name, world.way.name());
                     for line in lines.iter().take(SHOWN) {
                         println!("    {line}");
                     }

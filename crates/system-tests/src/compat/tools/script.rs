@@ -1,6 +1,7 @@
 //! The invocations of a tool, as a text: one directive a line. `tool NAME` comes first, `as a process` says that it cannot
 //! live in the judge's JVM, `tries N SECONDS` that Apache's process may get stuck: after so many seconds it is
-//! killed and started again, N times at most, `again NAME` that another script judges the help and the flags of the same tool, `help WORDS` that its help is asked for with other words than `--help`. Then, in the order in which they happen in every way's cluster:
+//! killed and started again, N times at most, `again NAME` that another script judges the help and the flags of the same tool, `help WORDS` that its help is asked for with other words than `--help`,
+//! `on STAGE` that it needs other nodes than the plain ones (see `stage`). Then, in the order in which they happen in every way's cluster:
 //!
 //! ```text
 //! file NAME                 a file in {dir}; its lines follow as `| text`
@@ -8,6 +9,9 @@
 //!   kill SECONDS            it is killed then instead, with SIGKILL
 //! capture NAME AFTER TOOL WORDS   as setup; the word that follows AFTER in its output becomes {NAME}
 //! apache TOOL WORDS         Apache's tool, the same in every way; what becomes of it is not judged
+//! members GROUP WORDS       members join, settle, commit or leave, as `Roster.java` says; it must succeed
+//! settle                    until the broker knows all that was changed before
+//! with TOOL                 the invocations that follow are another tool's; none of them may change anything
 //! copy FROM TO              a copy of a file, below {dir}
 //! pause MS                  what the nodes do by themselves gets its time
 //! run WORDS                 an invocation that is judged. `< text` lines are its input
@@ -18,12 +22,14 @@
 //! ```
 //!
 //! Words are separated by blanks and quoted as in a shell with `'` or `"`. In all texts `{b}` is the address of the broker,
-//! `{c}` that of the controller, `{port}` the broker's port, `{dead}` an address where nobody listens, `{dir}` the way's
+//! `{c}` that of the controller, `{s}` the one with a login, `{port}` the broker's port, `{dead}` an address where nobody listens, `{dir}` the way's
 //! own directory, `{data}` the node's log directory, `{properties}` its configuration.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+
+use super::stage::Stage;
 
 /// How long an invocation may take.
 const LIMIT: Duration = Duration::from_secs(40);
@@ -40,7 +46,28 @@ pub struct Script {
     pub again: Option<String>,
     /// How often Apache's process is started until it ends, and how long it may take.
     pub tries: Option<(usize, Duration)>,
+    pub stage: Stage,
     pub steps: Vec<Step>,
+}
+
+impl Script {
+    /// What it is called among the scripts: `kafka-acls`, `kafka-acls-secured`.
+    pub fn title(&self) -> String {
+        self.again.as_ref().map_or_else(|| self.tool.clone(), |again| format!("{}-{again}", self.tool))
+    }
+
+    /// Its invocations, each with its tool.
+    pub fn runs(&self) -> impl Iterator<Item = (&str, &Run)> {
+        let mut tool = self.tool.as_str();
+        self.steps.iter().filter_map(move |step| match step {
+            Step::With(other) => {
+                tool = other;
+                None
+            }
+            Step::Run(run) => Some((tool, run)),
+            _ => None,
+        })
+    }
 }
 
 /// One directive.
@@ -48,6 +75,9 @@ pub enum Step {
     File { name: String, text: String },
     Setup(Setup),
     Apache { tool: String, words: Vec<String> },
+    Members(Vec<String>),
+    Settle,
+    With(String),
     Copy { from: String, to: String },
     Pause(Duration),
     Run(Run),
@@ -102,6 +132,7 @@ pub fn parse(text: &str) -> Result<Script> {
         process: false,
         again: None,
         tries: None,
+        stage: Stage::Plain,
         steps: Vec::new(),
     };
     for (number, line) in text.lines().enumerate() {
@@ -110,6 +141,9 @@ pub fn parse(text: &str) -> Result<Script> {
     ensure!(!script.tool.is_empty(), "no tool is named");
     let mut seen: Vec<String> = Vec::new();
     for step in &mut script.steps {
+        if let Step::With(_) = step {
+            seen.clear();
+        }
         let Step::Run(run) = step else { continue };
         let before = seen.iter().filter(|name| **name == run.name).count();
         seen.push(run.name.clone());
@@ -135,6 +169,10 @@ fn directive(script: &mut Script, line: &str) -> Result<()> {
             script.tries = Some((tries.parse()?, Duration::from_secs(seconds.parse()?)));
         }
         "again" => script.again = Some(rest.to_owned()),
+        "on" => script.stage = Stage::parse(rest)?,
+        "members" => script.steps.push(Step::Members(split(rest)?)),
+        "settle" => script.steps.push(Step::Settle),
+        "with" => script.steps.push(Step::With(rest.to_owned())),
         "file" => script.steps.push(Step::File { name: rest.to_owned(), text: String::new() }),
         "|" => match script.steps.last_mut() {
             Some(Step::File { text, .. }) => {

@@ -15,8 +15,10 @@ use anyhow::{Context, Result, ensure};
 use super::jvm::Jvm;
 use super::masks::Own;
 use super::script::{Run, Setup};
+use super::stage::{self, Stage};
 use crate::peers::{self, Jars};
 use crate::process;
+use crate::programs;
 use crate::server::{Server, Site, System, binary};
 
 /// How long a step of the preparation may take.
@@ -24,6 +26,9 @@ const SETUP: Duration = Duration::from_secs(30);
 
 /// How long a node may take to serve: four start at the same time.
 const START: Duration = Duration::from_secs(180);
+
+/// The class of the members of groups.
+pub const ROSTER: &str = "Roster";
 
 /// How an invocation ended.
 pub struct ToolOutput {
@@ -77,12 +82,14 @@ pub struct World {
     dir: PathBuf,
     /// What `{NAME}` stands for.
     names: BTreeMap<String, String>,
+    /// How many marks [`World::settle`] has set.
+    marks: u32,
 }
 
 impl World {
     /// Starts the way's node and prepares its directory.
-    pub fn start(way: Way, ports: [u16; 2]) -> Result<World> {
-        let mut site = Site::fresh(&format!("compat-tools/{}", way.directory()))?
+    pub fn start(way: Way, stage: Stage, ports: [u16; 3]) -> Result<World> {
+        let mut site = Site::fresh(&format!("compat-tools/{}/{}", stage.name(), way.directory()))?
             .with("group.min.session.timeout.ms", "1000")
             // Four nodes on a busy machine: a broker that comes late is not gone.
             .with("broker.session.timeout.ms", "120000")
@@ -91,7 +98,9 @@ impl World {
             .with("share.coordinator.state.topic.num.partitions", "1")
             .with("share.coordinator.state.topic.replication.factor", "1")
             .with("share.coordinator.state.topic.min.isr", "1");
-        [site.port, site.controller_port] = ports;
+        let login;
+        [site.port, site.controller_port, login] = ports;
+        let site = stage.configure(site, way.node, login);
         let dir = site.dir.join("work");
         fs::create_dir_all(&dir)?;
         let server = Server::start_within(way.node, &site, START)?;
@@ -100,13 +109,21 @@ impl World {
             ("c", format!("localhost:{}", site.controller_port)),
             ("port", site.port.to_string()),
             ("cport", site.controller_port.to_string()),
+            ("s", format!("localhost:{login}")),
+            ("sport", login.to_string()),
             ("dead", "localhost:1".to_owned()),
             ("dir", dir.display().to_string()),
             ("data", site.data().display().to_string()),
             ("properties", site.properties().display().to_string()),
         ];
         let names = names.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        Ok(World { way, _server: server, dir, names })
+        let world = World { way, _server: server, dir, names, marks: 0 };
+        if stage == Stage::Secured {
+            for user in stage::USERS {
+                world.write(&format!("{user}.properties"), &stage::login(user))?;
+            }
+        }
+        Ok(world)
     }
 
     /// The texts of this world that no other has.
@@ -118,6 +135,7 @@ impl World {
                 (of("properties"), "{properties}"),
                 (of("data"), "{data}"),
                 (of("cport"), "{cport}"),
+                (of("sport"), "{sport}"),
                 (of("port"), "{port}"),
             ],
         }
@@ -173,7 +191,8 @@ impl World {
             answer.err
         );
         if let Some((name, after)) = &setup.capture {
-            let mut found = answer.out.split_whitespace().skip_while(|word| word != after).skip(1);
+            let after = self.fill(after);
+            let mut found = answer.out.split_whitespace().skip_while(|word| *word != after).skip(1);
             let value = found.next().with_context(|| format!("no '{after}' in\n{}", answer.out))?;
             self.names.insert(name.clone(), value.to_owned());
         }
@@ -184,6 +203,40 @@ impl World {
     /// judged by what follows.
     pub fn apache(&self, tool: &str, words: &[String], jvm: &Jvm) -> Result<()> {
         jvm.run(peers::class(tool)?, &self.fill_all(words), "", SETUP, None).map(drop)
+    }
+
+    /// Has members of a group do something.
+    pub fn members(&self, words: &[String], jvm: &Jvm) -> Result<()> {
+        let all = [vec![self.fill("{b}")], self.fill_all(words)].concat();
+        let answer = jvm.run(ROSTER, &all, "", START, None)?;
+        ensure!(
+            answer.code == Some(0),
+            "{}: members {words:?}: {:?}\n{}",
+            self.way.name(),
+            answer.code,
+            answer.err
+        );
+        Ok(())
+    }
+
+    /// Waits until the broker acts on all that the controller has been told: it sets a quota behind it and waits for that. Twice,
+    /// because Apache Kafka shows a piece of its metadata before its authorizer has heard of the same piece.
+    pub fn settle(&mut self) -> Result<()> {
+        let server = self.fill("{b}");
+        let configs = |words: &[&str]| {
+            let mut command = System::Ottla.program("kafka-configs")?;
+            process::checked(
+                command.args(["--bootstrap-server", &server, "--client", "judge"]).args(words),
+                SETUP,
+            )
+        };
+        for _ in 0..2 {
+            self.marks += 1;
+            let mark = format!("producer_byte_rate={}", 1_000_000 + self.marks);
+            configs(&["--alter", "--add-config", &mark])?;
+            programs::until(&mark, SETUP, || Ok(configs(&["--describe"])?.contains(&mark)))?;
+        }
+        Ok(())
     }
 
     /// One judged invocation.

@@ -1,6 +1,11 @@
-//! Groups, transactions and access: what differs, and why.
+//! Groups and transactions: what differs, and why.
 
 use super::{DRAWN, Expected, SORTED, Side, What, any, server, tool};
+
+const MEMBERS: &str = "Apache Kafka has the members of a group in the order of a hash map of their ids";
+const LAST_LEFT: &str = "when its last member leaves a consumer or share group, its assignment keeps its epoch, as in Apache Kafka 4.3; \
+                         4.4 writes one more record and raises it";
+const VERSION: &str = "all tools of ours tell one version, also those that have the flags of 4.4";
 
 pub const ENTRIES: &[Expected] = &[
     // kafka-consumer-groups
@@ -54,6 +59,24 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&["-out| ", "-out| Error: *NoSuchFileException: {dir}/missing.properties"]),
         "a file that is not there is told as such, on standard error",
     ),
+    any("kafka-consumer-groups", "*--describe --group cm-* --members*", What::DrawnOrder, MEMBERS),
+    server(
+        "kafka-consumer-groups",
+        "*--state --verbose*",
+        What::Lines(&[
+            "-out| cm-left * Empty * 3 * 3 * 0",
+            "+out| cm-left * Empty * 3 * 2 * 0",
+            "-out| cm-new * Empty * 5 * 5 * 0",
+            "+out| cm-new * Empty * 5 * 3 * 0",
+        ]),
+        LAST_LEFT,
+    ),
+    tool(
+        "kafka-consumer-groups",
+        "*--reset-offsets --all-groups * --execute",
+        What::Order,
+        "groups that are active are named in the order of --list; Apache's tool has them in a hash map of another size",
+    ),
     // kafka-groups
     Expected {
         tool: "kafka-groups",
@@ -79,12 +102,60 @@ pub const ENTRIES: &[Expected] = &[
     ),
     // kafka-share-groups
     any("kafka-share-groups", "*", What::DrawnOrder, DRAWN),
+    tool("kafka-share-groups", "--version", What::Lines(&["-out| 4.4.0", "+out| 4.3.1"]), VERSION),
+    server(
+        "kafka-share-groups",
+        "*--group sg-one --state --verbose",
+        What::Lines(&["-out| sg-one * Empty * 4 * 4 * 0", "+out| sg-one * Empty * 4 * 3 * 0"]),
+        LAST_LEFT,
+    ),
+    tool(
+        "kafka-share-groups",
+        "*--to-offset x --dry-run",
+        What::Lines(&[
+            "-out| ",
+            "-out| Error: Executing share group command failed due to Cannot parse argument 'x' of option to-offset",
+            "+err| Cannot parse argument 'x' of option to-offset",
+        ]),
+        "arguments are looked at before anything is done",
+    ),
+    tool(
+        "kafka-share-groups",
+        "*--group sg-live --topic sg-b --to-current --dry-run",
+        What::Lines(&[
+            "-out| Error: * Cannot invoke *startOffset()*",
+            "+out| GROUP * NEW-OFFSET",
+            "+out| sg-live * sg-b * 0 * 0",
+        ]),
+        "a partition that nobody has read yet goes to its end; Apache's tool tells of a NullPointerException",
+    ),
     // kafka-streams-groups
+    tool("kafka-streams-groups", "--version", What::Lines(&["-out| 4.4.0", "+out| 4.3.1"]), VERSION),
+    server("kafka-streams-groups", "*--group sr-live --members --verbose*", What::Order, MEMBERS),
+    server(
+        "kafka-streams-groups",
+        "*--list --state NotReady,stable",
+        What::Lines(&["+out| sr-waiting * NotReady"]),
+        "a group is found by the state that it is listed with; Apache Kafka compares NotReady with not_ready, and finds none",
+    ),
+    server(
+        "kafka-streams-groups",
+        "*--group sr-live --topology",
+        What::Lines(&[
+            "-exit 0",
+            "+exit 1",
+            "-out| Topologies:",
+            "-out|    *",
+            "-out| ",
+            "+out| Error: No topology description is stored for streams group 'sr-live'.",
+        ]),
+        "Apache Kafka keeps descriptions of topologies in a plug-in, as it does here; our node answers as one without it",
+    ),
     tool(
         "kafka-streams-groups",
-        "*.csv --dry-run",
-        What::Lines(&["-err|  at [Source: *"]),
-        "an error is said in one sentence; Apache's tools print the exception with its trace behind it",
+        "*--delete --group sr-gone --delete-all-internal-topics",
+        What::Order,
+        SORTED,
     ),
     // kafka-streams-application-reset
     tool(
@@ -102,52 +173,6 @@ pub const ENTRIES: &[Expected] = &[
             "+err|  *",
         ]),
         "arguments are looked at before anything is done, and the help is shown with what is wrong",
-    ),
-    // kafka-acls
-    tool(
-        "kafka-acls",
-        "*",
-        What::Lines(&["-out| java.*", "-out| joptsimple.*", "-out| ", "+err| Value [*"]),
-        "an error is said in one sentence; Apache's tool prints the exception with its trace behind it",
-    ),
-    tool(
-        "kafka-acls",
-        "*{dir}/missing.properties*",
-        What::Lines(&["-out| Error while executing ACL command: {dir}/missing.properties"]),
-        "a file that is not there is told as such, on standard error",
-    ),
-    tool(
-        "kafka-acls",
-        "*--remove --topic a-one",
-        What::Lines(&[
-            "-exit 1",
-            "+exit 0",
-            "-out| Error while executing ACL command: Cannot invoke \"java.io.Console*",
-        ]),
-        "the question may be answered through a pipe, too; Apache's tool needs a terminal and fails without",
-    ),
-    any(
-        "kafka-acls",
-        "*",
-        What::Drawn(&[
-            "-out| *\t*",
-            "+out| *\t*",
-            "-err| *\t*",
-            "+err| *\t*",
-            "-err| ResourceType * only supports operations [*",
-            "+err| ResourceType * only supports operations [*",
-        ]),
-        "Apache's tool lists operations in the order of a Java set, which it draws anew each time it is started",
-    ),
-    // kafka-delegation-tokens
-    tool(
-        "kafka-delegation-tokens",
-        "*",
-        What::Lines(&[
-            "-err| Cannot invoke \"java.lang.Long.longValue()\" *",
-            "+err| Option max-life-time-period requires an argument",
-        ]),
-        "a missing value is named, where Apache's tool tells of a NullPointerException",
     ),
     // kafka-transactions
     server(

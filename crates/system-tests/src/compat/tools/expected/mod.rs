@@ -1,6 +1,7 @@
 //! Every difference between Apache Kafka's tools and nodes and ours that the judge of the tools meets, with its reason.
 //! An entry (or one of its patterns) that no longer matches anything is an error.
 
+mod access;
 mod cluster;
 mod every;
 mod files;
@@ -61,7 +62,7 @@ const fn any(tool: &'static str, run: &'static str, what: What, why: &'static st
 
 /// All lists.
 pub fn all() -> impl Iterator<Item = &'static Expected> {
-    [every::ENTRIES, cluster::ENTRIES, groups::ENTRIES, records::ENTRIES, files::ENTRIES]
+    [every::ENTRIES, cluster::ENTRIES, groups::ENTRIES, access::ENTRIES, records::ENTRIES, files::ENTRIES]
         .into_iter()
         .flatten()
 }

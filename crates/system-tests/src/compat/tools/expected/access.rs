@@ -1,0 +1,140 @@
+//! Access control and tokens, and other tools in the hands of a user who is denied: what differs, and why.
+
+use super::{Expected, What, any, server, tool};
+
+const REFUSED: &str = "each address that refuses the login is named, with the broker's words";
+const NAMED: &str =
+    "a request that is denied is named by its API; Apache Kafka prints its connection and its session";
+
+pub const ENTRIES: &[Expected] = &[
+    // kafka-acls
+    tool(
+        "kafka-acls",
+        "*",
+        What::Lines(&["-out| java.*", "-out| joptsimple.*", "-out| ", "+err| Value [*"]),
+        "an error is said in one sentence; Apache's tool prints the exception with its trace behind it",
+    ),
+    tool(
+        "kafka-acls",
+        "*{dir}/missing.properties*",
+        What::Lines(&["-out| Error while executing ACL command: {dir}/missing.properties"]),
+        "a file that is not there is told as such, on standard error",
+    ),
+    tool(
+        "kafka-acls",
+        "*--remove --topic a-one",
+        What::Lines(&[
+            "-exit 1",
+            "+exit 0",
+            "-out| Error while executing ACL command: Cannot invoke \"java.io.Console*",
+        ]),
+        "the question may be answered through a pipe, too; Apache's tool needs a terminal and fails without",
+    ),
+    any(
+        "kafka-acls",
+        "*",
+        What::Drawn(&[
+            "-out|    *\t*",
+            "+out|    *\t*",
+            "-err| *\t*",
+            "+err| *\t*",
+            "-err| ResourceType * only supports operations [*",
+            "+err| ResourceType * only supports operations [*",
+        ]),
+        "Apache's tool lists operations in the order of a Java set, which it draws anew each time it is started",
+    ),
+    server(
+        "kafka-acls",
+        "*{s}*",
+        What::Lines(&[
+            "-out| *ClusterAuthorizationException: Request {request} needs DESCRIBE permission.",
+            "+out| *ClusterAuthorizationException: Request DescribeAcls needs DESCRIBE permission.",
+            "-out| *ClusterAuthorizationException: Request {request} needs ALTER permission.",
+            "+out| *ClusterAuthorizationException: Request CreateAcls needs ALTER permission.",
+            "+out| *ClusterAuthorizationException: Request DeleteAcls needs ALTER permission.",
+        ]),
+        NAMED,
+    ),
+    tool(
+        "kafka-acls",
+        "*/wrong.properties *",
+        What::Lines(&[
+            "+err| the bootstrap server did not answer:",
+            "+err|   localhost:{sport}: the login is refused: *",
+        ]),
+        REFUSED,
+    ),
+    // kafka-delegation-tokens
+    tool(
+        "kafka-delegation-tokens",
+        "*",
+        What::Lines(&[
+            "-err| Cannot invoke \"java.lang.Long.longValue()\" *",
+            "+err| Option max-life-time-period requires an argument",
+        ]),
+        "a missing value is named, where Apache's tool tells of a NullPointerException",
+    ),
+    tool(
+        "kafka-delegation-tokens",
+        "*/alice.properties --describe",
+        What::Lines(&[
+            "-out| Total number of tokens : 0",
+            "+out| Total number of tokens : 1",
+            "+out| ",
+            "+out| {uuid} {hmac} User:alice *",
+        ]),
+        "without --owner-principal all tokens are shown that the user may see, as the help says; Apache's tool asks for those of nobody",
+    ),
+    any(
+        "kafka-delegation-tokens",
+        "*--owner-principal User:nobody --owner-principal User:bob",
+        What::DrawnOrder,
+        "Apache Kafka has tokens in the order of a hash map of their random ids",
+    ),
+    tool(
+        "kafka-delegation-tokens",
+        "*/token.properties --describe #2",
+        What::Lines(&[
+            "+err| the bootstrap server did not answer:",
+            "+err|   localhost:{sport}: the login is refused: *",
+        ]),
+        REFUSED,
+    ),
+    // Others, for a user who is denied.
+    tool(
+        "kafka-configs",
+        "*{s}*[password=mine]'",
+        What::Lines(&[
+            "-err| Error while executing config command with args '*[password=mine]'",
+            "+err| Error while executing config command with args '*[password=[hidden]'",
+        ]),
+        "a password is not repeated in an error",
+    ),
+    server(
+        "kafka-configs",
+        "*{s}*",
+        What::Lines(&[
+            "-err| *ClusterAuthorizationException: Request {request} needs ALTER permission.",
+            "+err| *ClusterAuthorizationException: Request AlterUserScramCredentials needs ALTER permission.",
+        ]),
+        NAMED,
+    ),
+    tool(
+        "kafka-consumer-groups",
+        "*{s}*--group d-hidden",
+        What::Lines(&[
+            "-out| *GroupAuthorizationException: FindCoordinator request for groupId `CoordinatorKey(idValue='d-hidden', *",
+            "+out| *GroupAuthorizationException: Not authorized to access group: d-hidden",
+        ]),
+        "a group that the user may not describe is named as Apache's consumer names it, without the admin client's key",
+    ),
+    tool(
+        "kafka-console-consumer",
+        "*{s}*",
+        What::Lines(&[
+            "+err| org.apache.kafka.common.errors.TopicAuthorizationException: Not authorized to access topics: [d-seen]",
+            "+err| org.apache.kafka.common.errors.GroupAuthorizationException: Not authorized to access group: d-seen",
+        ]),
+        "what went wrong is a plain line; Apache's is one of log4j's, left out here",
+    ),
+];
