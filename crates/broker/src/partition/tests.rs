@@ -68,7 +68,7 @@ fn open(path: &Path, id: i32, topic_id: Uuid) -> Replica {
     }
     let node = config(path, id);
     let dir = dirs::open(&node).expect("the directories").all.remove(0);
-    let config = Arc::new(node.topic_defaults.clone().into());
+    let config = Arc::new(TopicRules::from(node.topic_defaults.clone()));
     let opened =
         Partition::open(&dir, 0, &"t".into(), topic_id, 0, config.clone(), 86_400_000, 0, &brokers(id));
     Replica { id, partition: Arc::new(opened.expect("opened")), dir, config }
@@ -97,7 +97,7 @@ pub(crate) fn led(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
 
 /// A partition in a directory that is there, led by this node alone, with a record.
 pub(crate) fn led_in(dir: &Arc<Dir>, topic: &str) -> Arc<Partition> {
-    let config = Arc::new(config(dir.path(), 1).topic_defaults.into());
+    let config = Arc::new(TopicRules::from(config(dir.path(), 1).topic_defaults));
     let opened = Partition::open(dir, 0, &topic.into(), TOPIC, 0, config.clone(), 86_400_000, 0, &brokers(1));
     let partition = Arc::new(opened.expect("opened"));
     lead_alone(&partition, &config);

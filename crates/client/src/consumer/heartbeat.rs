@@ -115,10 +115,9 @@ impl Member {
                     self.cluster.pause(failures)
                 }
                 (code, answer) => {
-                    return Err(ConsumerError::Group {
-                        code,
-                        message: answer.and_then(|it| it.error_message),
-                    });
+                    let message = exception::group_denied(code.code(), &self.settings.id)
+                        .or_else(|| answer?.error_message);
+                    return Err(ConsumerError::Group { code, message });
                 }
             };
             tokio::select! {
