@@ -120,6 +120,24 @@ pub const ENTRIES: &[Expected] = &[
     // kafka-cluster
     tool(
         "kafka-cluster",
+        "*",
+        What::Lines(&[
+            "-*| *{cluster-id,unregister,list-endpoints}*",
+            "+*| *{cluster-id,unregister,unregister-controller,list-endpoints,api-versions}",
+            "+*| usage: kafka-cluster [-h]",
+            "+*|                      ...",
+            "+out|     unregister-controller",
+            "+out|  * Unregister a controller.",
+            "+out|     api-versions * Get information *",
+            "+out|  * brokers or controllers.",
+            "-err| id', 'unregister', 'list-endpoints')",
+            "+err| id', * 'unregister-controller', * 'api-",
+            "+err| versions')",
+        ]),
+        "the commands of Apache Kafka 4.4 are known, too",
+    ),
+    tool(
+        "kafka-cluster",
         "*--config *--command-config *",
         What::Lines(&["-err| net.sourceforge.argparse4j.*"]),
         "an error is said in one sentence; Apache's tools print the exception with its trace behind it",
