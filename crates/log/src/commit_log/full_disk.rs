@@ -25,8 +25,7 @@ impl Shared {
             return Some(intake.copy());
         }
         let queue = self.queue.lock();
-        let mut batches =
-            writer.refused().map(<[u8]>::to_vec).into_iter().chain(queue.iter().map(Full::copy));
+        let mut batches = writer.refused().iter().cloned().chain(queue.iter().map(Full::copy));
         batches.find(|bytes| Batch::parse(bytes).is_ok_and(|batch| batch.next_offset() > offset))
     }
 

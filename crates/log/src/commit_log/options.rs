@@ -57,7 +57,7 @@ impl CommitLogOptions {
         self
     }
 
-    /// Records are collected up to so many bytes, and then written while the next ones come in: a megabyte of them may
+    /// Records are collected up to so many bytes, and then written while the next ones come in: two megabytes of them may
     /// wait for a slow disk. With 0, each append writes, and what was appended outlives the process even if nobody has
     /// flushed it.
     #[must_use]

@@ -58,8 +58,15 @@ impl Queue {
         self.full.push_back(batch);
     }
 
-    pub(super) fn pop(&mut self) -> Option<Full> {
-        self.full.pop_front()
+    /// The oldest batch, and those behind it with which it has no more than so many bytes.
+    pub(super) fn pop(&mut self, bytes: usize) -> Vec<Full> {
+        let sums = self.full.iter().scan(0, |sum, batch| {
+            let Full::Sealed(batch) = batch else { return None };
+            *sum += batch.len();
+            Some(*sum)
+        });
+        let count = sums.take_while(|sum| *sum <= bytes).count().max(1).min(self.full.len());
+        self.full.drain(..count).collect()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Full> {
@@ -72,9 +79,12 @@ impl Queue {
     }
 
     /// Gives back what a batch was built in.
-    pub(super) fn recycle(&mut self, buffer: Vec<u8>) {
+    pub(super) fn recycle(&mut self, mut buffer: Vec<u8>) {
         let is_of_use = buffer.capacity() > 0 && buffer.capacity() <= 2 * self.buffer_bytes;
-        if is_of_use && self.spare.len() <= self.most_full {
+        if is_of_use && self.spare.len() <= 2 * self.most_full {
+            // Another core has it in its cache. An empty one is zeroed a page ahead of its records, which fetches it at once:
+            // else each record would wait for its own lines.
+            buffer.clear();
             self.spare.push(buffer);
         }
     }

@@ -209,21 +209,24 @@ impl Shared {
     /// Writes what is in the queue, up to this offset.
     fn write_to(&self, writer: &mut Writer, end: Offset) -> Result<(), CommitLogError> {
         while writer.log.log_end() < end {
-            self.write_one(writer)?;
+            self.write_some(writer, 0)?;
         }
         Ok(())
     }
 
-    /// Writes the oldest batch, or again the one that the disk has refused.
-    fn write_one(&self, writer: &mut Writer) -> Result<(), CommitLogError> {
-        let batch = if writer.has_refused() { None } else { self.queue.lock().pop() };
-        let written = writer.write(batch);
+    /// Writes the oldest batch, and more up to so many bytes; or again one that the disk has refused.
+    fn write_some(&self, writer: &mut Writer, bytes: usize) -> Result<(), CommitLogError> {
+        let batches = if writer.has_refused() { Vec::new() } else { self.queue.lock().pop(bytes) };
+        if batches.len() > 1 {
+            self.room.notify_all();
+        }
+        let written = writer.write(batches);
         let mut queue = self.queue.lock();
-        queue.has_refused = written.is_err();
+        queue.has_refused = writer.has_refused();
         if queue.has_refused || queue.has_much_room() {
             self.room.notify_all();
         }
-        written.map(|buffer| queue.recycle(buffer))
+        written.map(|buffers| buffers.into_iter().for_each(|buffer| queue.recycle(buffer)))
     }
 
     /// Whether a thread writes full batches, while others are filled. It is started for the first one, and does nothing while
@@ -264,7 +267,8 @@ impl Shared {
             // Somebody else may have written it by now.
             let is_there = !self.queue.lock().is_empty();
             if is_there {
-                let _ = self.write_one(writer);
+                // The system takes one large piece sooner than several small ones.
+                let _ = self.write_some(writer, writer.room_bytes());
             }
         }
     }

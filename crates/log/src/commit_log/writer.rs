@@ -4,11 +4,14 @@ use std::sync::Arc;
 
 use ottla_records::compress::Compressor;
 use ottla_records::ids::Offset;
+use ottla_records::validate::Accepted;
+use ottla_records::{Batch, TimestampType};
+use smallvec::SmallVec;
 
 use super::intake::Full;
 use super::{CommitLogError, now_ms};
 use crate::config::LogConfig;
-use crate::log::Log;
+use crate::log::{LeaderAppend, Log};
 
 /// How far behind a segment's end the file system is asked for room.
 const LEAST_AHEAD_BYTES: u64 = 256 << 10;
@@ -18,8 +21,9 @@ const MOST_AHEAD_BYTES: u64 = 8 << 20;
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) log: Log,
-    /// The batch that is being written. If the disk refuses it, it stays: before anything else, it is tried again.
-    held: Option<Vec<u8>>,
+    /// The batches that are being written. If the disk refuses them, they stay: before anything else they are tried again, one
+    /// by one.
+    held: Vec<Vec<u8>>,
     compressor: Compressor,
     /// The segment that the recovery point on the disk was written in.
     pub(super) checkpointed: Offset,
@@ -36,7 +40,7 @@ impl Writer {
         let swept = last_segment(&log);
         Writer {
             log,
-            held: None,
+            held: Vec::new(),
             compressor: Compressor::new(),
             checkpointed: 0,
             durable_start: 0,
@@ -45,31 +49,39 @@ impl Writer {
         }
     }
 
-    /// The batch that the disk has refused.
-    pub(super) fn refused(&self) -> Option<&[u8]> {
-        self.held.as_deref()
+    /// The batches that the disk has refused.
+    pub(super) fn refused(&self) -> &[Vec<u8>] {
+        &self.held
     }
 
-    /// Whether the disk has refused the last batch.
+    /// Whether there are any.
     pub(super) fn has_refused(&self) -> bool {
-        self.held.is_some()
+        !self.held.is_empty()
     }
 
-    /// Forgets a batch that the disk has refused.
+    /// Forgets what the disk has refused.
     pub(super) fn give_up(&mut self) {
-        self.held = None;
+        self.held.clear();
     }
 
-    /// Writes this batch, or again what the disk has refused: then there must be no other. Returns what the batch was
-    /// built in.
-    pub(super) fn write(&mut self, batch: Option<Full>) -> Result<Vec<u8>, CommitLogError> {
-        if let Some(batch) = batch {
-            assert!(self.held.is_none(), "LOG-32: a batch overtakes one that the disk has refused");
-            self.held = Some(batch.seal(&mut self.compressor));
-        }
-        match self.append_held() {
+    /// Bytes that the last segment has room for.
+    pub(super) fn room_bytes(&self) -> usize {
+        let size = self.log.segments().last().map_or(0, |(_, size)| size);
+        self.log.config().segment_bytes.saturating_sub(size) as usize
+    }
+
+    /// Writes these batches at once; or again the first that the disk has refused: then there must be no others. Returns what
+    /// those that are written were built in.
+    pub(super) fn write(&mut self, batches: Vec<Full>) -> Result<Vec<Vec<u8>>, CommitLogError> {
+        assert!(
+            batches.is_empty() || !self.has_refused(),
+            "LOG-32: a batch overtakes one that the disk has refused"
+        );
+        let count = batches.len().max(1);
+        self.held.extend(batches.into_iter().map(|batch| batch.seal(&mut self.compressor)));
+        match self.append_held(count) {
             Err(error) if error.is_disk_full() && self.retain().is_ok_and(|gone| gone > 0) => {
-                self.append_held()?
+                self.append_held(count)?
             }
             appended => appended?,
         }
@@ -79,7 +91,7 @@ impl Writer {
             let _ = self.retain();
         }
         self.announce();
-        Ok(self.held.take().unwrap_or_default())
+        Ok(self.held.drain(..count).collect())
     }
 
     /// Has the file system find room for what comes next, many batches at once: that takes a third off what writing them costs.
@@ -96,12 +108,17 @@ impl Writer {
         }
     }
 
-    fn append_held(&mut self) -> Result<(), CommitLogError> {
-        let bytes = self.held.as_ref().expect("LOG-33: what is not in the log yet waits to be written");
-        let first = bytes.first_chunk().map(|first| Offset::from_be_bytes(*first));
-        assert_eq!(first, Some(self.log.log_end()), "LOG-34: a batch follows the one before it");
-        // It was built here, in epoch 0: nothing else is to be checked.
-        self.log.append_as_raft_leader(now_ms(), 0, bytes)?;
+    fn append_held(&mut self, count: usize) -> Result<(), CommitLogError> {
+        let held = self.held.get(..count).expect("LOG-33: what is not in the log yet waits to be written");
+        let (mut batches, mut next) = (SmallVec::<[Accepted<'_>; 4]>::new(), self.log.log_end());
+        for bytes in held {
+            // It was built here: nothing else is to be checked.
+            let batch = Batch::parse(bytes).ok().filter(|batch| batch.base_offset == next);
+            let batch = batch.expect("LOG-34: a batch follows the one before it");
+            next = batch.next_offset();
+            batches.push(Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) });
+        }
+        self.log.append_as_leader(&LeaderAppend::from_client(now_ms(), 0), &batches)?;
         // Nobody else has a copy.
         self.log.set_high_watermark(Offset::MAX);
         Ok(())
