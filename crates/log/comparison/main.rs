@@ -23,18 +23,19 @@ fn main() -> Done {
     let names: Vec<String> = std::env::args().skip(1).filter(|name| !name.starts_with("--")).collect();
     let mut kinds = ALL.to_vec();
     kinds.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
-    let mut rounds = vec![Vec::new(); kinds.len()];
-    for kind in &kinds {
-        measure(kind, time)?;
-    }
-    for round in 0..ROUNDS {
-        // Whoever comes behind another finds the memory and the disk as that one has left them: every other round goes backwards.
-        let mut order: Vec<usize> = (0..kinds.len()).map(|turn| (turn + round) % kinds.len()).collect();
-        if round % 2 == 1 {
-            order.reverse();
-        }
-        for at in order {
-            rounds[at].push(measure(&kinds[at], time)?);
+    let mut rounds = vec![[Figures::default(); ROUNDS + 1]; kinds.len()];
+    let (alone, together) = (durable(1, time)?, durable(16, time)?);
+    // Fsyncs first: afterwards the disk has gigabytes to store and to forget, of those stores that close durably.
+    for measure in [syncs, appends] {
+        for round in 0..=ROUNDS {
+            // Whoever comes behind another finds the memory and the disk as that one has left them: every other round goes backwards.
+            let mut order: Vec<usize> = (0..kinds.len()).map(|turn| (turn + round) % kinds.len()).collect();
+            if round % 2 == 1 {
+                order.reverse();
+            }
+            for at in order {
+                measure(&kinds[at], time, &mut rounds[at][round])?;
+            }
         }
     }
     println!(
@@ -43,13 +44,12 @@ fn main() -> Done {
     println!("| --- | --- | --- | --- | --- | --- |");
     for ((name, _), rounds) in kinds.iter().zip(&rounds) {
         let median = |figure: usize| {
-            let mut values: Vec<f64> = rounds.iter().map(|round: &Figures| round[figure]).collect();
+            let mut values: Vec<f64> = rounds[1..].iter().map(|round: &Figures| round[figure]).collect();
             values.sort_by(f64::total_cmp);
             format!("{:.0}", values[ROUNDS / 2])
         };
         println!("| {name} | {} |", (0..SIZES.len() + 2).map(median).collect::<Vec<_>>().join(" | "));
     }
-    let (alone, together) = (durable(1, time)?, durable(16, time)?);
     println!(
         "\nottla-log, records that are flushed one by one: {alone:.0} a second from 1 thread, {together:.0} from 16"
     );
@@ -76,8 +76,7 @@ fn durable(threads: usize, time: Duration) -> Done<f64> {
     Ok(f64::from(count) / start.elapsed().as_secs_f64())
 }
 
-fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
-    let mut figures = Figures::default();
+fn appends((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
     for (figure, size) in SIZES.into_iter().enumerate() {
         let directory = tempfile::tempdir()?;
         let mut store = open(directory.path())?;
@@ -95,6 +94,10 @@ fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
             figures[SIZES.len() + 1] = rate(bytes, start);
         }
     }
+    Ok(())
+}
+
+fn syncs((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
     let directory = tempfile::tempdir()?;
     let mut store = open(directory.path())?;
     let (start, mut batches) = (Instant::now(), 0);
@@ -104,7 +107,7 @@ fn measure((_, open): &Kind, time: Duration) -> Done<Figures> {
         batches += 1;
     }
     figures[SIZES.len()] = f64::from(batches) / start.elapsed().as_secs_f64();
-    Ok(figures)
+    Ok(())
 }
 
 fn rate(bytes: usize, since: Instant) -> f64 {

@@ -31,8 +31,9 @@ pub trait Store {
 /// Name, and how it is opened in an empty directory.
 pub type Kind = (&'static str, fn(&Path) -> Done<Box<dyn Store>>);
 
-pub const ALL: [Kind; 7] = [
-    ("plain file", |path| Plain::open(path)),
+pub const ALL: [Kind; 8] = [
+    ("plain file", |path| Plain::open(path, BUFFER)),
+    ("plain file, a buffer of 64 KiB", |path| Plain::open(path, 64 << 10)),
     ("ottla-log", |path| Ok(Box::new(ottla_log::CommitLog::open(path)?))),
     ("ottla-log, append and iterator", |path| Ok(Box::new(Plainly(ottla_log::CommitLog::open(path)?)))),
     ("ottla-log, append_all", |path| Ok(Box::new(InRows(ottla_log::CommitLog::open(path)?)))),
@@ -54,9 +55,9 @@ struct Plain {
 }
 
 impl Plain {
-    fn open(path: &Path) -> Done<Box<dyn Store>> {
+    fn open(path: &Path, buffer: usize) -> Done<Box<dyn Store>> {
         let path = path.join("file");
-        let file = BufWriter::with_capacity(BUFFER, File::create(&path)?);
+        let file = BufWriter::with_capacity(buffer, File::create(&path)?);
         Ok(Box::new(Plain { path, file }))
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn most(record: &NewRecord<'_>) -> usize {
 pub(super) enum Full {
     /// It is as it will lie in the file.
     Sealed(Vec<u8>),
-    /// It is still to be compressed.
+    /// It still lacks its checksum, and is to be compressed if the log is.
     Loose(BatchBuilder),
 }
 
@@ -33,6 +33,14 @@ impl Full {
         match self {
             Full::Sealed(bytes) => bytes,
             Full::Loose(batch) => batch.build_with(compressor),
+        }
+    }
+
+    /// How many bytes it has before it is compressed.
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Full::Sealed(bytes) => bytes.len(),
+            Full::Loose(batch) => batch.size(),
         }
     }
 
@@ -114,12 +122,12 @@ impl Intake {
     }
 
     /// Takes a record in, if the open batch has room for it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn collect(&mut self, record: &NewRecord<'_>) -> Option<Offset> {
         (self.batch.size() + most(record) < self.limit).then(|| self.collect_anyway(record))
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn collect_anyway(&mut self, record: &NewRecord<'_>) -> Offset {
         let offset = self.batch.append(record);
         self.end = offset + 1;
@@ -136,14 +144,13 @@ impl Intake {
         self.batch.size() >= self.buffer_bytes
     }
 
-    /// Ends the open batch and begins the next, in this buffer.
-    pub(super) fn turn(&mut self, buffer: Vec<u8>) -> Full {
+    /// Ends the open batch and begins the next, in this buffer. Its checksum is left to a writer that has nothing to do.
+    pub(super) fn turn(&mut self, buffer: Vec<u8>, is_writer_busy: bool) -> Full {
         self.first = self.end;
         let next = batch_at(self.end, self.codec).buffer(buffer);
         let batch = std::mem::replace(&mut self.batch, next);
         match self.codec {
-            // Its checksum is made soonest by whoever has filled it, and leaves the writer to the disk.
-            Compression::None => Full::Sealed(batch.build()),
+            Compression::None if is_writer_busy => Full::Sealed(batch.build()),
             _ => Full::Loose(batch),
         }
     }

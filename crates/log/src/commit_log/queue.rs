@@ -61,7 +61,6 @@ impl Queue {
     /// The oldest batch, and those behind it with which it has no more than so many bytes.
     pub(super) fn pop(&mut self, bytes: usize) -> Vec<Full> {
         let sums = self.full.iter().scan(0, |sum, batch| {
-            let Full::Sealed(batch) = batch else { return None };
             *sum += batch.len();
             Some(*sum)
         });

@@ -84,7 +84,7 @@ impl Shared {
     }
 
     /// Takes a record in. An error means that it was not taken. In a row, nobody else's comes between it and the last one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn append(
         self: &Arc<Self>,
         intake: &mut Locked<'_>,
@@ -157,7 +157,7 @@ impl Shared {
     /// Puts the open batch into the queue.
     fn turn(&self, intake: &mut Intake) {
         let buffer = self.queue.lock().buffer();
-        let batch = intake.turn(buffer);
+        let batch = intake.turn(buffer, self.writer.is_locked());
         self.queue.lock().push(batch);
     }
 
@@ -267,8 +267,8 @@ impl Shared {
             // Somebody else may have written it by now.
             let is_there = !self.queue.lock().is_empty();
             if is_there {
-                // The system takes one large piece sooner than several small ones.
-                let _ = self.write_some(writer, writer.room_bytes());
+                // The system takes one large piece sooner than several small ones. What does not compress grows a little.
+                let _ = self.write_some(writer, writer.room_bytes() / 2);
             }
         }
     }

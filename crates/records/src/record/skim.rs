@@ -44,7 +44,7 @@ pub(super) struct Short {
 
 impl Short {
     /// The record at `at`; anything else, sound or not, is `None`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(body: &[u8], at: usize) -> Option<Short> {
         // Four numbers of up to three bytes, and the attributes.
         let window: &[u8; 16] = body.get(at..)?.first_chunk()?;
