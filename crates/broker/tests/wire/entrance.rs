@@ -128,8 +128,6 @@ fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
 fn a_wrong_password_is_counted_once_in_a_first_login_and_in_a_later_one() {
     let server = server("connections.max.reauth.ms=600000");
     let (ann, _) = logged_in(&server);
-    // Nobody logs in again within a second.
-    std::thread::sleep(Duration::from_millis(1_100));
     for (mut client, count) in [(Client::connect(server.at("LOGIN")), 1.0), (ann, 2.0)] {
         let login = as_ann(&mut client, "wrong");
         assert_eq!(client.ask(2, &login).error_code, code(ErrorCode::SaslAuthenticationFailed));
