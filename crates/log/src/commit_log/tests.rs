@@ -202,3 +202,24 @@ fn a_codec_that_is_left_out_is_refused_before_anything_is_written() {
     assert!(error.starts_with("this program was built without zstd"), "{error}");
     assert!(!path.exists());
 }
+
+#[test]
+fn room_that_is_found_ahead_is_no_part_of_the_log_and_ends_with_its_segment() {
+    use std::os::unix::fs::MetadataExt;
+
+    const SEGMENT_BYTES: u32 = 16 << 20;
+    let place = tempdir().unwrap();
+    let options = CommitLogOptions::default().segment_bytes(SEGMENT_BYTES);
+    let log = options.open(place.path()).unwrap();
+    for _ in 0..2_600 {
+        log.append([7; 10_000]).unwrap();
+    }
+    log.close().unwrap();
+    let log = options.open(place.path()).unwrap();
+    assert_eq!((log.report(), log.read(0).map(Result::unwrap).count()), (&LoadReport::default(), 2_600));
+    for file in std::fs::read_dir(log.shared.dir.partition_path(&log.shared.partition)).unwrap() {
+        let file = file.unwrap().metadata().unwrap();
+        let most = (file.len() + file.len() / 4).min(SEGMENT_BYTES.into());
+        assert!(file.blocks() * 512 <= most + (1 << 20), "{} blocks for {} bytes", file.blocks(), file.len());
+    }
+}

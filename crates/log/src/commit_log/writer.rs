@@ -13,8 +13,11 @@ use super::{CommitLogError, now_ms};
 use crate::config::LogConfig;
 use crate::log::{LeaderAppend, Log};
 
-/// How far behind a segment's end the file system is asked for room.
-const LEAST_AHEAD_BYTES: u64 = 256 << 10;
+/// Only who writes so much at once gains by room that is found ahead.
+const BULK_BYTES: usize = 128 << 10;
+/// How far behind a segment's end the file system is asked for it. Smaller pieces would scatter the file, and then each fsync has
+/// to write down where they are.
+const LEAST_AHEAD_BYTES: u64 = 2 << 20;
 const MOST_AHEAD_BYTES: u64 = 8 << 20;
 
 /// The log itself.
@@ -90,7 +93,9 @@ impl Writer {
             // The records are in the log all the same; what could not be deleted goes with the next segment.
             let _ = self.retain();
         }
-        self.announce();
+        if self.held[..count].iter().map(Vec::len).sum::<usize>() >= BULK_BYTES {
+            self.announce();
+        }
         Ok(self.held.drain(..count).collect())
     }
 
