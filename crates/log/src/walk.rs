@@ -145,9 +145,14 @@ impl<'a> Batches<'a> {
         Batches { place, file, position, end, chunk, gaps, buffer, start: position, filled: 0 }
     }
 
-    /// Reads so many bytes at once, but at least one batch.
-    pub(crate) fn reading(self, chunk: usize) -> Batches<'a> {
-        Batches { chunk, ..self }
+    /// Reads so many bytes at once, but at least one batch, into a buffer that was [used before](Batches::into_buffer).
+    pub(crate) fn reading(self, chunk: usize, buffer: Vec<u8>) -> Batches<'a> {
+        Batches { chunk, buffer, ..self }
+    }
+
+    /// What it has read into.
+    pub(crate) fn into_buffer(self) -> Vec<u8> {
+        self.buffer
     }
 
     /// Leaves out what is at these positions, ascending, each from the start of a batch to the end of one.
@@ -194,14 +199,17 @@ impl<'a> Batches<'a> {
         if self.buffered().len() >= wanted {
             return Ok(());
         }
-        let chunk = wanted.max(self.chunk).min(left);
+        // With the frame of the next batch: if that is large too, it is read at once and no byte twice.
+        let chunk = wanted.saturating_add(FRAME_SIZE).max(self.chunk).min(left);
+        let (at, kept) = ((self.position - self.start) as usize, self.buffered().len());
+        self.buffer.copy_within(at..self.filled, 0);
+        (self.start, self.filled) = (self.position, kept);
         if self.buffer.len() < chunk {
-            self.buffer = vec![0; chunk];
+            self.buffer.resize(chunk, 0);
         }
-        let read = self.file.read_at(&mut self.buffer[..chunk], self.position);
+        let read = self.file.read_at(&mut self.buffer[kept..chunk], self.position + kept as u64);
         let path = || self.place.path_of(FileKind::Log);
-        self.filled = read.map_err(|source| Error::io("read", &path(), source))?;
-        self.start = self.position;
+        self.filled += read.map_err(|source| Error::io("read", &path(), source))?;
         Ok(())
     }
 }

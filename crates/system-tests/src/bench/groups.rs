@@ -30,7 +30,10 @@ pub const PARTS: [&str; 2] = ["group-joins", "group-kills"];
 /// All of it, or `only` one of its [`PARTS`], on one cluster.
 pub fn measure(system: System, scale: Scale, only: Option<&str>, figures: &mut Figures) -> Result<()> {
     let java = Java::with(peers::streams_jars()?, "groups", "Pace")?;
-    let mut nodes = Nodes::make(system, "bench-groups", Shape::Combined(3), Voters::Static)?;
+    // As classic groups of these nodes, a new one does not wait for more members: that is a setting, the same for both.
+    let at_once = [("group.streams.initial.rebalance.delay.ms", "0")];
+    let (heap, shape) = (peers::HEAP_OF_SERVER, Shape::Combined(3));
+    let mut nodes = Nodes::of_kinds(&[system], heap, "bench-groups", shape, Voters::Static, &at_once)?;
     nodes.start_all()?;
     nodes.ready()?;
     let code = wire::create_topic(nodes.ports()[0], TOPIC, PARTITIONS, 3)?;

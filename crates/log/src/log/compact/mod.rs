@@ -92,12 +92,20 @@ pub struct Compactor {
     /// Bytes that are read and written at once.
     pub chunk_bytes: usize,
     sieve: Sieve,
+    /// What segments are read into, one after the other.
+    read: Vec<u8>,
 }
 
 impl Compactor {
     /// For one thread.
     pub fn new(map_bytes: usize, map_load: f64, chunk_bytes: usize) -> Compactor {
-        Compactor { map_bytes, map_load, chunk_bytes: chunk_bytes.max(4096), sieve: Sieve::new() }
+        Compactor {
+            map_bytes,
+            map_load,
+            chunk_bytes: chunk_bytes.max(4096),
+            sieve: Sieve::new(),
+            read: Vec::new(),
+        }
     }
 }
 
@@ -245,6 +253,7 @@ impl Compaction {
         // The new names: they became what they are in their order, so that a power cut before has left a whole log.
         self.dir.sync_dir(&self.path)?;
         tools.sieve.shrink(KEPT_BYTES);
+        tools.read = Vec::new();
         Ok(CompactionStep::Done)
     }
 

@@ -156,8 +156,9 @@ impl Compaction {
         let file = place.file(FileKind::Log)?;
         let outdated = self.stretches.within(source.base..source.end);
         let left_out = outdated.iter().map(|stretch| stretch.positions.clone());
-        let mut batches =
-            Batches::new(place, &*file, 0, source.size.into()).reading(tools.chunk_bytes).without(left_out);
+        let mut batches = Batches::new(place, &*file, 0, source.size.into())
+            .reading(tools.chunk_bytes, std::mem::take(&mut tools.read))
+            .without(left_out);
         let mut unpaced = 0;
         while let Some((position, entry)) = batches.next()? {
             let corrupt =
@@ -219,13 +220,17 @@ impl Compaction {
                 Sink::Output(output) if is_left => output.end(start, aborted)?,
                 Sink::Output(_) => {}
                 Sink::Probe(batch) if sifted == Sifted::Unchanged || batch == entry.bytes() => batch.clear(),
-                Sink::Probe(_) => return Ok(Passed::ToChange),
+                Sink::Probe(_) => {
+                    tools.read = batches.into_buffer();
+                    return Ok(Passed::ToChange);
+                }
             }
             unpaced += size;
             if unpaced >= tools.chunk_bytes && !pace(paced * std::mem::take(&mut unpaced)) {
                 return Ok(Passed::Stopped);
             }
         }
+        tools.read = batches.into_buffer();
         counts.records_read += outdated.iter().map(|stretch| stretch.records).sum::<u64>();
         counts.bytes_read += u64::from(source.size);
         Ok(if pace(paced * unpaced) { Passed::Whole(counts) } else { Passed::Stopped })

@@ -103,8 +103,8 @@ impl Compaction {
             (None, true) => source.size,
             (None, false) => 0,
         };
-        let mut batches =
-            Batches::new(place, &*file, from.into(), source.size.into()).reading(tools.chunk_bytes);
+        let mut batches = Batches::new(place, &*file, from.into(), source.size.into())
+            .reading(tools.chunk_bytes, std::mem::take(&mut tools.read));
         let mut unpaced = 0;
         while let Some((position, entry)) = batches.next()? {
             let corrupt = |error: ottla_records::EntryError| {
@@ -151,6 +151,7 @@ impl Compaction {
             }
             found.covered = entry.last_offset().max(found.covered);
         }
+        tools.read = batches.into_buffer();
         Ok(Some(pace(unpaced)).filter(|go_on| *go_on))
     }
 }
