@@ -94,7 +94,8 @@ mod tests {
                 assert!(TcpStream::connect(("127.0.0.1", *port)).is_err(), "nobody listens");
                 let server = TcpListener::bind(("127.0.0.1", *port)).expect("it is the server's");
                 TcpStream::connect(("127.0.0.1", *port)).expect("it listens");
-                drop(server);
+                // Closing is not enough: a child that another test is starting has a copy of it until its program runs.
+                rustix::net::shutdown(&server, rustix::net::Shutdown::Both).expect("it ends");
             }
         }
         // Whoever asks the system for any port gets another.

@@ -106,14 +106,22 @@ pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -
     if request.member_id.trim().is_empty() {
         return invalid("MemberId can't be empty.");
     }
+    let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     match request.member_epoch {
+        // It tells what has changed, as a member does, and has left: so does librdkafka when it subscribes again after it
+        // unsubscribed during a rebalance. By this error a client joins anew; INVALID_REQUEST would be its end.
+        0 if subscribes && request.rebalance_timeout_ms == -1 && request.topic_partitions.is_none() => {
+            let message =
+                format!("Member {} has left, and must join with a full request.", request.member_id);
+            return refuse(ErrorCode::UnknownMemberId, message);
+        }
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
         0 if request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) => {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        0 if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {
+        0 if !subscribes => {
             return invalid(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );

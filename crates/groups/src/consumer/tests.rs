@@ -308,6 +308,8 @@ fn requests_that_cannot_be_right_are_refused_before_anything() {
     ] {
         assert_eq!(stage.beat(&request), "INVALID_REQUEST", "{request:?}");
     }
+    let goes_on = with(|it| (it.rebalance_timeout_ms, it.topic_partitions) = (-1, None));
+    assert_eq!(stage.beat(&goes_on), "UNKNOWN_MEMBER_ID", "who takes itself for a member joins anew");
     assert_eq!(stage.beat(&with(|it| it.server_assignor = Some("sticky".into()))), "UNSUPPORTED_ASSIGNOR");
     stage.config.max_size = 1;
     assert_eq!(stage.beat(&first), "1 []");

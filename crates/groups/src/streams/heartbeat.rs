@@ -27,7 +27,7 @@ fn status(status_code: i8, detail: impl Into<String>) -> Status {
 impl StreamsGroup {
     /// A heartbeat that [`check`](super::check) has found right. Who joins a group that does not exist is the first of a [new
     /// one](StreamsGroup::new); anybody else is told GROUP_ID_NOT_FOUND by the caller. `is_delayed` while a new group waits for more
-    /// members: [`StreamsGroup::assign_late`] ends that.
+    /// members.
     ///
     /// # Errors
     /// The member is not, or not any more, who it takes itself for, or its topology is none of this group; nothing has changed.
