@@ -37,6 +37,13 @@ pub(crate) fn run(
     handler: impl FnOnce(&Call<'_>) -> Result<Outcome, Refusal>,
 ) -> Result<Outcome, Refusal> {
     let services = call.services();
+    let Some(authorization) = &services.authorization else { return handler(call) };
+    let is_produce = call.api() == ApiKey::Produce;
+    let permits = &call.context.permits;
+    let acls = || authorization.acls(&services.metadata.image());
+    if is_produce && permits.borrow().cover(&acls(), call.version(), call.body) {
+        return handler(call);
+    }
     let Some(access) = call.access() else { return handler(call) };
     let is_super = access.is_super();
     if is_super && access.authorizer.audit_allowed.is_none() {
@@ -64,7 +71,12 @@ pub(crate) fn run(
     let verdict = verdict.map_err(|error| Refusal::Unchecked { api: call.api(), error })?;
     let to = call.reply_to();
     match verdict {
-        Verdict::Allowed => handler(call),
+        Verdict::Allowed => {
+            if is_produce {
+                permits.borrow_mut().remember(asked, &access);
+            }
+            handler(call)
+        }
         Verdict::Changed(body) => handler(&call.again(&call.with_body(&body))?),
         Verdict::Partly(None, complete) => Ok(completed(handler(call)?, complete, to)),
         Verdict::Partly(Some(body), complete) => {

@@ -149,6 +149,7 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
         forwarded: false,
         session: None,
         replica_session: FetchSessionCache::of_replica(),
+        permits: RefCell::default(),
         channel: Channel::default(),
         members: MemberConnection::default(),
         share: ShareConnection::default(),

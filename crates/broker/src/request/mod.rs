@@ -3,6 +3,7 @@
 pub(crate) mod session;
 pub(crate) mod thread;
 
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use ottla_protocol::wire::{DecodeError, Message, View};
 use ottla_protocol::{ApiKey, Listener};
 use ottla_security::Principal;
 use ottla_security::authorizer::Access;
+use ottla_security::guard::WritePermits;
 
 use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
@@ -44,6 +46,8 @@ pub(crate) struct RequestContext {
     pub(crate) session: Option<Session>,
     /// The session of the replica that fetches here.
     pub(crate) replica_session: FetchSessionCache,
+    /// Where it was allowed to write.
+    pub(crate) permits: RefCell<WritePermits>,
     /// What it has used of its quotas.
     pub(crate) channel: Channel,
     /// The members of groups that are heard on it.
@@ -65,6 +69,7 @@ impl RequestContext {
             forwarded: true,
             session: None,
             replica_session: FetchSessionCache::of_replica(),
+            permits: RefCell::default(),
             channel: Channel::default(),
             members: MemberConnection::default(),
             share: ShareConnection::default(),
@@ -82,6 +87,7 @@ impl RequestContext {
             forwarded: self.forwarded,
             session,
             replica_session: FetchSessionCache::of_replica(),
+            permits: RefCell::default(),
             channel: Channel::default(),
             members: MemberConnection::default(),
             share: ShareConnection::default(),

@@ -8,14 +8,15 @@ const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// Whether it allows or denies, who, the operation and the topic; a name that ends in `~` is a prefix, and `group:` comes
-/// before the name of a group.
+/// before the name of a group, `id:` before a transactional id.
 fn acls(lines: &[(i8, &str, i8, &str)]) -> Acls {
     let entries: Vec<AccessControlEntryRecord> = lines
         .iter()
         .map(|(permission_type, principal, operation, name)| {
-            let (resource_type, name) = match name.strip_prefix("group:") {
-                Some(group) => (3, group),
-                None => (2, *name),
+            let (resource_type, name) = match name.split_once(':') {
+                Some(("group", group)) => (3, group),
+                Some(("id", id)) => (5, id),
+                _ => (2, *name),
             };
             let prefix = name.strip_suffix('~');
             AccessControlEntryRecord {

@@ -9,6 +9,7 @@ mod configs;
 mod groups;
 mod members;
 mod modern;
+mod permits;
 mod records;
 mod shares;
 mod tokens;
@@ -24,6 +25,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use crate::authorizer::{Access, Operation};
+pub use permits::WritePermits;
 
 /// What is known of topics when a request comes.
 pub trait Topics {

@@ -28,7 +28,7 @@ use crate::authorizer::{Access, Operation, Resource};
 const ATTRIBUTES_AT: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
 /// The first version that names topics by id alone.
-const BY_ID_FROM: i16 = 13;
+pub(super) const BY_ID_FROM: i16 = 13;
 
 /// Whether a topic may be used that is named, or has an id. One that nobody knows is for the handler to say.
 fn may(asked: Asked<'_>, access: &Access, operation: Operation, (name, id): (&str, Uuid)) -> bool {
@@ -38,17 +38,19 @@ fn may(asked: Asked<'_>, access: &Access, operation: Operation, (name, id): (&st
     asked.topics.name(id).is_none_or(|name| access.may(operation, Resource::Topic(&name)))
 }
 
+pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
+    request.topic_data.iter().flat_map(|topic| topic.partition_data.iter()).any(|partition| {
+        let records = partition.records.unwrap_or_default();
+        records.get(ATTRIBUTES_AT).is_some_and(|attributes| attributes & TRANSACTIONAL != 0)
+    })
+}
+
 /// Looks at the request where it lies; only one that is denied something is taken apart.
 pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
     let request = ProduceRequestView::view_front(asked.body, asked.version)?;
-    let batches = || request.topic_data.iter().flat_map(|topic| topic.partition_data.iter());
-    let is_transactional = batches().any(|partition| {
-        let records = partition.records.unwrap_or_default();
-        records.get(ATTRIBUTES_AT).is_some_and(|attributes| attributes & TRANSACTIONAL != 0)
-    });
     let id = request.transactional_id;
-    let owns_id =
-        !is_transactional || id.is_some_and(|id| access.may(Operation::Write, Resource::TransactionalId(id)));
+    let owns_id = !is_transactional(&request)
+        || id.is_some_and(|id| access.may(Operation::Write, Resource::TransactionalId(id)));
     let topics = || request.topic_data.iter().map(|topic| (topic.name, topic.topic_id));
     if owns_id && topics().all(|topic| may(asked, access, Operation::Write, topic)) {
         return Ok(Verdict::Allowed);

@@ -11,6 +11,7 @@ use ottla_protocol::{APIS, ErrorCode};
 use super::*;
 use crate::authorizer::test_access as access;
 
+mod permits;
 mod shares;
 mod streams;
 
