@@ -1,7 +1,8 @@
 //! `CommitLog`, commitlog, fjall, redb and a plain buffered file, in turn, on the same disk.
 //!
-//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). A first round warms up; the median of the
-//! next five is shown, each in another order. `-- NAME` leaves the others out.
+//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). A first round warms up; the best of the
+//! next five is shown, each in another order: memory that a virtual machine touches for the first time halves any figure, at random.
+//! `-- NAME` leaves the others out.
 
 mod stores;
 
@@ -43,12 +44,11 @@ fn main() -> Done {
     );
     println!("| --- | --- | --- | --- | --- | --- |");
     for ((name, _), rounds) in kinds.iter().zip(&rounds) {
-        let median = |figure: usize| {
-            let mut values: Vec<f64> = rounds[1..].iter().map(|round: &Figures| round[figure]).collect();
-            values.sort_by(f64::total_cmp);
-            format!("{:.0}", values[ROUNDS / 2])
+        let best = |figure: usize| {
+            let values = rounds[1..].iter().map(|round: &Figures| round[figure]);
+            format!("{:.0}", values.fold(0.0, f64::max))
         };
-        println!("| {name} | {} |", (0..SIZES.len() + 2).map(median).collect::<Vec<_>>().join(" | "));
+        println!("| {name} | {} |", (0..SIZES.len() + 2).map(best).collect::<Vec<_>>().join(" | "));
     }
     println!(
         "\nottla-log, records that are flushed one by one: {alone:.0} a second from 1 thread, {together:.0} from 16"

@@ -144,13 +144,13 @@ impl Intake {
         self.batch.size() >= self.buffer_bytes
     }
 
-    /// Ends the open batch and begins the next, in this buffer. Its checksum is left to a writer that has nothing to do.
-    pub(super) fn turn(&mut self, buffer: Vec<u8>, is_writer_busy: bool) -> Full {
+    /// Ends the open batch and begins the next, in this buffer. Its checksum is left to a writer that keeps up.
+    pub(super) fn turn(&mut self, buffer: Vec<u8>, is_writer_behind: bool) -> Full {
         self.first = self.end;
         let next = batch_at(self.end, self.codec).buffer(buffer);
         let batch = std::mem::replace(&mut self.batch, next);
         match self.codec {
-            Compression::None if is_writer_busy => Full::Sealed(batch.build()),
+            Compression::None if is_writer_behind => Full::Sealed(batch.build()),
             _ => Full::Loose(batch),
         }
     }

@@ -156,8 +156,10 @@ impl Shared {
 
     /// Puts the open batch into the queue.
     fn turn(&self, intake: &mut Intake) {
-        let buffer = self.queue.lock().buffer();
-        let batch = intake.turn(buffer, self.writer.is_locked());
+        let mut queue = self.queue.lock();
+        let (buffer, is_writer_behind) = (queue.buffer(), !queue.is_empty());
+        drop(queue);
+        let batch = intake.turn(buffer, is_writer_behind);
         self.queue.lock().push(batch);
     }
 
