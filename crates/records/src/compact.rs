@@ -6,7 +6,7 @@
 //! horizon (KIP-534), the time from which the tombstone may go, in the place of its base timestamp. Once it has one it
 //! keeps it.
 
-use crate::attributes::TimestampType;
+use crate::attributes::{Compression, TimestampType};
 use crate::batch::{Batch, HEADER_SIZE};
 use crate::builder::{BatchBuilder, seal};
 use crate::compress::{Compressor, Decompressor};
@@ -120,15 +120,22 @@ impl Sieve {
         if batch.timestamp_type() == TimestampType::CreateTime {
             header.max_timestamp = kept.iter().map(|record| record.timestamp).max().unwrap_or(-1);
         }
-        sifted.clear();
-        for record in kept.iter() {
-            let delta = record.timestamp.wrapping_sub(header.base_timestamp);
-            copy_record(&body[record.start..record.end], delta, sifted);
-        }
+        let copy = |to: &mut Vec<u8>| {
+            for record in kept.iter() {
+                let delta = record.timestamp.wrapping_sub(header.base_timestamp);
+                copy_record(&body[record.start..record.end], delta, to);
+            }
+        };
         let start = out.len();
         out.resize(start + HEADER_SIZE, 0);
-        let codec = header.compression().expect("RECORDS-19: an unknown codec was refused when it was read");
-        compressor.compress(codec, None, sifted, out);
+        match header.compression().expect("RECORDS-19: an unknown codec was refused when it was read") {
+            Compression::None => copy(out),
+            codec => {
+                sifted.clear();
+                copy(sifted);
+                compressor.compress(codec, None, sifted, out);
+            }
+        }
         seal(&mut header, &mut out[start..]);
         Ok(Sifted::Rebuilt)
     }

@@ -21,7 +21,7 @@ pub(super) struct OffsetMap {
     /// Keys it may hold.
     most: usize,
     keys: usize,
-    secrets: [RandomState; 2],
+    secret: RandomState,
 }
 
 impl OffsetMap {
@@ -32,7 +32,7 @@ impl OffsetMap {
         let slots = (bytes / size_of::<Slot>()).min(wanted).max(2);
         let most = ((slots as f64 * load) as usize).clamp(1, slots - 1);
         // Zeroed by the allocator: pages that are not written to are never touched.
-        OffsetMap { slots: vec![[0; 3]; slots], most, keys: 0, secrets: Default::default() }
+        OffsetMap { slots: vec![[0; 3]; slots], most, keys: 0, secret: RandomState::new() }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -46,11 +46,12 @@ impl OffsetMap {
 
     /// The key as the map knows it.
     pub(super) fn key(&self, key: &[u8]) -> Key {
-        Key(self.secrets.each_ref().map(|secret| {
-            let mut hasher = secret.build_hasher();
-            hasher.write(key);
-            hasher.finish()
-        }))
+        let mut hasher = self.secret.build_hasher();
+        hasher.write(key);
+        let first = hasher.finish();
+        // The hash of another message, of which the first word tells nothing; the key is gone through once.
+        hasher.write_u8(0);
+        Key([first, hasher.finish()])
     }
 
     /// Fetches the places of all these keys from memory at once: one after the other each would be waited for.

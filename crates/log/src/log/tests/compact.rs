@@ -1,6 +1,7 @@
 //! Compaction, rule by rule.
 
 mod bounds;
+mod chunks;
 mod old_formats;
 mod power;
 mod transactions;
