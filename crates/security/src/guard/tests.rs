@@ -167,6 +167,28 @@ fn metadata_shows_what_may_be_known() {
 }
 
 #[test]
+fn metadata_by_id_is_decided_by_the_id_whatever_name_stands_beside_it() {
+    let ask = |name: Option<&str>, id| {
+        let topic_id = Uuid::from_u128(id);
+        let topic = MetadataRequestTopic { name: name.map(str::to_owned), topic_id };
+        let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
+        let answer = ask(12, &request, &[(ALLOW, "alice", READ, "t")], |request| {
+            let topic = |topic: MetadataRequestTopic| MetadataResponseTopic {
+                name: Two.name(topic.topic_id),
+                ..Default::default()
+            };
+            let topics = request.topics.into_iter().flatten().map(topic).collect();
+            MetadataResponse { topics, ..Default::default() }
+        });
+        answer.unwrap().topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect::<Vec<_>>()
+    };
+    for name in [None, Some(""), Some("t"), Some("u")] {
+        assert_eq!(ask(name, 1), [(Some("t".to_owned()), 0)], "{name:?}");
+        assert_eq!(ask(name, 2), [(None, 29)], "{name:?}");
+    }
+}
+
+#[test]
 fn topics_are_created_one_by_one() {
     let topic = |name: &str| CreatableTopic { name: name.to_owned(), ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic("a-1"), topic("b")], ..Default::default() };

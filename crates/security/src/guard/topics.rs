@@ -14,6 +14,9 @@ use ottla_protocol::messages::{
 use super::{Asked, Left, NOT_ASKED, TOPIC_DENIED, part, sentence, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
+/// The first version of Metadata whose ids are understood.
+const METADATA_BY_ID_FROM: i16 = 12;
+
 pub(super) fn metadata(
     request: &mut MetadataRequest,
     access: &Access,
@@ -35,14 +38,19 @@ pub(super) fn metadata(
             tell_operations(answer, &access);
         });
     };
+    // An id is what is answered, whatever name stands beside it: Java's client sends an empty one.
+    let is_by_id = |id: uuid::Uuid| asked.version >= METADATA_BY_ID_FROM && !id.is_nil();
     let denied: Vec<MetadataResponseTopic> = topics
         .extract_if(.., |topic| match &topic.name {
+            _ if is_by_id(topic.topic_id) => {
+                asked.topics.name(topic.topic_id).is_some_and(|name| !sees(&name))
+            }
             Some(name) => !sees(name) || (makes && !asked.topics.exists(name) && !may_make(name)),
-            None => asked.topics.name(topic.topic_id).is_some_and(|name| !sees(&name)),
+            None => false,
         })
         .map(|topic| MetadataResponseTopic {
             error_code: TOPIC_DENIED,
-            name: topic.name,
+            name: topic.name.filter(|_| !is_by_id(topic.topic_id)),
             topic_id: topic.topic_id,
             ..Default::default()
         })
