@@ -318,7 +318,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
 
     /// A snapshot between two halves of a batch could never be fetched on from.
     fn is_batch_start(&self, offset: Offset) -> bool {
-        if offset == self.node.log().end() {
+        // What was appended in this turn is known to the machine, and not in the file yet.
+        if offset == self.node.log().end() || offset == self.log.end() {
             return true;
         }
         match self.log.read(offset, 1) {

@@ -166,6 +166,22 @@ fn a_snapshot_replaces_history() {
     node.stop();
 }
 
+#[test]
+fn a_snapshot_begins_in_the_turn_of_the_next_proposal() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = Node::start(directory.path(), fixed(1, &[1]));
+    let id = SnapshotId { epoch: 1, end_offset: node.propose(&["a"]).last_offset + 1 };
+    let ((stands, is_standing), (go_on, goes_on)) = (channel(), channel::<()>());
+    node.handle.hold(move || _ = (stands.send(()), goes_on.recv()));
+    is_standing.recv().expect("held");
+    let (answer, header) = channel();
+    node.handle.propose(None, vec![Bytes::from_static(b"b")], drop);
+    node.handle.snapshot_header(id, move |header| _ = answer.send(header));
+    drop(go_on);
+    header.recv().expect("answered").expect("committed and between batches");
+    node.stop();
+}
+
 /// `metadata.max.retention.*`: with a newer snapshot the older one and the log before it go.
 #[test]
 fn surplus_history_goes_and_what_is_left_is_enough() {
