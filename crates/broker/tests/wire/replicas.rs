@@ -117,6 +117,15 @@ impl Follower {
         assert_eq!(part.error_code, 0, "{part:?}");
         part
     }
+
+    /// Waits until the leader's log holds these values; this replica still has none of them then.
+    fn await_log(&mut self, values: &[&str]) {
+        let begun = Instant::now();
+        while read(&self.fetch(0)) != values {
+            assert!(begun.elapsed() < PATIENCE, "only {:?} is in the log", read(&self.fetch(0)));
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
 }
 
 #[test]
@@ -125,11 +134,7 @@ fn a_produce_is_appended_while_another_waits_for_its_replicas() {
     let mut follower = Follower::of(&server, "t");
     let mut producer = server.client();
     let sent = ["a", "b", "c"].map(|value| producer.send(11, &produce("t", 0, -1, batch(&[value]))));
-    let begun = Instant::now();
-    while read(&follower.fetch(0)) != ["a", "b", "c"] {
-        assert!(begun.elapsed() < PATIENCE, "only {:?} is in the log", read(&follower.fetch(0)));
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    follower.await_log(&["a", "b", "c"]);
     // No answer before the replica has what it is about, and then all of them, in their order.
     producer.stream.set_nonblocking(true).unwrap();
     let early = producer.stream.peek(&mut [0; 1]).expect_err("an answer before its time");
@@ -149,6 +154,8 @@ fn a_replica_is_told_of_a_watermark_that_no_records_follow() {
     let mut follower = Follower::of(&server, "t");
     let mut producer = server.client();
     producer.send(11, &produce("t", 0, -1, batch(&["a"])));
+    // A session's first fetch is owed a watermark, too, and would not wait long for the record.
+    follower.await_log(&["a"]);
     let first = follower.ask(0, (0, 0), 60_000);
     assert_eq!(read(&first.responses[0].partitions[0]), ["a"]);
     assert_eq!(first.responses[0].partitions[0].high_watermark, 0);
