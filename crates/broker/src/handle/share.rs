@@ -9,7 +9,7 @@ use ottla_protocol::messages::{
     share_fetch_response,
 };
 use ottla_security::authorizer::{Operation, Resource};
-use ottla_share::{Acknowledged, AcquireMode, SessionError, SessionOwner, SessionPartition, Wanted};
+use ottla_share::{Acknowledged, AcquireMode, SessionError, SessionOwner, Wanted};
 use uuid::Uuid;
 
 use crate::reply::{ByTopic, Outcome, Refusal};
@@ -128,18 +128,26 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
         }
         Err(error) => return refuse(error.code()),
     };
-    // What the session has from before, the client may not read for ever.
-    let forbidden = match call.access().filter(|access| !access.is_super()) {
-        Some(access) => {
-            let image = call.services().metadata.image();
-            let is_kept = |it: &mut SessionPartition| {
-                let topic = image.topics.by_id(it.topic_id);
-                topic.is_some_and(|topic| !access.may(Operation::Read, Resource::Topic(&topic.name)))
-            };
-            partitions.extract_if(.., is_kept).map(|it| (it.topic_id, it.partition)).collect()
+    let mut forbidden = Vec::new();
+    if let Some(access) = call.access().filter(|access| !access.is_super()) {
+        let image = call.services().metadata.image();
+        // A topic that is not known now may be while the fetch waits.
+        let refusal = |topic_id| match image.topics.by_id(topic_id) {
+            None => Some(ErrorCode::UnknownTopicId),
+            Some(topic) if access.may(Operation::Read, Resource::Topic(&topic.name)) => None,
+            Some(_) => Some(ErrorCode::TopicAuthorizationFailed),
+        };
+        partitions.retain(|it| {
+            let error = refusal(it.topic_id);
+            forbidden.extend(error.map(|error| ((it.topic_id, it.partition), error)));
+            error.is_none()
+        });
+        for (at, said) in &mut acknowledged {
+            if let Some(error) = refusal(at.0) {
+                *said = Err(error);
+            }
         }
-        None => Vec::new(),
-    };
+    }
     let most = call.services().config.current().requests.fetch_max_bytes;
     let mode = match request.share_acquire_mode {
         RECORD_LIMIT => AcquireMode::RecordLimit,

@@ -39,8 +39,8 @@ pub(crate) struct DelayedShareFetch {
     pub(crate) params: ShareFetchParams,
     /// All that the member reads.
     pub(crate) partitions: Vec<SessionPartition>,
-    /// What it has read, and may not any more.
-    pub(crate) forbidden: Vec<(Uuid, i32)>,
+    /// What else its session has, and why it may not read that now.
+    pub(crate) forbidden: Vec<((Uuid, i32), ErrorCode)>,
     /// What it says of records; or why that cannot be taken in.
     pub(crate) acknowledged: Vec<Said>,
 }
@@ -75,8 +75,8 @@ impl DelayedShareFetch {
                 partitions.push((at, told));
             }
         }
-        for at in &self.forbidden {
-            let (error, acknowledged) = (Some(ErrorCode::TopicAuthorizationFailed), acknowledged.remove(at));
+        for (at, error) in &self.forbidden {
+            let (error, acknowledged) = (Some(*error), acknowledged.remove(at));
             partitions.push((*at, Told { error, acknowledged, ..Told::default() }));
         }
         // Of what the member does not read any more, too.

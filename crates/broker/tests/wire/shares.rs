@@ -1,7 +1,15 @@
-//! How much a member of a share group gets with one fetch.
+//! What a member of a share group gets with one fetch.
+
+use std::time::Instant;
+
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ottla_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, ShareFetchRequest};
+use uuid::Uuid;
 
 use crate::dead_letters::{Member, NODE, set};
-use crate::support::{Server, batch};
+use crate::support::{PATIENCE, Server, batch};
 
 #[test]
 fn who_asks_for_no_bytes_gets_no_records_and_who_asks_for_one_gets_a_batch() {
@@ -15,4 +23,74 @@ fn who_asks_for_no_bytes_gets_no_records_and_who_asks_for_one_gets_a_batch() {
     server.client().append("t", 0, batch(&["second", "third"]));
     assert_eq!(member.ask_for(0), []);
     assert_eq!(member.ask_for(1), [(1, 2, 1)]);
+}
+
+#[test]
+fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() {
+    let server = Server::newest(&format!(
+        "{NODE}authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         allow.everyone.if.no.acl.found=true"
+    ));
+    set(&server, &[("share.auto.offset.reset", "earliest")]);
+    let topic_id = server.topic("t", 1, &[]);
+    let mut client = server.client();
+    client.append("t", 0, batch(&["first"]));
+    Member::join(&server, "t", topic_id);
+    // That Bob may read it shuts everybody else out.
+    let of_bob = AclCreation {
+        resource_type: 2,
+        resource_name: "t".to_owned(),
+        resource_pattern_type: 3,
+        principal: "User:bob".to_owned(),
+        host: "*".to_owned(),
+        operation: 3,
+        permission_type: 3,
+    };
+    assert_eq!(client.ask(2, &CreateAclsRequest { creations: vec![of_bob] }).results[0].error_code, 0);
+    let began = Instant::now();
+    while client.produce("t", 1, batch(&["nowhere"])).error_code != 29 {
+        assert!(began.elapsed() < PATIENCE, "the entry never counts");
+    }
+    let mut epochs = 0..;
+    // Of the one partition that is told of: the errors of the fetch and of what was acknowledged, and how many ranges came.
+    let mut fetch = |named: Option<(Uuid, Vec<AcknowledgementBatch>)>| {
+        let topic = |(topic_id, acknowledgement_batches)| FetchTopic {
+            topic_id,
+            partitions: vec![FetchPartition { acknowledgement_batches, ..Default::default() }],
+        };
+        let request = ShareFetchRequest {
+            group_id: Some("g".into()),
+            member_id: Some("member".into()),
+            share_session_epoch: epochs.next().unwrap(),
+            max_wait_ms: 20,
+            max_bytes: 1 << 20,
+            max_records: 100,
+            topics: named.into_iter().map(topic).collect(),
+            ..Default::default()
+        };
+        let answer = client.ask(1, &request);
+        assert_eq!(answer.error_code, 0, "{answer:?}");
+        let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        told.map(|it| (it.error_code, it.acknowledge_error_code, it.acquired_records.len()))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(fetch(Some((topic_id, vec![]))), [(29, 0, 0)]);
+    let accepted = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![1] };
+    assert_eq!(fetch(Some((topic_id, vec![accepted]))), [(29, 29, 0)]);
+    assert_eq!(fetch(None), [(29, 0, 0)], "as long as it holds");
+    let all = DeleteAclsFilter {
+        resource_type_filter: 1,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: None,
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+    };
+    server.client().ask(2, &DeleteAclsRequest { filters: vec![all] });
+    let began = Instant::now();
+    while fetch(None) != [(0, 0, 1)] {
+        assert!(began.elapsed() < PATIENCE, "the session has lost its partition");
+    }
+    assert_eq!(fetch(Some((Uuid::new_v4(), vec![]))), [(100, 0, 0)]);
 }

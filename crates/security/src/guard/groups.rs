@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
     OffsetFetchResponse,
 };
 
-use super::{Asked, GROUP_DENIED, Left, TOPIC_DENIED, part, watched};
+use super::{Asked, GROUP_DENIED, Left, TOPIC_DENIED, part, take_refused, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The first version of OffsetCommit and OffsetFetch that names topics by id.
@@ -31,19 +31,14 @@ pub(super) fn commit(
     asked: Asked<'_>,
 ) -> Left<OffsetCommitRequest> {
     let is_member = reads(access, &request.group_id);
-    let code = if is_member { TOPIC_DENIED } else { GROUP_DENIED };
-    let is_denied =
-        |topic: &mut ottla_protocol::messages::offset_commit_request::OffsetCommitRequestTopic| {
-            let by_id = if asked.version >= BY_ID_FROM { asked.topics.name(topic.topic_id) } else { None };
-            let is_known = asked.version < BY_ID_FROM || by_id.is_some();
-            let name = by_id.as_deref().unwrap_or(&topic.name);
-            !is_member || (is_known && !access.may(Operation::Read, Resource::Topic(name)))
-        };
-    let denied: Vec<_> = request.topics.extract_if(.., is_denied).collect();
+    let denied = take_refused(&mut request.topics, |topic| match is_member {
+        true => asked.refusal(access, Operation::Read, &topic.name, asked.id(BY_ID_FROM, topic.topic_id)),
+        false => Some(GROUP_DENIED),
+    });
     if is_member && denied.is_empty() {
         return Left::Whole;
     }
-    let denied = denied.into_iter().map(move |topic| OffsetCommitResponseTopic {
+    let denied = denied.into_iter().map(|(topic, error_code)| OffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: topic
@@ -51,7 +46,7 @@ pub(super) fn commit(
             .iter()
             .map(|partition| OffsetCommitResponsePartition {
                 partition_index: partition.partition_index,
-                error_code: code,
+                error_code,
             })
             .collect(),
     });
@@ -74,9 +69,6 @@ pub(super) fn fetch_offsets(
     if asked.version < GROUPS_FROM {
         return fetch_one_groups_offsets(request, access, asked, knows(&request.group_id));
     }
-    let name_of = |name: &str, id| {
-        if asked.version < BY_ID_FROM { Some(name.to_owned()) } else { asked.topics.name(id) }
-    };
     let mut denied = Vec::new();
     let mut denied_topics: Vec<(String, Vec<OffsetFetchResponseTopics>)> = Vec::new();
     request.groups.retain_mut(|group| {
@@ -90,13 +82,12 @@ pub(super) fn fetch_offsets(
             return false;
         }
         let topics = group.topics.iter_mut().flat_map(|topics| {
-            topics.extract_if(.., |topic| {
-                let name = name_of(&topic.name, topic.topic_id);
-                name.is_some_and(|name| !access.may(Operation::Describe, Resource::Topic(&name)))
+            take_refused(topics, |topic| {
+                asked.refusal(access, Operation::Describe, &topic.name, asked.id(BY_ID_FROM, topic.topic_id))
             })
         });
         let topics: Vec<_> = topics
-            .map(|topic| OffsetFetchResponseTopics {
+            .map(|(topic, error_code)| OffsetFetchResponseTopics {
                 name: topic.name,
                 topic_id: topic.topic_id,
                 partitions: topic
@@ -106,7 +97,7 @@ pub(super) fn fetch_offsets(
                         partition_index: *index,
                         committed_offset: -1,
                         metadata: Some(String::new()),
-                        error_code: TOPIC_DENIED,
+                        error_code,
                         ..Default::default()
                     })
                     .collect(),

@@ -24,7 +24,7 @@ use ottla_protocol::{ApiKey, ErrorCode, Listener};
 use thiserror::Error;
 use uuid::Uuid;
 
-use crate::authorizer::{Access, Operation};
+use crate::authorizer::{Access, Operation, Resource};
 pub use permits::WritePermits;
 
 /// What is known of topics when a request comes.
@@ -52,6 +52,31 @@ pub struct Asked<'a> {
     pub listener: Listener,
     /// The topics.
     pub topics: &'a Arc<dyn Topics>,
+}
+
+impl Asked<'_> {
+    /// Why a topic may not be used that the request has by its id, or else by its name. An id that is not known is refused here:
+    /// the handler may know it a moment later, or while it waits, and nobody would have decided.
+    fn refusal(&self, access: &Access, operation: Operation, name: &str, id: Option<Uuid>) -> Option<i16> {
+        let decide = |name: &str| (!access.may(operation, Resource::Topic(name))).then_some(TOPIC_DENIED);
+        match id {
+            None => decide(name),
+            Some(id) => self.topics.name(id).map_or(Some(UNKNOWN_ID), |name| decide(&name)),
+        }
+    }
+
+    /// An id, if this version is one of those from `by_id_from` on.
+    fn id(&self, by_id_from: i16, id: Uuid) -> Option<Uuid> {
+        (self.version >= by_id_from).then_some(id)
+    }
+}
+
+/// Takes those out that are refused, each with its error.
+fn take_refused<T>(all: &mut Vec<T>, refusal: impl Fn(&T) -> Option<i16>) -> Vec<(T, i16)> {
+    let mut errors = Vec::new();
+    let taken: Vec<T> =
+        all.extract_if(.., |it| refusal(it).map(|error| errors.push(error)).is_some()).collect();
+    taken.into_iter().zip(errors).collect()
 }
 
 /// Completes the body of an answer.
@@ -143,6 +168,7 @@ fn encoded<M: Message>(answer: &M, version: i16) -> Result<Vec<u8>, GuardError> 
 }
 
 const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed as i16;
+const UNKNOWN_ID: i16 = ErrorCode::UnknownTopicId as i16;
 const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed as i16;
 const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
 const ID_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
@@ -154,6 +180,7 @@ const NOT_ASKED: i32 = i32::MIN;
 fn sentence(code: i16) -> Option<String> {
     let text = match code {
         TOPIC_DENIED => "Topic authorization failed.",
+        UNKNOWN_ID => "This server does not host this topic ID.",
         GROUP_DENIED => "Group authorization failed.",
         CLUSTER_DENIED => "Cluster authorization failed.",
         _ => "Transactional Id authorization failed.",

@@ -7,7 +7,7 @@ use ottla_protocol::wire::View;
 use uuid::Uuid;
 
 use super::Asked;
-use super::records::{BY_ID_FROM, is_transactional};
+use super::records::is_transactional;
 use crate::authorizer::{Access, Acls};
 
 /// So many topics are remembered. Who writes to more has the others decided each time.
@@ -55,9 +55,7 @@ impl WritePermits {
             if self.topics.len() == TOPICS {
                 break;
             }
-            // An id that nobody knows was let through undecided.
-            let is_decided = asked.version < BY_ID_FROM || asked.topics.name(topic.topic_id).is_some();
-            if is_decided && topic.name.len() <= NAME_BYTES && !self.has(topic.name, topic.topic_id) {
+            if topic.name.len() <= NAME_BYTES && !self.has(topic.name, topic.topic_id) {
                 self.topics.push((topic.name.to_owned(), topic.topic_id));
             }
         }

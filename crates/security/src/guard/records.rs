@@ -19,24 +19,15 @@ use ottla_protocol::messages::{
     ProduceResponse,
 };
 use ottla_protocol::wire::View;
-use uuid::Uuid;
 
-use super::{Asked, GuardError, ID_DENIED, Left, TOPIC_DENIED, Verdict, part, typed};
+use super::{Asked, GuardError, ID_DENIED, Left, TOPIC_DENIED, Verdict, part, take_refused, typed};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The byte of a batch that says, among other things, whether it belongs to a transaction.
 const ATTRIBUTES_AT: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
 /// The first version that names topics by id alone.
-pub(super) const BY_ID_FROM: i16 = 13;
-
-/// Whether a topic may be used that is named, or has an id. One that nobody knows is for the handler to say.
-fn may(asked: Asked<'_>, access: &Access, operation: Operation, (name, id): (&str, Uuid)) -> bool {
-    if asked.version < BY_ID_FROM {
-        return access.may(operation, Resource::Topic(name));
-    }
-    asked.topics.name(id).is_none_or(|name| access.may(operation, Resource::Topic(&name)))
-}
+const BY_ID_FROM: i16 = 13;
 
 pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
     request.topic_data.iter().flat_map(|topic| topic.partition_data.iter()).any(|partition| {
@@ -51,22 +42,19 @@ pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, Guar
     let id = request.transactional_id;
     let owns_id = !is_transactional(&request)
         || id.is_some_and(|id| access.may(Operation::Write, Resource::TransactionalId(id)));
-    let topics = || request.topic_data.iter().map(|topic| (topic.name, topic.topic_id));
-    if owns_id && topics().all(|topic| may(asked, access, Operation::Write, topic)) {
+    let refusal = |name: &str, id| match owns_id {
+        true => asked.refusal(access, Operation::Write, name, asked.id(BY_ID_FROM, id)),
+        false => Some(ID_DENIED),
+    };
+    if owns_id && request.topic_data.iter().all(|topic| refusal(topic.name, topic.topic_id).is_none()) {
         return Ok(Verdict::Allowed);
     }
-    typed(asked, access, |request: &mut ProduceRequest, access, asked| {
+    typed(asked, access, |request: &mut ProduceRequest, _, _| {
         if request.acks == 0 {
             return Left::Closed;
         }
-        let mut topics = std::mem::take(&mut request.topic_data);
-        let code = if owns_id { TOPIC_DENIED } else { ID_DENIED };
-        if owns_id {
-            request.topic_data = topics
-                .extract_if(.., |topic| may(asked, access, Operation::Write, (&topic.name, topic.topic_id)))
-                .collect();
-        }
-        let denied = topics.into_iter().map(|topic| TopicProduceResponse {
+        let denied = take_refused(&mut request.topic_data, |topic| refusal(&topic.name, topic.topic_id));
+        let denied = denied.into_iter().map(|(topic, error_code)| TopicProduceResponse {
             name: topic.name,
             topic_id: topic.topic_id,
             partition_responses: topic
@@ -74,7 +62,7 @@ pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, Guar
                 .iter()
                 .map(|partition| PartitionProduceResponse {
                     index: partition.index,
-                    error_code: code,
+                    error_code,
                     base_offset: -1,
                     ..Default::default()
                 })
@@ -106,11 +94,15 @@ pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardE
     typed(asked, access, |request: &mut FetchRequest, access, asked| {
         (request.session_id, request.session_epoch) = (0, NO_SESSION);
         request.forgotten_topics_data.clear();
-        let is_denied = |name: &str, id| is_replica || !may(asked, access, Operation::Read, (name, id));
-        let denied: Vec<FetchableTopicResponse> = request
-            .topics
-            .extract_if(.., |topic| is_denied(&topic.topic, topic.topic_id))
-            .map(|topic| FetchableTopicResponse {
+        let denied = take_refused(&mut request.topics, |topic| match is_replica {
+            true => Some(TOPIC_DENIED),
+            false => {
+                asked.refusal(access, Operation::Read, &topic.topic, asked.id(BY_ID_FROM, topic.topic_id))
+            }
+        });
+        let denied: Vec<FetchableTopicResponse> = denied
+            .into_iter()
+            .map(|(topic, error_code)| FetchableTopicResponse {
                 topic: topic.topic,
                 topic_id: topic.topic_id,
                 partitions: topic
@@ -118,7 +110,7 @@ pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardE
                     .iter()
                     .map(|partition| PartitionData {
                         partition_index: partition.partition,
-                        error_code: TOPIC_DENIED,
+                        error_code,
                         high_watermark: -1,
                         ..Default::default()
                     })

@@ -1,52 +1,26 @@
 //! Share groups (KIP-932): their records, and the state that brokers keep of them.
 
 use ottla_protocol::messages::*;
-use uuid::Uuid;
 
-use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, watched};
+use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, take_refused, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
 fn reads(access: &Access, group: &str) -> bool {
     access.may(Operation::Read, Resource::Group(group))
 }
 
-/// Whether records of a topic are kept from the client. One that is not known has none.
-fn is_kept(access: &Access, asked: &Asked<'_>, topic_id: Uuid) -> bool {
-    asked.topics.name(topic_id).is_some_and(|name| !access.may(Operation::Read, Resource::Topic(&name)))
-}
-
+/// Topics are decided by the handler, the only one to know them all: a member names a partition once, and its session keeps it
+/// while rights come and go.
 pub(super) fn fetch(
     request: &mut ShareFetchRequest,
     access: &Access,
-    asked: Asked<'_>,
+    _: Asked<'_>,
 ) -> Left<ShareFetchRequest> {
-    use share_fetch_response::{PartitionData, ShareFetchableTopicResponse};
-    if !request.group_id.as_deref().is_some_and(|group| reads(access, group)) {
-        let error_message = sentence(GROUP_DENIED);
-        return Left::Nothing(ShareFetchResponse {
-            error_code: GROUP_DENIED,
-            error_message,
-            ..Default::default()
-        });
-    }
-    let denied = request.topics.extract_if(.., |topic| is_kept(access, &asked, topic.topic_id));
-    let denied = denied.map(|topic| ShareFetchableTopicResponse {
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|partition| PartitionData {
-                partition_index: partition.partition_index,
-                error_code: TOPIC_DENIED,
-                ..Default::default()
-            })
-            .collect(),
-    });
-    let denied: Vec<ShareFetchableTopicResponse> = denied.collect();
-    if denied.is_empty() {
+    if request.group_id.as_deref().is_some_and(|group| reads(access, group)) {
         return Left::Whole;
     }
-    part(move |answer: &mut ShareFetchResponse| answer.responses.extend(denied))
+    let error_message = sentence(GROUP_DENIED);
+    Left::Nothing(ShareFetchResponse { error_code: GROUP_DENIED, error_message, ..Default::default() })
 }
 
 pub(super) fn acknowledge(
@@ -63,15 +37,17 @@ pub(super) fn acknowledge(
             ..Default::default()
         });
     }
-    let denied = request.topics.extract_if(.., |topic| is_kept(access, &asked, topic.topic_id));
-    let denied = denied.map(|topic| ShareAcknowledgeTopicResponse {
+    let denied = take_refused(&mut request.topics, |topic| {
+        asked.refusal(access, Operation::Read, "", Some(topic.topic_id))
+    });
+    let denied = denied.into_iter().map(|(topic, error_code)| ShareAcknowledgeTopicResponse {
         topic_id: topic.topic_id,
         partitions: topic
             .partitions
             .iter()
             .map(|partition| PartitionData {
                 partition_index: partition.partition_index,
-                error_code: TOPIC_DENIED,
+                error_code,
                 ..Default::default()
             })
             .collect(),

@@ -14,6 +14,7 @@ use crate::authorizer::test_access as access;
 mod permits;
 mod shares;
 mod streams;
+mod unknown_ids;
 
 const ALLOW: i8 = 3;
 const READ: i8 = 3;

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
     DescribeTopicPartitionsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::{Asked, Left, NOT_ASKED, TOPIC_DENIED, part, sentence, watched};
+use super::{Asked, Left, NOT_ASKED, TOPIC_DENIED, UNKNOWN_ID, part, sentence, take_refused, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The first version of Metadata whose ids are understood.
@@ -40,16 +40,17 @@ pub(super) fn metadata(
     };
     // An id is what is answered, whatever name stands beside it: Java's client sends an empty one.
     let is_by_id = |id: uuid::Uuid| asked.version >= METADATA_BY_ID_FROM && !id.is_nil();
-    let denied: Vec<MetadataResponseTopic> = topics
-        .extract_if(.., |topic| match &topic.name {
-            _ if is_by_id(topic.topic_id) => {
-                asked.topics.name(topic.topic_id).is_some_and(|name| !sees(&name))
-            }
-            Some(name) => !sees(name) || (makes && !asked.topics.exists(name) && !may_make(name)),
-            None => false,
-        })
-        .map(|topic| MetadataResponseTopic {
-            error_code: TOPIC_DENIED,
+    let denied = take_refused(topics, |topic| match &topic.name {
+        _ if is_by_id(topic.topic_id) => asked.refusal(access, Operation::Describe, "", Some(topic.topic_id)),
+        Some(name) if !sees(name) || (makes && !asked.topics.exists(name) && !may_make(name)) => {
+            Some(TOPIC_DENIED)
+        }
+        _ => None,
+    });
+    let denied: Vec<MetadataResponseTopic> = denied
+        .into_iter()
+        .map(|(topic, error_code)| MetadataResponseTopic {
+            error_code,
             name: topic.name.filter(|_| !is_by_id(topic.topic_id)),
             topic_id: topic.topic_id,
             ..Default::default()
@@ -157,23 +158,27 @@ pub(super) fn delete(
     let version = asked.version;
     let sees = |name: &str| access.may(Operation::Describe, Resource::Topic(name));
     let may = |name: &str| access.may(Operation::Delete, Resource::Topic(name));
-    let refused = |name: Option<String>, topic_id| DeletableTopicResult {
+    let refused = |name: Option<String>, topic_id, error_code| DeletableTopicResult {
         name,
         topic_id,
-        error_code: TOPIC_DENIED,
-        error_message: sentence(TOPIC_DENIED).filter(|_| version >= 5),
+        error_code,
+        error_message: sentence(error_code).filter(|_| version >= 5),
     };
     let names = request.topic_names.extract_if(.., |name| !(sees(name) && may(name)));
-    let mut denied: Vec<_> = names.map(|name| refused(Some(name), uuid::Uuid::nil())).collect();
+    let mut denied: Vec<_> = names.map(|name| refused(Some(name), uuid::Uuid::nil(), TOPIC_DENIED)).collect();
     request.topics.retain(|topic| {
         let known = topic.name.clone().or_else(|| asked.topics.name(topic.topic_id));
-        let Some(name) = known else { return true };
+        let Some(name) = known else {
+            // That there is neither a name nor an id is for the controller to say.
+            denied.extend((!topic.topic_id.is_nil()).then(|| refused(None, topic.topic_id, UNKNOWN_ID)));
+            return topic.topic_id.is_nil();
+        };
         let is_seen = sees(&name);
         if is_seen && may(&name) {
             return true;
         }
         let name = if is_seen { Some(name) } else { topic.name.clone() };
-        denied.push(refused(name, topic.topic_id));
+        denied.push(refused(name, topic.topic_id, TOPIC_DENIED));
         false
     });
     if denied.is_empty() {

@@ -5,7 +5,6 @@ use ottla_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
-use ottla_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use ottla_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -19,7 +18,9 @@ use ottla_protocol::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
-use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, ID_DENIED, Left, TOPIC_DENIED, part, watched};
+use super::{
+    Asked, CLUSTER_DENIED, GROUP_DENIED, ID_DENIED, Left, TOPIC_DENIED, part, take_refused, watched,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 fn writes(access: &Access, id: &str) -> bool {
@@ -160,22 +161,14 @@ pub(super) fn commit_offsets(
     } else {
         None
     };
-    let reads = |name: &str| access.may(Operation::Read, Resource::Topic(name));
-    let is_denied = |topic: &mut TxnOffsetCommitRequestTopic| {
-        whole.is_some()
-            || if asked.version < BY_ID_FROM {
-                !reads(&topic.name)
-            } else {
-                // Of a topic that does not exist its asker is told so.
-                asked.topics.name(topic.topic_id).is_some_and(|name| !reads(&name))
-            }
-    };
-    let denied: Vec<_> = request.topics.extract_if(.., is_denied).collect();
+    let denied = take_refused(&mut request.topics, |topic| {
+        let id = asked.id(BY_ID_FROM, topic.topic_id);
+        whole.or_else(|| asked.refusal(access, Operation::Read, &topic.name, id))
+    });
     if whole.is_none() && denied.is_empty() {
         return Left::Whole;
     }
-    let error_code = whole.unwrap_or(TOPIC_DENIED);
-    let denied = denied.into_iter().map(move |topic| TxnOffsetCommitResponseTopic {
+    let denied = denied.into_iter().map(|(topic, error_code)| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: topic

@@ -50,8 +50,8 @@ fn a_permit_is_for_its_topic_and_ends_with_the_entries() {
     assert_eq!(alice.twice(13, &by_id(2)), ["denied"; 2]);
     assert_eq!(
         alice.twice(13, &by_id(3)),
-        ["decided"; 2],
-        "it may be a topic of somebody else by the next time"
+        ["denied"; 2],
+        "it may be a topic of somebody else by the time it is written to"
     );
     alice.access = access("alice", &[(ALLOW, "alice", WRITE, "u")]);
     assert_eq!(alice.twice(9, &produce(1, &["t"], 0)), ["denied"; 2]);

@@ -41,37 +41,37 @@ fn a_group_is_described_to_who_knows_of_it_and_its_topics() {
     );
 }
 
-/// A request for a partition of `t` and one of `u`: the error of the whole, the topics that reach the handler, and those that are denied.
-macro_rules! records {
-    ($name:ident, $request:ident, $module:ident :: $topic:ident) => {
-        #[test]
-        fn $name() {
-            let asked = |in_group, with_topic| {
-                let topic = |topic_id| $module::$topic { topic_id, partitions: vec![Default::default()] };
-                let (group_id, topics) = (Some("g".to_owned()), vec![topic(T), topic(U)]);
-                let request = $request { group_id, topics, ..Default::default() };
-                let mut handled = Vec::new();
-                let answer = ask(1, &request, &rights(in_group, with_topic), |request| {
-                    handled.extend(request.topics.iter().map(|topic| topic.topic_id));
-                    Default::default()
-                });
-                let answer = answer.unwrap();
-                let denied = answer.responses.iter().filter(|topic| topic.partitions[0].error_code == 29);
-                (answer.error_code, handled, denied.map(|topic| topic.topic_id).collect::<Vec<_>>())
-            };
-            assert_eq!(asked(READ, READ), (0, vec![T], vec![U]));
-            assert_eq!(asked(READ, DESCRIBE), (0, vec![], vec![T, U]));
-            assert_eq!(asked(DESCRIBE, READ), (30, vec![], vec![]));
-        }
-    };
+#[test]
+fn records_are_fetched_by_who_reads_in_the_group() {
+    let request = ShareFetchRequest { group_id: Some("g".to_owned()), ..Default::default() };
+    let told =
+        |in_group| ask(1, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code;
+    assert_eq!((told(READ), told(DESCRIBE)), (0, 30));
 }
 
-records!(records_are_fetched_by_who_reads_both, ShareFetchRequest, share_fetch_request::FetchTopic);
-records!(
-    records_are_acknowledged_by_who_reads_both,
-    ShareAcknowledgeRequest,
-    share_acknowledge_request::AcknowledgeTopic
-);
+#[test]
+fn records_are_acknowledged_by_who_reads_both() {
+    // The error of the whole, the topics that reach the handler, and those that are denied.
+    let asked = |in_group, with_topic| {
+        let topic = |topic_id| share_acknowledge_request::AcknowledgeTopic {
+            topic_id,
+            partitions: vec![Default::default()],
+        };
+        let (group_id, topics) = (Some("g".to_owned()), vec![topic(T), topic(U)]);
+        let request = ShareAcknowledgeRequest { group_id, topics, ..Default::default() };
+        let mut handled = Vec::new();
+        let answer = ask(1, &request, &rights(in_group, with_topic), |request| {
+            handled.extend(request.topics.iter().map(|topic| topic.topic_id));
+            Default::default()
+        });
+        let answer = answer.unwrap();
+        let denied = answer.responses.iter().filter(|topic| topic.partitions[0].error_code == 29);
+        (answer.error_code, handled, denied.map(|topic| topic.topic_id).collect::<Vec<_>>())
+    };
+    assert_eq!(asked(READ, READ), (0, vec![T], vec![U]));
+    assert_eq!(asked(READ, DESCRIBE), (0, vec![], vec![T, U]));
+    assert_eq!(asked(DESCRIBE, READ), (30, vec![], vec![]));
+}
 
 #[test]
 fn offsets_are_told_of_the_topics_that_may_be_known() {

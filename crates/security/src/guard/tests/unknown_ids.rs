@@ -1,0 +1,122 @@
+//! A topic's id that is not known when a request is decided reaches no handler, which may know it a moment later.
+
+use super::*;
+
+const KNOWN: Uuid = Uuid::from_u128(1);
+const UNKNOWN: Uuid = Uuid::from_u128(3);
+const ALL: i8 = 2;
+
+/// A request for both ids by one who may do all with the known topic: the handler has that alone, and she is told of the other.
+macro_rules! refused {
+    ($name:ident, $version:expr, |$topic_id:ident| $topic:expr, |$both:ident| $request:expr,
+     |$asked:ident| $topics:expr, |$answer:ident| $told:expr) => {
+        #[test]
+        fn $name() {
+            let $both = [KNOWN, UNKNOWN].map(|$topic_id| $topic).to_vec();
+            let entries =
+                [(ALLOW, "alice", ALL, "t"), (ALLOW, "alice", ALL, "group:g"), (ALLOW, "alice", ALL, "id:x")];
+            let mut handled = Vec::new();
+            let $answer = ask($version, &$request, &entries, |$asked| {
+                handled.extend($topics.iter().map(|topic| topic.topic_id));
+                Default::default()
+            })
+            .unwrap();
+            assert_eq!(handled, [KNOWN]);
+            assert_eq!($told, (UNKNOWN, ErrorCode::UnknownTopicId.code()));
+        }
+    };
+}
+
+fn one<T: Default>() -> Vec<T> {
+    vec![T::default()]
+}
+
+refused!(
+    produce,
+    13,
+    |topic_id| TopicProduceData { topic_id, partition_data: one(), ..Default::default() },
+    |topic_data| ProduceRequest { acks: 1, topic_data, ..Default::default() },
+    |asked| asked.topic_data,
+    |told| (told.responses[0].topic_id, told.responses[0].partition_responses[0].error_code)
+);
+refused!(
+    fetch,
+    13,
+    |topic_id| fetch_request::FetchTopic { topic_id, partitions: one(), ..Default::default() },
+    |topics| FetchRequest { topics, ..Default::default() },
+    |asked| asked.topics,
+    |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
+);
+refused!(
+    metadata,
+    12,
+    |topic_id| MetadataRequestTopic { topic_id, name: None },
+    |topics| MetadataRequest { topics: Some(topics), ..Default::default() },
+    |asked| asked.topics.unwrap(),
+    |told| (told.topics[0].topic_id, told.topics[0].error_code)
+);
+refused!(
+    delete_topics,
+    6,
+    |topic_id| delete_topics_request::DeleteTopicState { topic_id, name: None },
+    |topics| DeleteTopicsRequest { topics, ..Default::default() },
+    |asked| asked.topics,
+    |told| (told.responses[0].topic_id, told.responses[0].error_code)
+);
+refused!(
+    offset_commit,
+    10,
+    |topic_id| offset_commit_request::OffsetCommitRequestTopic {
+        topic_id,
+        partitions: one(),
+        ..Default::default()
+    },
+    |topics| OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() },
+    |asked| asked.topics,
+    |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
+);
+refused!(
+    txn_offset_commit,
+    6,
+    |topic_id| txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+        topic_id,
+        partitions: one(),
+        ..Default::default()
+    },
+    |topics| TxnOffsetCommitRequest {
+        transactional_id: "x".into(),
+        group_id: "g".into(),
+        topics,
+        ..Default::default()
+    },
+    |asked| asked.topics,
+    |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
+);
+refused!(
+    share_acknowledge,
+    1,
+    |topic_id| share_acknowledge_request::AcknowledgeTopic { topic_id, partitions: one() },
+    |topics| ShareAcknowledgeRequest { group_id: Some("g".into()), topics, ..Default::default() },
+    |asked| asked.topics,
+    |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
+);
+
+#[test]
+fn offset_fetch() {
+    use offset_fetch_request::{OffsetFetchRequestGroup as Group, OffsetFetchRequestTopics as Topic};
+    let topic = |topic_id| Topic { topic_id, partition_indexes: vec![0], ..Default::default() };
+    let group = Group {
+        group_id: "g".into(),
+        topics: Some(vec![topic(KNOWN), topic(UNKNOWN)]),
+        ..Default::default()
+    };
+    let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+    let answer = ask(10, &request, &rights(READ, READ), |asked| {
+        assert_eq!(asked.groups[0].topics, Some(vec![topic(KNOWN)]));
+        let group =
+            offset_fetch_response::OffsetFetchResponseGroup { group_id: "g".into(), ..Default::default() };
+        OffsetFetchResponse { groups: vec![group], ..Default::default() }
+    });
+    let told = &answer.unwrap().groups[0].topics[0];
+    assert_eq!((told.topic_id, told.partitions[0].error_code), (UNKNOWN, ErrorCode::UnknownTopicId.code()));
+}
