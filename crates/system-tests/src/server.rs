@@ -345,6 +345,11 @@ pub fn resident_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmRSS:")
 }
 
+/// What of that is its own, and no page of a file, in MiB.
+pub fn private_mib(pid: u32) -> Result<f64> {
+    status_mib(pid, "RssAnon:")
+}
+
 /// The most that a process was ever resident with, in MiB.
 pub fn peak_mib(pid: u32) -> Result<f64> {
     status_mib(pid, "VmHWM:")

@@ -118,26 +118,12 @@ impl Load {
         acks: &str,
         figures: &mut Figures,
     ) -> Result<String> {
-        self.produce_by(System::Apache, target, size, records, acks, figures)
-    }
-
-    /// The same by Apache Kafka's tool or by ours.
-    pub fn produce_by(
-        &self,
-        whose: System,
-        target: &Target,
-        size: u32,
-        records: u64,
-        acks: &str,
-        figures: &mut Figures,
-    ) -> Result<String> {
         let topic = self.topic(target, 3)?;
         self.fill_cache()?;
         let before = target.cpu_seconds()?;
         let (count, bytes) = (records.to_string(), size.to_string());
         let acknowledge = format!("acks={acks}");
-        let text = self.tool_of(
-            whose,
+        let text = self.tool(
             target,
             "kafka-producer-perf-test",
             &[
@@ -172,23 +158,9 @@ impl Load {
         records: u64,
         figures: &mut Figures,
     ) -> Result<()> {
-        self.consume_by(System::Apache, target, topic, size, records, figures)
-    }
-
-    /// The same by Apache Kafka's tool or by ours.
-    pub fn consume_by(
-        &self,
-        whose: System,
-        target: &Target,
-        topic: &str,
-        size: u32,
-        records: u64,
-        figures: &mut Figures,
-    ) -> Result<()> {
         let before = target.cpu_seconds()?;
         let count = records.to_string();
-        let text = self.tool_of(
-            whose,
+        let text = self.tool(
             target,
             "kafka-consumer-perf-test",
             &["--topic", topic, "--num-records", &count, "--timeout", "60000"],

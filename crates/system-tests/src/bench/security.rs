@@ -5,6 +5,8 @@ mod access;
 mod cores;
 mod handshake;
 mod login;
+mod records;
+mod tunnel;
 
 use std::fs;
 use std::path::Path;
@@ -26,11 +28,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS_A_SECOND: u64 = 375_000;
 /// Clients that cost little, at a time.
 const LIGHT: usize = 8;
+/// So often a light client reads what it has written.
+const READINGS: usize = 4;
 
 /// One node with two listeners for TLS, one with an RSA key and one with an ECDSA key, and a listener for logins; then
 /// [`access`].
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
-    // Light clients are ours on either side.
+    // Our own tools ask either side.
     server::build()?;
     let site = Site::fresh(&format!("bench-security-{system:?}").to_lowercase())?;
     let [_, _, tls, curve, login] = free_ports::<5>()?;
@@ -60,8 +64,14 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     let target =
         Target { bootstrap: format!("localhost:{tls}"), client: Some(client), ..Target::one(&server) };
     load.warm(&target)?;
-    records(System::Apache, load, &target, "TLS", figures)?;
-    cores::apart(&target.pids, || records(System::Ottla, load, &target, "TLS: light clients", figures))?;
+    let mut by_tools = Figures::quiet();
+    let topic = load.produce(&target, 100, load.scale.records, "all", &mut by_tools)?;
+    load.consume(&target, &topic, 100, load.scale.records, &mut by_tools)?;
+    for (name, unit, value) in by_tools.into_rows() {
+        figures.put(&format!("TLS: {name}"), unit, value);
+    }
+    light_records(load, &target, tls, &mut Figures::quiet())?;
+    cores::apart(&target.pids, || light_records(load, &target, tls, figures))?;
 
     let whole = Duration::from_secs((load.scale.records / RECORDS_A_SECOND).max(2));
     let half = whole / 2;
@@ -96,15 +106,22 @@ fn client_of_tls(stores: &Path, protocol: &str) -> String {
     )
 }
 
-/// Records are written and read by the tools of `whose`.
-fn records(whose: System, load: &Load, target: &Target, title: &str, figures: &mut Figures) -> Result<()> {
-    let mut plain = Figures::quiet();
-    let topic = load.produce_by(whose, target, 100, load.scale.records, "all", &mut plain)?;
-    load.consume_by(whose, target, &topic, 100, load.scale.records, &mut plain)?;
-    for (name, unit, value) in plain.into_rows() {
-        figures.put(&format!("{title}: {name}"), unit, value);
-    }
-    Ok(())
+/// Records are written and read by a client that costs little.
+fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures) -> Result<()> {
+    let topic = load.topic(target, 1)?;
+    load.fill_cache()?;
+    let mut put = |name: &str, run: &dyn Fn() -> Result<u64>| -> Result<()> {
+        let (before, began) = (target.cpu_seconds()?, Instant::now());
+        let count = run()? as f64;
+        let (took, spent) = (began.elapsed().as_secs_f64(), target.cpu_seconds()? - before);
+        figures.put(&format!("TLS: light clients: {name}: rate"), "records/s", count / took);
+        figures.put(&format!("TLS: light clients: {name}: broker CPU"), "s per million", spent / count * 1e6);
+        Ok(())
+    };
+    let count = load.scale.records;
+    put("produce 100 B acks=all", &|| records::produce(port, &topic, count))?;
+    // Once is over too soon for the ticks in which a process's time is told.
+    put("consume 100 B", &|| (0..READINGS).map(|_| records::consume(port, &topic, count)).sum())
 }
 
 /// How many there were a second, and what a thousand of them cost the node.

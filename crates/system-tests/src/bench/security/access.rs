@@ -12,12 +12,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use super::login::{USER, choose, said};
+use super::records::{BATCH_RECORDS, produce_request};
 use super::{LIMIT, client_of_tls};
-use crate::batch::{self, Batch};
+use crate::batch;
 use crate::bench::load::{Load, Target};
 use crate::bench::report::Figures;
 use crate::frame::{self, Bytes};
-use crate::server::{Server, Site, System, free_ports};
+use crate::server::{Server, Site, System, free_ports, private_mib};
 
 const TOPIC: &str = "guarded";
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -25,8 +26,6 @@ const CREATE_ACLS: i16 = 30;
 const ACLS: usize = 10_000;
 /// So many of them are about the topic.
 const ABOUT: usize = 100;
-/// So many records of 100 bytes fill a producer's batch of 16 KiB.
-const RECORDS: i32 = 148;
 
 /// Both nodes; `stores` has the certificates.
 pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures) -> Result<()> {
@@ -58,8 +57,10 @@ pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures
     fs::write(&client, client_of_tls(stores, "SASL_SSL") + &jaas)?;
     let target =
         Target { bootstrap: format!("localhost:{both}"), client: Some(client), ..Target::one(&guarded) };
-    let more_mib = idle_mib(load, &guarded, &target)? - plain_mib;
+    let guarded_mib = idle_mib(load, &guarded, &target)?;
+    let [more_mib, own_mib] = [0, 1].map(|at| guarded_mib[at] - plain_mib[at]);
     figures.put("TLS, logins and authorizer: RSS idle beyond a plaintext node's", "MiB", more_mib);
+    figures.put("TLS, logins and authorizer: of that not pages of the program's file", "MiB", own_mib);
 
     create_acls(site.port)?;
     let mut streams = [frame::connect(plain.site.port, LIMIT)?, frame::connect(login, LIMIT)?];
@@ -73,12 +74,12 @@ pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures
     guarded.kill()
 }
 
-/// What a node is resident with that has a topic, and has had one client.
-fn idle_mib(load: &Load, server: &Server, target: &Target) -> Result<f64> {
+/// What a node is resident with that has a topic, and has had one client; and what of that is its own.
+fn idle_mib(load: &Load, server: &Server, target: &Target) -> Result<[f64; 2]> {
     batch::create_topic(server.site.port, TOPIC, 1)?;
     load.tool_of(System::Ottla, target, "kafka-topics", &["--list"])?;
     thread::sleep(Duration::from_secs(1));
-    target.resident_mib()
+    Ok([target.resident_mib()?, private_mib(server.pid())?])
 }
 
 /// Users who may write to a topic or to those with a prefix. The last one is ours.
@@ -103,11 +104,8 @@ fn create_acls(port: u16) -> Result<()> {
 
 /// The microseconds that a produce costs each node.
 fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result<[f64; 2]> {
-    let request = |count| {
-        let records = (0..count).flat_map(|at| batch::record(at, &[b'x'; 100])).collect();
-        batch::produce_request(7, TOPIC, -1, &Batch::of(records, count).bytes())
-    };
-    let (short, full, began) = (request(1), request(RECORDS), Instant::now());
+    let (short, full) = (produce_request(TOPIC, 1), produce_request(TOPIC, BATCH_RECORDS));
+    let began = Instant::now();
     while produce(&mut streams[1], &short)? != 0 {
         ensure!(began.elapsed() < LIMIT, "{USER} may not write");
         thread::sleep(Duration::from_millis(50));
@@ -119,7 +117,7 @@ fn produces(load: &Load, streams: &mut [TcpStream; 2], pids: [u32; 2]) -> Result
         }
         Ok(())
     };
-    let count = load.scale.records / RECORDS as u64 / 2;
+    let count = load.scale.records / BATCH_RECORDS as u64 / 2;
     // For a JVM to compile what is used much.
     by_turns(&short, count)?;
     by_turns(&full, count / 2)?;

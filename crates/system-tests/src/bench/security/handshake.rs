@@ -1,23 +1,16 @@
 //! The least that a client of TLS 1.3 has to do, so that the node is what is measured: OpenSSL's costs more than a server. It
 //! offers what Java and OpenSSL agree on, X25519 and AES-256-GCM, has no session to go on with, and believes every certificate.
 
-use std::io::{BufReader, Read, Write as _};
-
-use anyhow::{Context as _, Result, anyhow, ensure};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use anyhow::{Context as _, Result, ensure};
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
 use ring::digest::{SHA384, SHA384_OUTPUT_LEN, digest};
 use ring::hmac;
 use ring::rand::{SystemRandom, generate};
 
-use super::LIMIT;
+use super::tunnel::{HANDSHAKE, Keys, Tunnel, Wire, failed};
 use crate::batch::take;
 use crate::frame::{self, API_VERSIONS, Bytes};
 
-/// Kinds of records.
-const CHANGE: u8 = 20;
-const HANDSHAKE: u8 = 22;
-const DATA: u8 = 23;
 /// Kinds of messages.
 const HELLO: u8 = 1;
 const FINISHED: u8 = 20;
@@ -26,42 +19,35 @@ const ZEROS: [u8; SHA384_OUTPUT_LEN] = [0; SHA384_OUTPUT_LEN];
 
 /// A new connection, a whole handshake, and the answer to a first request, which shows that the node has taken it.
 pub fn shake(port: u16) -> Result<()> {
+    let mut tunnel = connect(port, 8 * 1024)?;
+    tunnel.send(&frame::request(API_VERSIONS, 0, 1, false, Bytes::new()))?;
+    tunnel.receive(&mut Vec::new())
+}
+
+/// A connection that reads up to `piece_bytes` at a time. The handshake's last message leaves with the first request.
+pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
     let random = SystemRandom::new();
     let own = EphemeralPrivateKey::generate(&X25519, &random).map_err(failed)?;
     let chance = generate(&random).map_err(failed)?.expose();
     let mut said = hello(chance, own.compute_public_key().map_err(failed)?.as_ref());
-    let mut stream = BufReader::new(frame::connect(port, LIMIT)?);
-    stream.get_mut().write_all(&[&head(HANDSHAKE, said.len())[..], &said].concat())?;
-    let (kind, answer) = record(&mut stream)?;
+    let mut wire = Wire::connect(port, piece_bytes)?;
+    wire.send_plain(HANDSHAKE, &said)?;
+    let (kind, answer) = wire.record()?;
     ensure!(kind == HANDSHAKE, "no hello of the server's: {answer:?}");
-    said.extend(&answer);
+    said.extend_from_slice(answer);
     let early = signed(&ZEROS, &ZEROS);
-    let theirs = UnparsedPublicKey::new(&X25519, key_share(&answer)?);
+    let theirs = UnparsedPublicKey::new(&X25519, key_share(answer)?);
     let secret = agree_ephemeral(own, &theirs, |shared| next(&early, shared)).map_err(failed)?;
     let (client, server) = (derived(&secret, "c hs traffic", &said), derived(&secret, "s hs traffic", &said));
-    let mut from_server = Keys::of(&server)?;
+    let mut from_server = keys(&server)?;
     while !is_finished(&said) {
-        said.extend(from_server.open(&mut stream)?.1);
+        said.extend_from_slice(from_server.open(&mut wire)?.1);
     }
     let proof = signed(&expanded(&client, "finished", &[], ZEROS.len()), digest(&SHA384, &said).as_ref());
-    let finished = Keys::of(&client)?.seal(HANDSHAKE, message(FINISHED, &proof))?;
+    keys(&client)?.seal(HANDSHAKE, &message(FINISHED, &proof), &mut wire)?;
     let secret = next(&secret, &ZEROS);
-    let request = frame::request(API_VERSIONS, 0, 1, false, Bytes::new());
-    let request = Keys::of(&derived(&secret, "c ap traffic", &said))?.seal(DATA, request)?;
-    stream.get_mut().write_all(&[finished, request].concat())?;
-    let mut from_server = Keys::of(&derived(&secret, "s ap traffic", &said))?;
-    loop {
-        let (kind, contents) = from_server.open(&mut stream)?;
-        // Tickets come first.
-        if kind != HANDSHAKE {
-            ensure!(kind == DATA, "an alert: {contents:?}");
-            return Ok(());
-        }
-    }
-}
-
-fn failed(_: ring::error::Unspecified) -> anyhow::Error {
-    anyhow!("a key or a record of the handshake is wrong")
+    let keys = |label| keys(&derived(&secret, label, &said));
+    Ok(Tunnel { wire, to_server: keys("c ap traffic")?, from_server: keys("s ap traffic")? })
 }
 
 fn hello(chance: [u8; 32], key: &[u8]) -> Vec<u8> {
@@ -112,23 +98,6 @@ fn is_finished(mut messages: &[u8]) -> bool {
     false
 }
 
-fn head(kind: u8, length: usize) -> [u8; 5] {
-    [kind, 3, 3, (length >> 8) as u8, length as u8]
-}
-
-/// The next record that means something, and its kind.
-fn record(stream: &mut impl Read) -> Result<(u8, Vec<u8>)> {
-    loop {
-        let mut head = [0; 5];
-        stream.read_exact(&mut head).context("no record")?;
-        let mut contents = vec![0; u16::from_be_bytes([head[3], head[4]]).into()];
-        stream.read_exact(&mut contents).context("a record that breaks off")?;
-        if head[0] != CHANGE {
-            return Ok((head[0], contents));
-        }
-    }
-}
-
 fn signed(key: &[u8], data: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA384, key), data).as_ref().to_vec()
 }
@@ -152,43 +121,6 @@ fn next(secret: &[u8], input: &[u8]) -> Vec<u8> {
 }
 
 /// What seals or opens the records of one direction in one stage.
-struct Keys {
-    key: LessSafeKey,
-    iv: [u8; 12],
-    records: u8,
-}
-
-impl Keys {
-    fn of(secret: &[u8]) -> Result<Keys> {
-        let key = UnboundKey::new(&AES_256_GCM, &expanded(secret, "key", &[], 32)).map_err(failed)?;
-        Ok(Keys {
-            key: LessSafeKey::new(key),
-            iv: expanded(secret, "iv", &[], 12)[..].try_into()?,
-            records: 0,
-        })
-    }
-
-    fn nonce(&mut self) -> Nonce {
-        let mut nonce = self.iv;
-        nonce[11] ^= self.records;
-        self.records += 1;
-        Nonce::assume_unique_for_key(nonce)
-    }
-
-    fn seal(mut self, kind: u8, mut contents: Vec<u8>) -> Result<Vec<u8>> {
-        contents.push(kind);
-        let (head, nonce) = (head(DATA, contents.len() + AES_256_GCM.tag_len()), self.nonce());
-        self.key.seal_in_place_append_tag(nonce, Aad::from(head), &mut contents).map_err(failed)?;
-        Ok([&head[..], &contents].concat())
-    }
-
-    /// The kind of the next record, and what is in it.
-    fn open(&mut self, stream: &mut impl Read) -> Result<(u8, Vec<u8>)> {
-        let ((kind, mut sealed), nonce) = (record(stream)?, self.nonce());
-        let head = Aad::from(head(kind, sealed.len()));
-        let opened = self.key.open_in_place(nonce, head, &mut sealed).map_err(failed)?;
-        // Zeros may follow the kind.
-        let end = opened.iter().rposition(|byte| *byte != 0).context("a record of no kind")?;
-        Ok((opened[end], opened[..end].to_vec()))
-    }
+fn keys(secret: &[u8]) -> Result<Keys> {
+    Keys::new(&expanded(secret, "key", &[], 32), &expanded(secret, "iv", &[], 12))
 }

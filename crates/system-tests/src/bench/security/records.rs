@@ -1,0 +1,90 @@
+//! Records over TLS by a client that makes its batch once, and reads only the heads of those that come back. It asks as Java's
+//! clients do by default: batches of 16 KiB, five of them on the way; one fetch at a time, of 1 MiB.
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::handshake;
+use super::tunnel::Tunnel;
+use crate::batch::{self, Batch, take};
+use crate::frame::{self, Bytes, FETCH};
+
+/// So many records of 100 bytes fill a producer's batch of 16 KiB.
+pub const BATCH_RECORDS: i32 = 148;
+const FLIGHT: u64 = 5;
+const FETCH_BYTES: i32 = 1024 * 1024;
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// A Produce of so many records of 100 bytes to the first partition, with acks=all.
+pub fn produce_request(topic: &str, count: i32) -> Vec<u8> {
+    let records = (0..count).flat_map(|at| batch::record(at, &[b'x'; 100])).collect();
+    batch::produce_request(7, topic, -1, &Batch::of(records, count).bytes())
+}
+
+/// Writes whole batches until there are `records`; returns how many there are then.
+pub fn produce(port: u16, topic: &str, records: u64) -> Result<u64> {
+    let (mut tunnel, mut frames) = (handshake::connect(port, PIECE_BYTES)?, Vec::new());
+    let (request, batches) = (produce_request(topic, BATCH_RECORDS), records.div_ceil(BATCH_RECORDS as u64));
+    let mut sent = 0;
+    for answered in 0..batches {
+        while sent < batches.min(answered + FLIGHT) {
+            tunnel.send(&request)?;
+            sent += 1;
+        }
+        answer(&mut tunnel, &mut frames, |mut answer| partition(&mut answer, topic))?;
+    }
+    Ok(batches * BATCH_RECORDS as u64)
+}
+
+/// Reads the first `records` and returns how many came.
+pub fn consume(port: u16, topic: &str, records: u64) -> Result<u64> {
+    let (mut tunnel, mut frames) = (handshake::connect(port, PIECE_BYTES)?, Vec::new());
+    let mut offset = 0;
+    while offset < records {
+        // Version 4: replica, wait, least and most bytes, isolation; topics (name, partitions (index, offset, most bytes)).
+        let body = Bytes::new().i32(-1).i32(500).i32(1).i32(FETCH_BYTES).i8(0).i32(1).string(topic);
+        let body = body.i32(1).i32(0).i64(offset as i64).i32(FETCH_BYTES);
+        tunnel.send(&frame::request(FETCH, 4, 1, false, body))?;
+        offset = answer(&mut tunnel, &mut frames, |mut answer| {
+            let _throttle_time = number(&mut answer)?;
+            partition(&mut answer, topic)?;
+            // Two offsets, no aborted transactions, the length of the records.
+            take(&mut answer, 8 + 8 + 4 + 4)?;
+            end_of(answer).filter(|end| *end > offset).with_context(|| format!("no records at {offset}"))
+        })?;
+    }
+    Ok(offset)
+}
+
+/// Has the next answer read, behind its correlation id.
+fn answer<T>(tunnel: &mut Tunnel, frames: &mut Vec<u8>, read: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+    tunnel.receive(frames)?;
+    let length = 4 + number(&mut &frames[..])? as usize;
+    let said = read(frames.get(8..length).context("an answer that breaks off")?);
+    frames.drain(..length);
+    said
+}
+
+/// Goes to behind the error code of the only partition, which has none.
+fn partition(answer: &mut &[u8], topic: &str) -> Result<()> {
+    take(answer, 4 + 2 + topic.len() as i64 + 4 + 4)?;
+    let error = take(answer, 2)?;
+    ensure!(error == [0, 0], "error {error:?} of {topic}");
+    Ok(())
+}
+
+fn number(rest: &mut &[u8]) -> Result<i32> {
+    Ok(i32::from_be_bytes(take(rest, 4)?.try_into()?))
+}
+
+/// The offset behind the last batch that is whole.
+fn end_of(mut batches: &[u8]) -> Option<u64> {
+    let mut end = None;
+    while let Ok(base_offset) = take(&mut batches, 8)
+        && let Ok(batch) = number(&mut batches).and_then(|length| take(&mut batches, length.into()))
+    {
+        // Epoch, magic, checksum and attributes stand before the last record's distance from the first.
+        let last = number(&mut batch.get(4 + 1 + 4 + 2..)?).ok()?;
+        end = Some(u64::from_be_bytes(base_offset.try_into().ok()?) + last as u64 + 1);
+    }
+    end
+}
