@@ -7,7 +7,7 @@ use ottla_protocol::messages::{
     ListConfigResourcesResponse, alter_configs_response, incremental_alter_configs_response,
 };
 
-use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence};
+use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, take_refused};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// Types of resources.
@@ -31,16 +31,10 @@ fn denied<T>(
     operation: Operation,
     of: impl Fn(&T) -> (i8, &str),
 ) -> Vec<(T, i16)> {
-    let mut codes = Vec::new();
-    let taken: Vec<T> = resources
-        .extract_if(.., |resource| {
-            let (kind, name) = of(resource);
-            let code = denial(access, operation, kind, name);
-            codes.extend(code);
-            code.is_some()
-        })
-        .collect();
-    taken.into_iter().zip(codes).collect()
+    take_refused(resources, |resource| {
+        let (kind, name) = of(resource);
+        denial(access, operation, kind, name)
+    })
 }
 
 pub(super) fn describe(
