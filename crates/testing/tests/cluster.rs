@@ -19,8 +19,10 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 async fn send(servers: &str, value: &str) -> Result<()> {
-    // Whoever asks a node that stands still asks another one soon.
-    let properties = Properties::new().with("request.timeout.ms", "1000");
+    // Whoever asks a node that stands still, or greets it, turns to another one soon.
+    let properties = Properties::new()
+        .with("request.timeout.ms", "1000")
+        .with("socket.connection.setup.timeout.ms", "1000");
     let client = ottla_client::Cluster::connect(servers, &properties).await?;
     let producer = Producer::new(client, &properties).await?;
     let record = ToSend { topic: TOPIC, value: Some(value.as_bytes()), ..Default::default() };

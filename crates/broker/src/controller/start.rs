@@ -329,6 +329,8 @@ fn replica_config(config: &NodeConfig, dirs: &Dirs, controllers: &[Listener]) ->
         election_timeout_ms: quorum.election_timeout_ms.into(),
         election_backoff_max_ms: quorum.election_backoff_max_ms.into(),
         fetch_timeout_ms: quorum.fetch_timeout_ms.into(),
+        // Kafka's half second; but a leader that holds a fetch as long as its follower waits would be voted out again and again.
+        fetch_max_wait_ms: (quorum.fetch_timeout_ms / 2).clamp(1, 500),
         request_timeout_ms: quorum.request_timeout_ms.into(),
         retry_backoff_ms: quorum.retry_backoff_ms.into(),
         fetch_max_bytes: quorum.fetch_max_bytes,
