@@ -304,6 +304,11 @@ pub(super) fn resolve(
         .collect()
 }
 
+/// Kafka's half second; but a leader that holds a fetch as long as its follower waits would be voted out again and again.
+fn fetch_max_wait_ms(fetch_timeout_ms: i32) -> i32 {
+    (fetch_timeout_ms / 2).clamp(1, 500)
+}
+
 fn replica_config(config: &NodeConfig, dirs: &Dirs, controllers: &[Listener]) -> ReplicaConfig {
     let quorum = &config.quorum;
     let listener = config.listeners.controller_names.first().cloned().unwrap_or_default();
@@ -329,8 +334,7 @@ fn replica_config(config: &NodeConfig, dirs: &Dirs, controllers: &[Listener]) ->
         election_timeout_ms: quorum.election_timeout_ms.into(),
         election_backoff_max_ms: quorum.election_backoff_max_ms.into(),
         fetch_timeout_ms: quorum.fetch_timeout_ms.into(),
-        // Kafka's half second; but a leader that holds a fetch as long as its follower waits would be voted out again and again.
-        fetch_max_wait_ms: (quorum.fetch_timeout_ms / 2).clamp(1, 500),
+        fetch_max_wait_ms: fetch_max_wait_ms(quorum.fetch_timeout_ms),
         request_timeout_ms: quorum.request_timeout_ms.into(),
         retry_backoff_ms: quorum.retry_backoff_ms.into(),
         fetch_max_bytes: quorum.fetch_max_bytes,
@@ -367,6 +371,11 @@ mod tests {
             port,
             protocol: SecurityProtocol::Plaintext,
         }
+    }
+
+    #[test]
+    fn a_held_fetch_is_answered_well_before_its_follower_gives_up() {
+        assert_eq!([0, 500, 1_000, 2_000].map(fetch_max_wait_ms), [1, 250, 500, 500]);
     }
 
     #[test]
