@@ -4,9 +4,9 @@
 use std::fmt;
 use std::num::NonZeroU32;
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::hmac;
 
 use crate::sasl::scram::{Credential, DEFAULT_ITERATIONS, Hash};
 

@@ -12,7 +12,7 @@ use crate::{machine, process};
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// An authority of OpenSSL's, a server's store of keytool's and one with an ECDSA key, and clients: one comes too late, one is of
-/// another authority, and one has another kind of name.
+/// another authority, and one has another kind of name and, before OpenSSL 3.2, is of version 1.
 pub fn certificates(dir: &Path) -> Result<()> {
     let script = r#"
 set -e
@@ -33,7 +33,7 @@ openssl req $curve -nodes -keyout curve.key -out curve.csr -subj "/CN=server" 2>
 openssl x509 -req -in curve.csr -CA ca.pem -CAkey ca.key -out curve.pem -days 30 -extfile san 2>/dev/null
 openssl pkcs12 -export -inkey curve.key -in curve.pem -certfile ca.pem -name server -out curve.p12 -passout pass:store-secret
 openssl req $curve -nodes -keyout nobody.key -out nobody.csr -subj "/CN=Nobody" 2>/dev/null
-openssl x509 -req -in nobody.csr -CA ca.pem -CAkey ca.key -out nobody.pem -days 30 -extfile /dev/stdin 2>/dev/null <<< "extendedKeyUsage=clientAuth"
+openssl x509 -req -in nobody.csr -CA ca.pem -CAkey ca.key -out nobody.pem -days 30 2>/dev/null
 cat nobody.key nobody.pem > nobody-store.pem
 openssl req -x509 $curve -nodes -keyout foreign.key -out foreign.pem -days 30 -subj "/O=Acme/CN=Alice" 2>/dev/null
 openssl pkcs12 -export -inkey ca.key -in ca.pem -name ca -out ca.p12 -passout pass:store-secret

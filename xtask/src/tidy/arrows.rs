@@ -96,7 +96,7 @@ const KEPT_TO: &[(&str, &[&str])] = &[
     ("clap", &["ottla-tools", "ottla-server", "ottla-sim"]),
     ("tracing-subscriber", &["ottla-server"]),
     ("mimalloc", &["ottla-server", "ottla-sim"]),
-    ("ring", &["ottla-security", SYSTEM_TESTS]),
+    ("aws-lc-rs", &["ottla-security", SYSTEM_TESTS]),
     ("rustls", &["ottla-security"]),
 ];
 

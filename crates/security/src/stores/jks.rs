@@ -1,6 +1,6 @@
 //! Java's own key store: a list of entries, sealed and encrypted with SHA-1.
 
-use ring::digest;
+use aws_lc_rs::digest;
 
 use super::pkcs8::{Locked, is_private_key};
 use super::{Contents, Key};

@@ -1,6 +1,6 @@
 //! PKCS12 (RFC 7292), as keytool and OpenSSL write it, in old and new ways of encryption.
 
-use ring::{digest, hmac};
+use aws_lc_rs::{digest, hmac};
 
 use super::pkcs8::{self, Locked};
 use super::{Contents, Key, chain};

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use aes::cipher::{BlockModeDecrypt, KeyIvInit, block_padding::Pkcs7};
-use ring::pbkdf2;
+use aws_lc_rs::pbkdf2;
 
 use super::pkcs12::derived;
 use crate::certificate::Certificate;
@@ -43,7 +43,7 @@ pub(super) fn decrypted(mut algorithm: Der<'_>, data: &[u8], password: &str) -> 
     let mut parameters = parameters;
     let salt = parameters.bytes(tag::OCTET_STRING).ok_or(Locked::Unknown)?;
     let rounds = rounds(&mut parameters)?.get();
-    let sha1 = &ring::digest::SHA1_FOR_LEGACY_USE_ONLY;
+    let sha1 = &aws_lc_rs::digest::SHA1_FOR_LEGACY_USE_ONLY;
     let part = |id: u8, bytes: usize| derived(sha1, id, password, salt, rounds, bytes);
     let iv = part(2, 8);
     match way {
@@ -118,8 +118,8 @@ pub(super) fn is_private_key(bytes: &[u8]) -> bool {
     info.number().is_some() && info.sequence().is_some() && info.bytes(tag::OCTET_STRING).is_some()
 }
 
-/// The key as the TLS library wants it: Java leaves the public half out of keys on elliptic curves, which their
-/// certificate has.
+/// A key on an elliptic curve with the public half of its certificate, which Java leaves out: so the TLS library refuses a
+/// key that is another certificate's.
 pub(super) fn completed(key: &[u8], certificate: &[u8]) -> Option<Vec<u8>> {
     let mut info = Der(key).sequence()?;
     let version = info.next()?;

@@ -1,10 +1,11 @@
 //! TLS configurations of listeners and of clients, from Kafka's `ssl.*` keys.
 
 mod verifier;
+mod version_1;
 
 use std::sync::Arc;
 
-use rustls::crypto::ring::{self, kx_group};
+use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::danger::ClientCertVerifier;
@@ -62,15 +63,15 @@ fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>,
     Ok(if out.is_empty() { vec![&version::TLS13, &version::TLS12] } else { out })
 }
 
-/// Groups for the exchange of keys, in the order in which our clients prefer them, as OpenSSL's and Java's do. The library
-/// would begin with P-384: more work for both ends, and a second round trip with servers that expect another one.
-static GROUPS: [&dyn SupportedKxGroup; 3] = [kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+/// Groups for the exchange of keys, in the order in which our clients prefer them, as OpenSSL's and Go's do. The first one
+/// withstands a quantum computer, and its key serves a server that knows only the second. The library would go on with P-384:
+/// more work for both ends, and a second round trip with servers that expect another one.
+static GROUPS: [&dyn SupportedKxGroup; 4] =
+    [kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
 
-/// Everything that the library behind TLS can do. It is the one that a first build makes in seconds; it has no
-/// post-quantum key exchange, which every client can do without.
-#[expect(deprecated, reason = "for the lack of post-quantum key exchange alone")]
+/// Everything that the library behind TLS can do.
 fn whole_provider() -> CryptoProvider {
-    CryptoProvider { kx_groups: GROUPS.to_vec(), ..ring::default_provider() }
+    CryptoProvider { kx_groups: GROUPS.to_vec(), ..default_provider() }
 }
 
 /// The cipher suites that `ssl.cipher.suites` names, by the names that Java uses too.
@@ -128,7 +129,7 @@ fn roots(trust: &TrustStore) -> RootCertStore {
 /// The configurations of a listener: which one counts is for its client to say.
 ///
 /// The library's servers take P-384 from everybody who knows it, and have those begin anew who came with a key for another
-/// group. Here each client gets the group that it prefers.
+/// group. Here each client gets the curve that it prefers, unless it knows the group that withstands a quantum computer.
 #[derive(Debug, Clone)]
 pub struct Server {
     whole: Arc<ServerConfig>,
@@ -180,7 +181,8 @@ impl Server {
     #[must_use]
     pub fn for_client(&self, hello: &ClientHello<'_>) -> &Arc<ServerConfig> {
         let is_known = |group: &&NamedGroup| GROUPS.iter().any(|known| known.name() == **group);
-        match hello.named_groups().unwrap_or_default().iter().find(is_known) {
+        let mut known = hello.named_groups().unwrap_or_default().iter().filter(is_known);
+        match known.find(|group| !group.post_quantum_secure()) {
             Some(NamedGroup::secp384r1) => &self.whole,
             _ => &self.usual,
         }

@@ -105,6 +105,46 @@ fn clients_show_who_they_are() {
     assert!(shake((&asking, ClientAuth::Requested), &stranger, "localhost").is_err());
 }
 
+const OLD: &str = "keystore.type=PEM keystore.location=$version-1.pem";
+const OLD_TRUST: &str = "truststore.type=PEM truststore.location=$version-1-ca.pem";
+
+#[test]
+fn certificates_of_version_1_count_at_both_ends() {
+    for protocol in ["TLSv1.3", "TLSv1.2"] {
+        let both =
+            format!("{OLD} {OLD_TRUST} endpoint.identification.algorithm=https enabled.protocols={protocol}");
+        let asks = (&*both, ClientAuth::Required);
+        assert_eq!(shake(asks, &both, "localhost"), Ok(Some("CN=localhost".to_owned())));
+        assert!(shake(asks, &both, "example.com").unwrap_err().starts_with("client: invalid peer"));
+        let doubting = format!("{OLD} {TRUST}");
+        let unknown = |who| Err(format!("{who}: invalid peer certificate: UnknownIssuer"));
+        assert_eq!(shake(asks, &doubting, "localhost"), unknown("client"));
+        assert_eq!(shake((&doubting, ClientAuth::Required), &both, "localhost"), unknown("server"));
+    }
+}
+
+#[test]
+fn no_byte_of_a_certificate_of_version_1_can_be_changed_and_it_has_its_time() {
+    let chain = KeyStore::load(&settings(OLD)).unwrap().unwrap().chain;
+    let trust = TrustStore::load(&settings(OLD_TRUST)).unwrap();
+    let verifier = verifier::Clients::new(&trust, true, &Arc::new(whole_provider())).unwrap();
+    let at = |own: &[u8], seconds| {
+        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
+        verifier.verify_client_cert(&own.into(), &[chain[1].as_slice().into()], now).map(drop)
+    };
+    assert_eq!(at(&chain[0], 2_000_000_000), Ok(()));
+    assert_eq!(at(&chain[0], 1_000_000_000), Err(CertificateError::NotValidYet.into()));
+    assert_eq!(at(&chain[0], 9_000_000_000), Err(CertificateError::Expired.into()));
+    for place in 0..chain[0].len() {
+        let mut forged = chain[0].clone();
+        forged[place] ^= 1;
+        assert!(
+            at(&forged, 2_000_000_000).is_err() && at(&forged[..place], 2_000_000_000).is_err(),
+            "{place}"
+        );
+    }
+}
+
 #[test]
 fn a_certificate_has_its_time() {
     let trust =
@@ -143,11 +183,26 @@ fn clients_agree_on_the_group_that_they_prefer_at_once() {
         assert_eq!(server.handshake_kind(), Some(HandshakeKind::Full), "{groups:?}: no second hello");
         server.negotiated_key_exchange_group().unwrap().name()
     };
-    let [x25519, p256, p384] = GROUPS;
+    let [hybrid, x25519, p256, p384] = GROUPS;
+    assert_eq!(agreed(&GROUPS), NamedGroup::X25519MLKEM768);
+    assert_eq!(agreed(&[hybrid, p384]), NamedGroup::X25519MLKEM768);
     assert_eq!(agreed(&[x25519, p256, p384]), NamedGroup::X25519);
     assert_eq!(agreed(&[p256, p384, x25519]), NamedGroup::secp256r1);
     assert_eq!(agreed(&[p384, x25519]), NamedGroup::secp384r1);
     assert_eq!(agreed(&[p384]), NamedGroup::secp384r1);
+}
+
+#[test]
+fn our_clients_need_no_second_hello_with_a_server_that_knows_curves_alone() {
+    let Server { usual, .. } = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
+    let provider = CryptoProvider { kx_groups: vec![kx_group::X25519], ..whole_provider() };
+    let builder =
+        ServerConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
+    let old =
+        Arc::new(builder.unwrap().with_no_client_auth().with_cert_resolver(usual.cert_resolver.clone()));
+    let listener = Server { whole: old.clone(), usual: old };
+    let server = meet(&listener, &client(&settings(TRUST)).unwrap(), "localhost").unwrap();
+    assert_eq!(server.handshake_kind(), Some(HandshakeKind::Full));
 }
 
 #[test]

@@ -14,8 +14,10 @@ use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifi
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
+use webpki::KeyUsage;
 
 use super::roots;
+use super::version_1::{Version1, readable};
 use crate::certificate::Certificate;
 use crate::stores::TrustStore;
 
@@ -67,18 +69,16 @@ impl ServerCertVerifier for Servers {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if !self.known.has(own, now)? {
-            let parsed = ParsedCertificate::try_from(own)?;
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.roots,
-                others,
-                now,
-                self.algorithms.all,
-            )?;
+        let (roots, algorithms) = (&self.roots, self.algorithms.all);
+        match Version1::of(own) {
+            _ if self.known.has(own, now)? => {}
+            Some(old) => old.verify((roots, others), now, KeyUsage::server_auth(), algorithms)?,
+            None => {
+                verify_server_cert_signed_by_trust_anchor(&own.try_into()?, roots, others, now, algorithms)?
+            }
         }
         if self.names {
-            is_for(own, name)?;
+            is_for(&readable(own), name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -89,7 +89,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+        verify_tls12_signature(message, &readable(certificate), signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -98,7 +98,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        verify_tls13_signature(message, &readable(certificate), signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -124,6 +124,9 @@ fn is_for(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> 
 pub(super) struct Clients {
     known: Known,
     authorities: Arc<dyn ClientCertVerifier>,
+    /// What those have, for certificates that they cannot read.
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Clients {
@@ -132,9 +135,10 @@ impl Clients {
         is_required: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Clients, VerifierBuilderError> {
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(trust)), provider.clone());
+        let (roots, algorithms) = (Arc::new(roots(trust)), provider.signature_verification_algorithms);
+        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        Ok(Clients { known: Known(trust.0.clone()), authorities: builder.build()? })
+        Ok(Clients { known: Known(trust.0.clone()), authorities: builder.build()?, roots, algorithms })
     }
 }
 
@@ -160,7 +164,11 @@ impl ClientCertVerifier for Clients {
         if self.known.has(own, now)? {
             return Ok(ClientCertVerified::assertion());
         }
-        self.authorities.verify_client_cert(own, others, now)
+        let Some(old) = Version1::of(own) else {
+            return self.authorities.verify_client_cert(own, others, now);
+        };
+        old.verify((&self.roots, others), now, KeyUsage::client_auth(), self.algorithms.all)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -169,7 +177,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls12_signature(message, certificate, signed)
+        self.authorities.verify_tls12_signature(message, &readable(certificate), signed)
     }
 
     fn verify_tls13_signature(
@@ -178,7 +186,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls13_signature(message, certificate, signed)
+        self.authorities.verify_tls13_signature(message, &readable(certificate), signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

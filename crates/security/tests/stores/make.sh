@@ -40,3 +40,12 @@ printf '{"keys":[{"kty":"RSA","kid":"one","n":"%s","e":"AQAB"}]}\n' "$modulus" >
 claims=$(printf '{"alg":"RS256","kid":"one"}' | text).$(printf '{"sub":"alice","iat":1700000000,"exp":4900000000}' | text)
 echo "$claims.$(printf %s "$claims" | openssl dgst -sha256 -sign issuer.key | text)" > alice.jwt
 rm issuer.key
+
+# A certificate of version 1, signed by way of a second authority. OpenSSL from 3.2 on makes none.
+curve="-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
+openssl req -x509 $curve -keyout top.key -out version-1-ca.pem -days $days -subj "/CN=Old authority" 2>/dev/null
+openssl req -x509 $curve -keyout middle.key -out middle.crt -days $days -subj "/CN=Middle" -CA version-1-ca.pem -CAkey top.key 2>/dev/null
+openssl req $curve -keyout old.key -subj "/CN=localhost" 2>/dev/null | openssl x509 -req -CA middle.crt -CAkey middle.key -out old.crt -days $days 2>/dev/null
+openssl x509 -in old.crt -noout -text | grep -q "Version: 1"
+cat old.key old.crt middle.crt > version-1.pem
+rm ./*.key ./*.crt

@@ -1,9 +1,9 @@
 //! Tokens that are good, and everything that must not come in.
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
 use super::*;
@@ -21,9 +21,7 @@ struct Issuer(EcdsaKeyPair);
 
 impl Issuer {
     fn new() -> Issuer {
-        let random = SystemRandom::new();
-        let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
-        Issuer(EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.as_ref(), &random).unwrap())
+        Issuer(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap())
     }
 
     fn keys(&self, id: &str) -> KeySet {
@@ -80,6 +78,20 @@ fn a_good_token_names_its_user_and_its_end() {
     let message = message(&token, [("traceId", "1")]);
     assert_eq!(key_id(&message).as_deref(), Some("k1"));
     assert_eq!(key_id(b"n,,\x01auth=Bearer x\x01\x01"), None);
+}
+
+#[test]
+fn a_token_may_be_signed_by_ed25519() {
+    let [own, other] = [(); 2].map(|()| Ed25519KeyPair::generate().unwrap());
+    let text = format!("{}.{}", part(&json!({"alg": "EdDSA"})), part(&claims()));
+    let token = format!("{text}.{}", URL_SAFE_NO_PAD.encode(own.sign(text.as_bytes())));
+    let user = |point: &[u8]| {
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(point)});
+        let keys = KeySet::parse(&json!({"keys": [key]}).to_string()).unwrap();
+        rules().verify(&token, &keys, NOW_MS).ok().map(|who| who.user)
+    };
+    assert_eq!(user(own.public_key().as_ref()).as_deref(), Some("alice"));
+    assert_eq!([user(other.public_key().as_ref()), user(&[7; 5]), user(&[])], [None, None, None]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ pub use server::{Server, Step};
 use std::fmt;
 use std::num::NonZeroU32;
 
-use ring::{digest, hmac, pbkdf2};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 
 /// Rounds of the password hash where nobody says how many.
 pub const DEFAULT_ITERATIONS: i32 = 4_096;

@@ -2,10 +2,11 @@
 //! offers what Java and OpenSSL agree on, X25519 and AES-256-GCM, has no session to go on with, and believes every certificate.
 
 use anyhow::{Context as _, Result, ensure};
-use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
-use ring::digest::{SHA384, SHA384_OUTPUT_LEN, digest};
-use ring::hmac;
-use ring::rand::{SystemRandom, generate};
+use aws_lc_rs::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
+use aws_lc_rs::digest::{SHA384, SHA384_OUTPUT_LEN, digest};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::{SystemRandom, generate};
 
 use super::tunnel::{HANDSHAKE, Keys, Tunnel, Wire, failed};
 use crate::batch::take;
@@ -37,7 +38,8 @@ pub fn connect(port: u16, piece_bytes: usize) -> Result<Tunnel> {
     said.extend_from_slice(answer);
     let early = signed(&ZEROS, &ZEROS);
     let theirs = UnparsedPublicKey::new(&X25519, key_share(answer)?);
-    let secret = agree_ephemeral(own, &theirs, |shared| next(&early, shared)).map_err(failed)?;
+    let secret =
+        agree_ephemeral(own, theirs, Unspecified, |shared| Ok(next(&early, shared))).map_err(failed)?;
     let (client, server) = (derived(&secret, "c hs traffic", &said), derived(&secret, "s hs traffic", &said));
     let mut from_server = keys(&server)?;
     while !is_finished(&said) {

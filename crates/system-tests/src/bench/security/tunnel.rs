@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 use super::LIMIT;
 use crate::frame;
@@ -112,7 +112,7 @@ fn head(kind: u8, length: usize) -> [u8; HEAD_BYTES] {
     [kind, 3, 3, (length >> 8) as u8, length as u8]
 }
 
-pub fn failed(_: ring::error::Unspecified) -> anyhow::Error {
+pub fn failed(_: aws_lc_rs::error::Unspecified) -> anyhow::Error {
     anyhow!("a key or a record is wrong")
 }
 
