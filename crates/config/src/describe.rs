@@ -9,7 +9,8 @@ use crate::dynamic;
 use crate::key::{Key, Update};
 use crate::keys::{
     client_metrics_key, client_metrics_keys, group_key, group_keys, group_synonym, is_dynamic_only,
-    listener_base, node_key, node_keys, node_synonyms, topic_key, topic_keys, topic_synonyms,
+    listener_base, looks_like_a_key, node_key, node_keys, node_synonyms, topic_key, topic_keys,
+    topic_synonyms,
 };
 use crate::node::{NodeConfig, OpsListener};
 use crate::problem::Problem;
@@ -188,7 +189,8 @@ impl BrokerConfigs {
             out.push(self.describe_node_key(key.name, value, true));
         }
         for (name, setting) in settings.iter() {
-            if node_key(name).is_none() {
+            // Kafka shows every line, also one of a private key that has lost the backslash before it.
+            if node_key(name).is_none() && looks_like_a_key(name) {
                 let value = Some(setting.value.clone()).filter(|_| !settings.is_provided(name));
                 out.push(self.describe_node_key(name, value.or_else(|| self.set_to(name)), true));
             }

@@ -76,3 +76,16 @@ fn a_directory_that_nobody_meant_is_warned_of() {
     let warnings = load("log.dirs=/data,/x/데이터").expect("a good file").warnings;
     assert!(warnings.iter().all(|warning| warning.key.as_deref() != Some("log.dirs")), "{warnings:?}");
 }
+
+#[test]
+fn secrets_that_have_strayed_from_their_keys_are_not_repeated() {
+    for lines in [
+        "ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGhush+/49\n-----END PRIVATE KEY-----",
+        "sasl.jaas.config=Module required password=\n  \"hush.1\";",
+        "ssl.truststore.pwd=hush",
+    ] {
+        let warnings = load(lines).expect("a file that starts").warnings;
+        let said = format!("{warnings:?}");
+        assert!(said.contains("unknown key") && !said.contains("hush"), "{said}");
+    }
+}

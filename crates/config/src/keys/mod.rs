@@ -194,6 +194,16 @@ pub fn is_dynamic_only(name: &str) -> bool {
     )
 }
 
+/// Keys that the authorizer reads by itself; they stand in no definition of Kafka's.
+pub const AUTHORIZER_KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+
+/// Whether it is written as keys are. A line of a private key or of a login that has lost the backslash before it is read as a key
+/// too, and must not be shown.
+#[must_use]
+pub fn looks_like_a_key(name: &str) -> bool {
+    name.contains('.') && name.chars().all(|letter| letter.is_alphanumeric() || ".-_".contains(letter))
+}
+
 /// The node key that someone meant who wrote `name`.
 #[must_use]
 pub fn suggest_node_key(name: &str) -> Option<&'static str> {

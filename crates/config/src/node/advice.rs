@@ -3,7 +3,9 @@
 use super::{NodeConfig, legacy};
 use crate::endpoint::Listener;
 use crate::key::{Fallback, Kind, Support};
-use crate::keys::{is_dynamic_only, listener_base, node_key, suggest_node_key};
+use crate::keys::{
+    AUTHORIZER_KEYS, is_dynamic_only, listener_base, looks_like_a_key, node_key, suggest_node_key,
+};
 use crate::problem::Problem;
 use crate::providers;
 use crate::settings::{Origin, Settings};
@@ -13,8 +15,8 @@ use crate::value::{java_trim, split_list};
 /// The authorizer that is served, by the name of its Java class.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// Keys that the authorizer reads by itself; they stand in no definition of Kafka's.
-const AUTHORIZER_KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+/// Words by which people name what is secret.
+const SECRET_WORDS: [&str; 5] = ["credential", "jaas", "pass", "pw", "secret"];
 
 /// Prefixes under which plug-ins and providers have keys of their own.
 const OPEN_PREFIXES: [&str; 2] = ["rlmm.config.", "rsm.config."];
@@ -115,7 +117,13 @@ fn unknown(settings: &Settings, name: &str) -> Problem {
     let value = settings.raw(name).map(|raw| java_trim(raw).to_owned()).unwrap_or_default();
     // The value of a key nobody knows may be a secret: it is only repeated in what to type next.
     let Some(meant) = suggest_node_key(name) else {
-        return settings.problem(name, format!("unknown key {name}{line} is ignored"));
+        if looks_like_a_key(name) {
+            return settings.problem(name, format!("unknown key {name}{line} is ignored"));
+        }
+        let message =
+            format!("unknown key{line} is ignored, and not repeated here: it may be a part of a secret");
+        let next = "if it goes on from the line before, end that one with a backslash";
+        return Problem { key: None, ..settings.problem(name, message).next(next) };
     };
     let meanwhile = if settings.is_set(meant) {
         format!("{meant} is set as well and counts")
@@ -132,7 +140,9 @@ fn unknown(settings: &Settings, name: &str) -> Problem {
     };
     let problem =
         settings.problem(name, format!("unknown key {name}{line}: did you mean {meant}? {meanwhile}"));
-    let secret = node_key(meant).is_some_and(|key| key.is_sensitive());
+    let secret = node_key(meant).is_some_and(|key| key.is_sensitive())
+        || SECRET_WORDS.iter().any(|word| name.to_lowercase().contains(word))
+        || settings.is_provided(name);
     problem.next(if secret { format!("write {meant}=...") } else { format!("write {meant}={value}") })
 }
 
