@@ -30,6 +30,7 @@ usage: ottla COMMAND [ARGUMENTS]
                                                     a cluster for trying out; formats an empty ./ottla-data
   status, health [-b HOST:PORT,...] [-o json]       a cluster on one screen, and in one exit code
   doctor [-b ...] | doctor --before-move FILE       what would not work: a cluster, a node of Apache Kafka
+  debug bundle [-b ...] [--config FILE]             one archive for whoever is asked for help, without secrets
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
   rebalance --plan | --execute                      replicas and leaders spread over the brokers

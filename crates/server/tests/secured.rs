@@ -122,6 +122,60 @@ fn users_come_from_a_jaas_file_and_what_they_are_allowed_is_written_down() -> Re
 }
 
 #[test]
+fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
+    let jaas =
+        format!("KafkaServer {{ {PLAIN} username=\"admin\" password=\"hush-1\" user_admin=\"hush-1\"; }};");
+    let more = format!(
+        "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\nottla.ops.open=health,metrics\n\
+         delegation.token.secret.key=hush-2\n# ssl.key.password=hush-3\nvault.word=hush-4\nssl.truststore.pwd=hush-5\n\
+         sasl.oauthbearer.token.endpoint.url=https://me:hush-6@localhost/token\n\
+         listener.name.other.plain.sasl.jaas.config={PLAIN}\n  user_ann=\"hush-7\"\n  \"hush-8\";"
+    );
+    let mut node = Node::start(&jaas, &more)?;
+    ensure!(node.lets_in("admin", "hush-1")?, "{}", node.log());
+    let (dir, bootstrap) = (node.dir.path().to_owned(), format!("127.0.0.1:{}", node.port));
+    let run = |program: &str, line: &str| {
+        let mut command = Command::new(program);
+        command.args(line.split(' ')).current_dir(&dir).env("OTTLA_BOOTSTRAP", &bootstrap);
+        let said = command.env("KAFKA_OPTS", "-Djava.security.auth.login.config=client.conf").output()?;
+        ensure!(said.status.success(), "{line}: {said:?}");
+        Ok(String::from_utf8(said.stdout)?)
+    };
+    let reach = format!("--bootstrap-server {bootstrap} --command-config client.properties");
+    let user = "--entity-type users --entity-name bob --add-config SCRAM-SHA-256=[password=hush-9]";
+    run(OTTLA, &format!("kafka-configs {reach} --alter {user}"))?;
+    let token = run(OTTLA, &format!("kafka-delegation-tokens {reach} --create --max-life-time-period -1"))?;
+    let hmac = token.lines().last().and_then(|line| line.split_whitespace().nth(1)).unwrap_or_default();
+    ensure!(hmac.len() > 40, "{token}");
+
+    let bundle =
+        "debug bundle --command-config client.properties --config server.properties --log-dir . --to";
+    let said = run(OTTLA, &format!("{bundle} up.tar.gz"))?;
+    ensure!(!said.contains("missing"), "{said}");
+    let all = run("tar", "-xzOf up.tar.gz")?;
+    for there in [
+        "Topic: admin",
+        "user-principal 'bob'",
+        "kafka_server_",
+        "Kafka Server started",
+        "admin-0/00000000000000000000.log",
+        "\ndelegation.token.secret.key=[hidden]",
+        "https://[hidden]@localhost/token",
+    ] {
+        ensure!(all.contains(there), "no {there} in {said}");
+    }
+    let told: Vec<&str> = all.lines().filter(|line| line.contains("hush") || line.contains(hmac)).collect();
+    ensure!(told.is_empty(), "{told:#?}");
+    ensure!(run(OTTLA, &format!("{bundle} up.tar.gz")).is_err(), "a file that is there stays");
+
+    node.process.kill()?;
+    node.process.wait()?;
+    let said = run(OTTLA, &format!("{bundle} down.tar.gz"))?;
+    ensure!(said.contains("missing  cluster: ") && said.contains("node/logs/server.log"), "{said}");
+    Ok(())
+}
+
+#[test]
 fn a_token_opens_the_port_of_a_node_that_takes_no_password() -> Result<()> {
     let jaas =
         "KafkaServer { org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required; };";

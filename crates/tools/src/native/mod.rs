@@ -3,6 +3,7 @@
 
 mod cat;
 pub mod config;
+mod debug;
 mod deeds;
 mod doctor;
 mod group;
@@ -29,6 +30,7 @@ pub fn find(name: &str) -> Option<Tool> {
         "completion" => handbook::completion,
         "config" => config::run,
         "consume" => cat::consume,
+        "debug" => debug::run,
         "doctor" => doctor::run,
         "group" => group::run,
         "health" => status::health,
@@ -76,6 +78,8 @@ impl Output {
 
 const COMMAND_CONFIG: &str = "command-config";
 
+/// The file that `--command-config` names to this command.
+static COMMAND_CONFIG_FILE: OnceLock<String> = OnceLock::new();
 /// What `--command-config` says to this command.
 static OWN_PROPERTIES: OnceLock<Properties> = OnceLock::new();
 
@@ -109,7 +113,7 @@ pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P,
             eprintln!("{}", stop.err);
             ExitCode::from(1)
         })?;
-        let _ = OWN_PROPERTIES.set(read);
+        let _ = (OWN_PROPERTIES.set(read), COMMAND_CONFIG_FILE.set(file));
     }
     Ok(parsed)
 }
@@ -153,13 +157,12 @@ fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
 
 /// Runs a command that talks to a cluster, on this thread.
 pub(crate) fn block_on(work: impl Future<Output = ExitCode>) -> ExitCode {
-    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(work),
-        Err(error) => {
-            eprintln!("cannot start: {error}");
-            ExitCode::from(1)
-        }
-    }
+    end(runtime().map(|runtime| runtime.block_on(work)))
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    built.map_err(|error| format!("cannot start: {error}"))
 }
 
 /// Ends a command: what it says goes to standard error.

@@ -19,6 +19,8 @@ const PATIENCE: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
 /// An answer has a line for each thing that is not as it should be; more than this is no such answer.
 const MOST_BYTES: u64 = 1 << 20;
+/// So much of its metrics is read.
+const METRICS_BYTES: u64 = 64 << 20;
 
 /// What the live brokers have to say of themselves, but for lines that are `known`: of a broken directory, for example.
 pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
@@ -51,7 +53,9 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
     let Some(at) = reachable(told, host).await else { return Ok(Vec::new()) };
     let silent =
         |why: String| format!("broker {id} does not tell how it is: its operations port {at}: {why}");
-    let answer = timeout(PATIENCE, ask(at)).await.map_err(|_| silent("no answer".to_owned()))?;
+    let answer = timeout(PATIENCE, ask(at, "/healthz?verbose", MOST_BYTES))
+        .await
+        .map_err(|_| silent("no answer".to_owned()))?;
     let answer = answer.map_err(|error| silent(error.to_string()))?;
     // Where health is not told without a login either, there is nothing wrong with the node.
     if answer.starts_with(b"HTTP/1.1 401") {
@@ -59,6 +63,33 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
     }
     notices(&answer, id, &cluster_id(cluster).await)
         .ok_or_else(|| silent("another program answers".to_owned()))
+}
+
+/// The `/metrics` of each live broker, or why there are none.
+pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String, String>)> {
+    let nodes = cluster.nodes().into_iter().filter(|node| !node.fenced);
+    let asked: JoinSet<_> = nodes
+        .map(|node| {
+            let cluster = cluster.clone();
+            async move { (node.id, metrics(&cluster, node.id, &node.host).await) }
+        })
+        .collect();
+    let mut told = asked.join_all().await;
+    told.sort();
+    told
+}
+
+async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, String> {
+    let told = told_port(cluster, id).await.ok_or("it tells of no operations port")?;
+    let at = reachable(told, host).await.ok_or("its operations port is not for this machine")?;
+    let answer = timeout(PATIENCE, ask(at, "/metrics", METRICS_BYTES)).await;
+    let answer = answer.map_err(|_| format!("{at}: no answer"))?.map_err(|error| format!("{at}: {error}"))?;
+    match String::from_utf8_lossy(&answer).split_once("\r\n\r\n") {
+        Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
+        _ => Err(format!(
+            "{at} does not tell them; where it asks for a login, ottla.ops.open may name metrics"
+        )),
+    }
 }
 
 async fn cluster_id(cluster: &Cluster) -> String {
@@ -100,12 +131,12 @@ fn is_here(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-async fn ask(at: SocketAddr) -> std::io::Result<Vec<u8>> {
+async fn ask(at: SocketAddr, path: &str, most_bytes: u64) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(at).await?;
-    let head = format!("GET /healthz?verbose HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
+    let head = format!("GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
     let mut answer = Vec::new();
-    stream.take(MOST_BYTES).read_to_end(&mut answer).await?;
+    stream.take(most_bytes).read_to_end(&mut answer).await?;
     Ok(answer)
 }
 

@@ -54,7 +54,7 @@ const PATIENCE_MS: u64 = 5_000;
 const CONNECT_MS: &str = "4000";
 
 /// A cluster as it is asked by `status` and `health`.
-async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
+pub(super) async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
     let patience = PATIENCE_MS.to_string();
     let properties = own_properties()
         .with("default.api.timeout.ms", &patience)

@@ -24,10 +24,11 @@ use crate::storage;
 use page::Page;
 
 /// Our own commands; `dev` is the server's.
-pub(crate) const OWN: [&str; 12] = [
+pub(crate) const OWN: [&str; 13] = [
     "completion",
     "config",
     "consume",
+    "debug",
     "dev",
     "doctor",
     "group",

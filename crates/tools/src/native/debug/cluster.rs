@@ -1,0 +1,70 @@
+//! The cluster in a bundle: what this program's own commands print of it, so that its reader knows each file already.
+
+use std::process::{Command, Stdio};
+use std::thread;
+
+use super::Part;
+use crate::native::{COMMAND_CONFIG_FILE, notices, runtime, status};
+
+/// Files, and the commands that print them. None that shows records or delegation tokens belongs here, and not `doctor --config`,
+/// which says whose password can be guessed.
+const COMMANDS: [(&str, &str); 13] = [
+    ("status.json", "status --json"),
+    ("doctor.txt", "doctor"),
+    ("groups.txt", "group list"),
+    ("topics.txt", "kafka-topics --describe"),
+    ("quorum.txt", "kafka-metadata-quorum describe --replication"),
+    ("features.txt", "kafka-features describe"),
+    ("log-dirs.txt", "kafka-log-dirs --describe"),
+    ("reassignments.txt", "kafka-reassign-partitions --list"),
+    ("transactions.txt", "kafka-transactions list"),
+    ("acls.txt", "kafka-acls --list"),
+    ("configs-of-brokers.txt", "kafka-configs --describe --entity-type brokers --all"),
+    ("configs-of-users.txt", "kafka-configs --describe --entity-type users"),
+    ("configs-of-clients.txt", "kafka-configs --describe --entity-type clients"),
+];
+
+/// All that the cluster tells. The commands run side by side: one that waits for a broken node keeps no other waiting.
+pub(super) fn parts(bootstrap: &str) -> Vec<Part> {
+    let mut parts = match metrics(bootstrap) {
+        Ok(parts) => parts,
+        Err(why) => return vec![Part::new("cluster", Err(why))],
+    };
+    thread::scope(|scope| {
+        let running = COMMANDS.map(|(name, line)| (name, scope.spawn(move || printed(line, bootstrap))));
+        parts.extend(running.map(|(name, command)| {
+            let text = command.join().unwrap_or_else(|_| Err("it could not be run".to_owned()));
+            Part::new(format!("cluster/{name}"), text)
+        }));
+    });
+    parts
+}
+
+/// Those of each broker; an error where the cluster is not reached.
+fn metrics(bootstrap: &str) -> Result<Vec<Part>, String> {
+    runtime()?.block_on(async {
+        let cluster = status::connect(bootstrap).await.map_err(|error| error.to_string())?;
+        let told = notices::metrics_of_all(&cluster).await;
+        cluster.close();
+        Ok(told.into_iter().map(|(id, text)| Part::new(format!("cluster/metrics-{id}.txt"), text)).collect())
+    })
+}
+
+/// What a command prints, also where it ends with a complaint; the complaint where that is all.
+fn printed(line: &str, bootstrap: &str) -> Result<String, String> {
+    let mut words = line.split(' ');
+    let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
+    command.args(words.next()).stdin(Stdio::null());
+    let mut reach =
+        vec![if line.starts_with("kafka-") { "--bootstrap-server" } else { "--bootstrap" }, bootstrap];
+    reach.extend(COMMAND_CONFIG_FILE.get().into_iter().flat_map(|file| ["--command-config", file]));
+    // Kafka's tools want these before their own commands, ours behind them.
+    if line.starts_with("kafka-") {
+        command.args(reach).args(words);
+    } else {
+        command.args(words).args(reach);
+    }
+    let said = command.output().map_err(|error| error.to_string())?;
+    let [out, err] = [&said.stdout, &said.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    if out.is_empty() && !said.status.success() { Err(err) } else { Ok(out + &err) }
+}

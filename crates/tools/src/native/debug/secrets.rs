@@ -1,0 +1,59 @@
+//! What is kept out of a bundle. Secrets are left out by where they stand, and never searched for: the gaps that a password
+//! like `kafka` would leave in the other texts would give it away.
+
+use ottla_config::Properties;
+use ottla_config::keys::{AUTHORIZER_KEYS, listener_base, looks_like_a_key, node_key};
+
+const HIDDEN: &str = "[hidden]";
+
+/// A node's file without its secrets: passwords, values of keys that nobody knows, and comments, where old passwords stay.
+pub(super) fn settings(file: &Properties) -> String {
+    let line = |key: &str, value: &str| match node_key(listener_base(key).unwrap_or(key)) {
+        Some(known) if !known.is_sensitive() => format!("{key}={}\n", value.replace('\n', "\\n")),
+        None if AUTHORIZER_KEYS.contains(&key) => format!("{key}={value}\n"),
+        None if !looks_like_a_key(key) => format!("# {HIDDEN}\n"),
+        _ => format!("{key}={HIDDEN}\n"),
+    };
+    file.entries().iter().map(|entry| line(&entry.key, &entry.value)).collect()
+}
+
+/// The text without what its URLs have before their hosts, `https://user:password@host`.
+pub(super) fn without_logins_in_urls(text: &str) -> String {
+    let mut pieces = text.split("://");
+    let mut out = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        out.push_str("://");
+        let authority = piece.split(|letter: char| letter == '/' || letter.is_whitespace()).next();
+        match authority.unwrap_or_default().rfind('@') {
+            Some(at) => out.extend([HIDDEN, &piece[at..]]),
+            None => out.push_str(piece),
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_keeps_what_is_known_to_be_no_secret() {
+        let text = "# was: s1\nnode.id=1\nssl.key.password=s2\nlistener.name.a.ssl.keystore.location=/k.p12\n\
+                    listener.name.a.plain.sasl.jaas.config=M required \\\n user_a=\"s3\"\n user_b=\"s4\";\ns5\nmy.plugin.word=s6\n";
+        assert_eq!(
+            settings(&Properties::parse("f", text.as_bytes()).unwrap()),
+            "node.id=1\nssl.key.password=[hidden]\nlistener.name.a.ssl.keystore.location=/k.p12\n\
+             listener.name.a.plain.sasl.jaas.config=[hidden]\n# [hidden]\n# [hidden]\nmy.plugin.word=[hidden]\n"
+        );
+    }
+
+    #[test]
+    fn urls_lose_their_logins_and_nothing_else() {
+        for (text, left) in [
+            ("a https://me:s@1@id/keys b http://ü:s@h", "a https://[hidden]@id/keys b http://[hidden]@h"),
+            ("A://h:1,B://:2 1@h:3 https://h/@me ://", "A://h:1,B://:2 1@h:3 https://h/@me ://"),
+        ] {
+            assert_eq!(without_logins_in_urls(text), left);
+        }
+    }
+}
