@@ -57,6 +57,22 @@ jobs:
       # A disk that fills up takes the right to mount one; hosts of their own, the right to make namespaces.
       - run: ${{ (matrix.stage == 'it' || matrix.stage == 'docs') && 'sudo -E env "PATH=$PATH"' || '' }} cargo xtask ci ${{ matrix.stage }}
 
+  # Apache Kafka's own cases for rights, logins and quotas, and the console's login in a browser.
+  security:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: "17"
+      - uses: actions/setup-node@v4
+        with:
+          node-version: "20"
+      - run: cargo xtask it cases
+      - run: cargo xtask it browser
+
   # The judges of directories and of mixed clusters once more, with the newest Apache Kafka at its own metadata version.
   newer-kafka:
     strategy:

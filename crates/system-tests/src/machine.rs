@@ -24,6 +24,9 @@ pub enum Need {
     /// Go of 1.23 or newer.
     Go,
     Kcat,
+    Valgrind,
+    /// Chromium or Chrome.
+    Chromium,
     /// A C and C++ compiler with make, for librdkafka's own programs.
     Compiler,
     /// The right to mount a small file system, for a disk that fills up.
@@ -46,6 +49,8 @@ impl Need {
             Need::Node => "Node.js 18 or newer with npm (apt-get install nodejs npm)",
             Need::Go => "Go 1.23 or newer (https://go.dev/dl)",
             Need::Kcat => "kcat (apt-get install kcat)",
+            Need::Valgrind => "Valgrind (apt-get install valgrind)",
+            Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
             Need::Namespaces => {
                 "ip (apt-get install iproute2) and the right to make network namespaces (run as root; in a container \
@@ -55,7 +60,7 @@ impl Need {
         }
     }
 
-    /// Where it is, if it is there. kcat is installed on the way when this process may do so.
+    /// Where it is, if it is there. kcat and Valgrind are installed on the way when this process may do so.
     pub fn find(self) -> Option<PathBuf> {
         match self {
             Need::Jdk => jdk().map(|home| home.join("bin/java")),
@@ -65,7 +70,9 @@ impl Need {
             Need::Python => python(|minor| minor >= 10),
             Need::Node => on_path("npm").and_then(|_| node()),
             Need::Go => on_path("go").filter(|go| is_recent(go)),
-            Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(install_kcat),
+            Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
+            Need::Valgrind => on_path("valgrind").or_else(|| install("valgrind")),
+            Need::Chromium => ["chromium", "google-chrome", "chromium-browser"].into_iter().find_map(on_path),
             Need::Mount => mounts_tmpfs(),
             Need::Namespaces => makes_namespaces(),
             Need::Compiler => on_path("make").and_then(|_| on_path("c++")).and_then(|_| on_path("cc")),
@@ -182,7 +189,8 @@ fn makes_namespaces() -> Option<PathBuf> {
     made.then_some(ip)
 }
 
-fn install_kcat() -> Option<PathBuf> {
+/// A program whose package of Debian's has its name.
+fn install(name: &str) -> Option<PathBuf> {
     let root = process::checked(Command::new("id").arg("-u"), SHORT).is_ok_and(|id| id.trim() == "0");
     if !root {
         return None;
@@ -190,15 +198,15 @@ fn install_kcat() -> Option<PathBuf> {
     let apt = on_path("apt-get")?;
     let install = || {
         let mut command = Command::new(&apt);
-        command.args(["install", "-y", "-q", "kcat"]).env("DEBIAN_FRONTEND", "noninteractive");
+        command.args(["install", "-y", "-q", name]).env("DEBIAN_FRONTEND", "noninteractive");
         process::checked(&mut command, Duration::from_secs(300))
     };
-    eprintln!("installing kcat");
+    eprintln!("installing {name}");
     if install().is_err() {
         let _ = process::checked(Command::new(&apt).args(["update", "-q"]), Duration::from_secs(300));
         install().ok()?;
     }
-    on_path("kcat")
+    on_path(name)
 }
 
 /// The file that the shell would run for `name`.

@@ -133,6 +133,7 @@ const CLUSTERS: &[OfNodes] = &[
         always: true,
         needs: cluster::transactions::NEEDS,
     },
+    on_demand("browser", logins::browser::run, logins::browser::NEEDS),
     on_demand("cases", cases::run, cases::NEEDS),
     on_demand("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
     on_demand("cluster-history", cluster::history::run, &[]),

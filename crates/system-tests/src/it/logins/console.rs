@@ -50,13 +50,20 @@ fn moved(console: u16, port: u16, admin: &str, [boss, alice, session]: [&str; 3]
     Ok(())
 }
 
-pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
+/// Makes a topic that is not for alice; returns the port of the console.
+pub(super) fn prepare(screen: &str, data: &Path, port: u16) -> Result<u16> {
     let line = screen.lines().find(|line| line.trim_start().starts_with("console")).context("no console")?;
     let console: u16 = line.trim().trim_end_matches('/').rsplit_once(':').context("its port")?.1.parse()?;
     let admin = data.join("secrets/admin.properties").display().to_string();
     let mut create = System::Ottla.program("kafka-topics")?;
     create.args(["--bootstrap-server", &format!("localhost:{port}"), "--command-config", &admin]);
     process::checked(create.args(["--create", "--topic", "payroll"]), LIMIT)?;
+    Ok(console)
+}
+
+pub(super) fn run(screen: &str, data: &Path, port: u16) -> Result<()> {
+    let console = prepare(screen, data, port)?;
+    let admin = data.join("secrets/admin.properties").display().to_string();
     let passwords = std::fs::read_to_string(data.join("secrets/users.properties"))?;
     let login = |user: &str| -> Result<String> {
         let known = passwords.lines().find_map(|line| line.strip_prefix(&format!("{user}=")));

@@ -1,12 +1,14 @@
 //! Who comes in without a password of the cluster's own, and who looks at it: tokens of an issuer, the console's login, and
 //! `ottla dev --secure`, whose printed settings are run as they stand.
 
+pub mod browser;
 mod console;
 mod pasted;
 mod scram;
 mod tokens;
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -34,14 +36,7 @@ fn secured(tally: &mut Tally) -> Result<()> {
     let dir = scratch("dev-secure")?;
     let [port, _] = free_ports()?;
     let data = dir.join("data");
-    let start = |options: &[&str]| -> Result<Background> {
-        let mut command = Command::new(binary());
-        command.arg("dev").args(options).args(["--port", &port.to_string(), "--data-dir"]).arg(&data);
-        let mut cluster = Background::spawn(&mut command, dir.join("out"))?;
-        cluster.until("ready localhost")?;
-        Ok(cluster)
-    };
-    let cluster = start(&["--secure", "--nodes", "1"])?;
+    let cluster = dev(&dir, port, &["--secure", "--nodes", "1"])?;
     let screen = cluster.text();
     let file = |user: &str| data.join("secrets").join(format!("{user}.properties")).display().to_string();
     tally.check("dev --secure: what it prints for Java, Python, Node and Go runs as it stands", || {
@@ -56,7 +51,7 @@ fn secured(tally: &mut Tally) -> Result<()> {
     let log = fs::read_to_string(data.join("node-1/server.log"))?;
     cluster.end("INT")?;
     tally.check("a later plain dev goes on with certificates, users and rights", || {
-        let cluster = start(&[])?;
+        let cluster = dev(&dir, port, &[])?;
         let mut read = System::Ottla.program("kafka-console-consumer")?;
         read.args(["--bootstrap-server", &format!("localhost:{port}"), "--command-config", &file("bob")]);
         read.args([
@@ -77,6 +72,15 @@ fn secured(tally: &mut Tally) -> Result<()> {
         passwords.lines().filter_map(|line| line.split_once('=')).map(|(_, password)| password);
     ensure!(!passwords.any(|password| log.contains(password)), "a password is in the log");
     super::no_panic(&log)
+}
+
+/// `ottla dev` with its data below `dir`, once it is ready.
+fn dev(dir: &Path, port: u16, options: &[&str]) -> Result<Background> {
+    let mut command = Command::new(binary());
+    command.arg("dev").args(options).args(["--port", &port.to_string(), "--data-dir"]).arg(dir.join("data"));
+    let mut cluster = Background::spawn(&mut command, dir.join("out"))?;
+    cluster.until("ready localhost")?;
+    Ok(cluster)
 }
 
 /// Runs a command that reads `input`.

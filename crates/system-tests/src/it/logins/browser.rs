@@ -1,0 +1,43 @@
+//! The console's login in a real browser, which alone says what cookies and headers mean.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use super::{LIMIT, console, dev};
+use crate::clients::node;
+use crate::machine::Need;
+use crate::process::{self, scratch};
+use crate::server::{System, free_ports};
+use crate::tally::Tally;
+
+pub const NEEDS: &[Need] = &[Need::Node, Need::Chromium];
+
+pub fn run(tally: &mut Tally, _: System) {
+    let ended = visits(tally);
+    tally.note("dev --secure: the cluster is there to the end", ended);
+}
+
+fn visits(tally: &mut Tally) -> Result<()> {
+    let (dir, [port, _]) = (scratch("browser")?, free_ports()?);
+    let cluster = dev(&dir, port, &["--secure", "--nodes", "1"])?;
+    let console = console::prepare(&cluster.text(), &dir.join("data"), port)?;
+    let users = fs::read_to_string(dir.join("data/secrets/users.properties"))?;
+    let password = users.lines().find_map(|line| line.strip_prefix("alice=")).context("no alice")?;
+    let sources = process::root().join("crates/system-tests/judges/security/browser");
+    let packages = node::install_list("browser", &sources.join("package.json"))?;
+    for scheme in ["http", "https"] {
+        tally.check(
+            &format!("{scheme}: alice logs in and out, and a page from elsewhere gets nothing"),
+            || {
+                let mut judge = Command::new(Need::Node.find().context("a Node.js")?);
+                judge.arg(sources.join("console.js")).env("NODE_PATH", packages.join("node_modules"));
+                judge.arg(Need::Chromium.find().context("a Chromium")?);
+                process::checked(judge.args([&format!("{scheme}://localhost:{console}"), password]), LIMIT)
+                    .map(drop)
+            },
+        );
+    }
+    cluster.end("INT").map(drop)
+}
