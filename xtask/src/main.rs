@@ -16,7 +16,7 @@ mod tidy;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use ottla_system_tests::{bench, compat, docs, it, peers};
+use ottla_system_tests::{bench, compat, docs, it, order, peers};
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
@@ -34,8 +34,9 @@ usage: cargo xtask COMMAND
   it [GROUP [WORD]]        the program as a user meets it; --prove-on-apache runs its judges against Apache Kafka
   bench [--quick] [--only PART]
                            what a node costs and gives, beside a warm Apache Kafka in the same run
-  dist [--static] [--deb] [--sign KEY]
+  dist [--static] [--ordered] [--deb] [--sign KEY]
                            the release tree in target/dist/ottla/, and as a .tgz; as a Debian package too
+  order [TARGET]           the program with the functions that nodes run side by side, in target/order/
   docs --check [GUIDE]     every block of the README and the guides, run as a reader types it
   peers install|up|down|kill|start|run
                            the real Apache Kafka beside ours
@@ -62,6 +63,7 @@ fn run(words: &[&str]) -> Result<()> {
         ["codegen"] => codegen::run(false),
         ["codegen", "--check"] => codegen::run(true),
         ["compat", rest @ ..] => compat::run(rest),
+        ["bench", "--serve-echo"] => bench::serve_echo(),
         ["bench", "--serve-floor", port, data] => bench::serve_floor(port, data),
         ["bench", rest @ ..] => bench::run(rest),
         ["fuzz", rest @ ..] => fuzz::run(rest),
@@ -74,6 +76,8 @@ fn run(words: &[&str]) -> Result<()> {
         ["it", group] => it::run(Some(group), None),
         ["it", group, word] => it::run(Some(group), Some(word)),
         ["dist", rest @ ..] => dist::command(rest),
+        ["order"] => order::run(None),
+        ["order", target] => order::run(Some(target)),
         ["docs", rest @ ..] => docs::run(rest),
         ["peers", rest @ ..] => peers::run(rest),
         ["help" | "--help" | "-h"] => {

@@ -16,6 +16,7 @@ pub mod issuer;
 pub mod it;
 pub mod librdkafka;
 pub mod machine;
+pub mod order;
 pub mod peers;
 pub mod process;
 pub mod programs;

@@ -79,28 +79,30 @@ pub fn take_program(program: &str) -> Result<()> {
 
 /// Our program, as Cargo leaves it.
 pub fn binary() -> PathBuf {
-    if let Some(other) = OTHER.get() {
-        return other.clone();
-    }
+    OTHER.get().cloned().unwrap_or_else(|| built(None))
+}
+
+fn built(target: Option<&str>) -> PathBuf {
     let profile = profile();
     // Cargo's own profile for development has a directory of another name.
     let directory = if profile == "dev" { "debug" } else { &profile };
-    process::target().join(directory).join("ottla")
+    process::target().join(target.unwrap_or_default()).join(directory).join("ottla")
 }
 
 /// Builds our program.
 pub fn build() -> Result<()> {
-    if OTHER.get().is_some() { Ok(()) } else { build_for(None) }
+    if OTHER.get().is_some() { Ok(()) } else { build_for(None).map(drop) }
 }
 
-/// Builds our program for another target than this machine's usual one.
-pub fn build_for(target: Option<&str>) -> Result<()> {
+/// Builds our program for a target, or for this machine's usual one, and says where it is.
+pub fn build_for(target: Option<&str>) -> Result<PathBuf> {
     let mut cargo = process::cargo();
     cargo.args(["build", "--quiet", "--profile", &profile(), "--package", "ottla-server"]);
     if let Some(target) = target {
         cargo.args(["--target", target]);
     }
-    process::stream(&mut cargo)
+    process::stream(&mut cargo)?;
+    Ok(built(target))
 }
 
 /// The Cargo profile of our program. `OTTLA_PROFILE=sim` builds in a third of the time, for work on a judge; figures come

@@ -8,20 +8,16 @@ use anyhow::{Context, Result, ensure};
 
 use ottla_system_tests::machine;
 use ottla_system_tests::process;
-use ottla_system_tests::server;
 
-/// Builds it and says where it is.
-pub fn build() -> Result<PathBuf> {
+/// The target for it, once this machine can build for that.
+pub fn target() -> Result<String> {
     let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
     ensure!(
         machine::on_path("musl-gcc").is_some(),
-        "dist --static: the C parts (zstd, mimalloc) need musl's compiler\n    next: apt-get install musl-tools"
+        "dist --static: the C parts (AWS-LC, zstd, mimalloc) need musl's compiler\n    next: apt-get install musl-tools"
     );
     has_library(&target)?;
-    server::build_for(Some(&target))?;
-    let program = process::target().join(&target).join(server::profile()).join("ottla");
-    ensure!(program.exists(), "{} was not built", program.display());
-    Ok(program)
+    Ok(target)
 }
 
 /// Rust's own library for `target`; rustup fetches it where it is missing.

@@ -16,13 +16,15 @@ use anyhow::{Context, Result, bail, ensure};
 
 use ottla_system_tests::dist::tree;
 use ottla_system_tests::docs::without_marks;
-use ottla_system_tests::{fixtures, machine, process, server};
+use ottla_system_tests::{fixtures, machine, order, process, server};
 use signed::Signer;
 
 pub const USAGE: &str = "\
-usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
+usage: cargo xtask dist [--static] [--ordered] [--deb] [--fixtures] [--sign KEY] | --tree
 
   --static    a program without shared libraries (musl), for every Linux of this processor: what a release has
+  --ordered   with the functions that nodes run side by side, which saves each node 10 MiB: what a release has. It takes
+              Valgrind and a second link, and no two such programs are the same byte for byte
   --deb       a Debian package too
   --fixtures  packages for tests, with the program in them: a wheel for Python, one for npm, a jar
   --sign KEY  an armored signature beside each file, by a key of gpg's
@@ -33,6 +35,7 @@ usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
 #[derive(Default)]
 struct Release {
     is_static: bool,
+    is_ordered: bool,
     debian: bool,
     fixtures: bool,
     signer: Option<Signer>,
@@ -46,6 +49,7 @@ impl Release {
         while let Some(word) = words.next() {
             match *word {
                 "--static" => release.is_static = true,
+                "--ordered" => release.is_ordered = true,
                 "--deb" => release.debian = true,
                 "--fixtures" => release.fixtures = true,
                 "--sign" => release.signer = Some(Signer::of(words.next().context(USAGE)?)),
@@ -58,10 +62,9 @@ impl Release {
 
 /// Builds, lays out and packs.
 fn run(release: &Release) -> Result<()> {
-    match release.is_static {
-        true => lay_out_with(&linked::build()?)?,
-        false => lay_out()?,
-    }
+    let target = release.is_static.then(linked::target).transpose()?;
+    let build = if release.is_ordered { order::build } else { server::build_for };
+    lay_out_with(&build(target.as_deref())?)?;
     println!("{}", tree().display());
     clear()?;
     let mut packages = vec![pack()?];
@@ -124,17 +127,12 @@ pub fn sums(packages: &[PathBuf]) -> Result<()> {
 /// The command, with the words after `dist`.
 pub fn command(words: &[&str]) -> Result<()> {
     match words {
-        ["--tree"] => lay_out(),
+        ["--tree"] => lay_out_with(&server::build_for(None)?),
         words => run(&Release::parse(words)?),
     }
 }
 
-/// Builds our program as this machine links it and lays the tree out anew.
-fn lay_out() -> Result<()> {
-    server::build()?;
-    lay_out_with(&server::binary())
-}
-
+/// Lays the tree out anew.
 fn lay_out_with(program: &Path) -> Result<()> {
     let (root, tree) = (process::root(), tree());
     if tree.exists() {

@@ -25,6 +25,7 @@ use load::{Load, Target};
 use report::{Figures, Report};
 
 pub use floor::serve as serve_floor;
+pub use security::storm::echo as serve_echo;
 
 const USAGE: &str = "\
 usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|compaction|security|share|groups|tools|scale] [--against apache|ottla] [--program FILE] [--write]
@@ -70,13 +71,16 @@ const QUICK: Scale = Scale { warm: 300_000, records: 300_000, latency: 500, part
 /// Runs the benchmark.
 pub fn run(words: &[&str]) -> Result<()> {
     let (mut scale, mut only, mut systems) = (FULL, None, vec![System::Apache, System::Ottla]);
-    let (mut quick, mut write) = (false, false);
+    let (mut quick, mut write, mut is_given) = (false, false, false);
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match *word {
             "--quick" => (scale, quick) = (QUICK, true),
             "--write" => write = true,
-            "--program" => server::take_program(words.next().context(USAGE)?)?,
+            "--program" => {
+                server::take_program(words.next().context(USAGE)?)?;
+                is_given = true;
+            }
             "--only" => only = Some(*words.next().context(USAGE)?),
             "--against" => systems = vec![System::parse(words.next().context(USAGE)?)?],
             other => bail!("bench: '{other}'?\n\n{USAGE}"),
@@ -93,7 +97,10 @@ pub fn run(words: &[&str]) -> Result<()> {
     let wanted = |part: &str| only.is_none_or(|only| only == part);
     // Share groups are read by members of ours on either side.
     if systems.contains(&System::Ottla) || wanted("share") {
-        server::build()?;
+        match quick || is_given {
+            true => server::build()?,
+            false => server::take_program(&crate::order::build(None)?.display().to_string())?,
+        }
     }
     let load = Load::new(jars, scale)?;
     let mut report = Report::default();

@@ -6,6 +6,7 @@ mod cores;
 mod handshake;
 mod login;
 mod records;
+pub mod storm;
 mod tunnel;
 
 use std::fs;
@@ -31,30 +32,29 @@ const LIGHT: usize = 8;
 /// So often a light client reads what it has written.
 const READINGS: usize = 4;
 
-/// One node with two listeners for TLS, one with an RSA key and one with an ECDSA key, and a listener for logins; then
-/// [`access`].
+/// One node with two listeners for TLS, one with an RSA key and one with an ECDSA key, and two for logins, in plaintext and
+/// with the RSA key; then [`access`].
 pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()> {
     // Our own tools ask either side.
     server::build()?;
     let site = Site::fresh(&format!("bench-security-{system:?}").to_lowercase())?;
-    let [_, _, tls, curve, login] = free_ports::<5>()?;
+    let [_, _, tls, curve, login, both] = free_ports::<6>()?;
     certificates(&site.dir)?;
     let store = |file: &str| site.dir.join(file).display().to_string();
     let (keys, curve_keys) = (store("server.p12"), store("curve.p12"));
     let listeners = format!(
         "PLAINTEXT://localhost:{},CONTROLLER://localhost:{},TLS://localhost:{tls},CURVE://localhost:{curve},\
-         LOGIN://localhost:{login}",
+         LOGIN://localhost:{login},BOTH://localhost:{both}",
         site.port, site.controller_port
     );
-    let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SSL,CURVE:SSL,LOGIN:SASL_PLAINTEXT";
+    let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,TLS:SSL,CURVE:SSL,LOGIN:SASL_PLAINTEXT,BOTH:SASL_SSL";
+    let scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
     let site = site
         .with("listeners", listeners)
         .with("listener.security.protocol.map", map)
         .with("sasl.enabled.mechanisms", MECHANISM)
-        .with(
-            "listener.name.login.scram-sha-256.sasl.jaas.config",
-            "org.apache.kafka.common.security.scram.ScramLoginModule required;",
-        )
+        .with("listener.name.login.scram-sha-256.sasl.jaas.config", scram)
+        .with("listener.name.both.scram-sha-256.sasl.jaas.config", scram)
         .with("ssl.keystore.location", keys)
         .with("listener.name.curve.ssl.keystore.location", curve_keys)
         .with("ssl.keystore.password", "store-secret");
@@ -88,12 +88,23 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     let user = format!("{MECHANISM}=[iterations=4096,password={PASSWORD}]");
     let alter = ["--alter", "--entity-type", "users", "--entity-name", USER, "--add-config", &user];
     load.tool(&Target::one(&server), "kafka-configs", &alter)?;
-    let logins = |count, time| together(count, time, |user: &mut User| user.log_in(login).context("a login"));
-    logins(2, whole)?;
-    counted(&target, "SCRAM-SHA-256: logins", figures, || logins(2, whole))?;
-    let name = "SCRAM-SHA-256: light clients: logins";
-    cores::apart(&target.pids, || counted(&target, name, figures, || logins(LIGHT, half)))?;
+    let logins = |time| {
+        let mut user = User::default();
+        storm::run(login, time, |turn, answer| user.next(turn, answer)).context("a login")
+    };
+    logins(whole * 2)?;
+    let name = "SCRAM-SHA-256: light clients: plaintext: logins";
+    cores::apart(&target.pids, || counted(&target, name, figures, || logins(half)))?;
+    let logins =
+        |time| together(LIGHT, time, |user: &mut User| user.log_in(both).context("a login over TLS"));
+    logins(half)?;
+    let name = "SCRAM-SHA-256: light clients: TLS, RSA 2048: logins";
+    cores::apart(&target.pids, || counted(&target, name, figures, || logins(half)))?;
     server.stop()?;
+    if system == System::Ottla {
+        let name = "SCRAM-SHA-256: light clients: plaintext: a bare loop that echoes them";
+        figures.put(name, "a second", storm::bare(login::TURNS, half)?);
+    }
     access::measure(system, load, &site.dir, figures)
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::login::{USER, choose, said};
+use super::login::{self, USER};
 use super::records::{BATCH_RECORDS, produce_request};
 use super::{LIMIT, client_of_tls};
 use crate::batch;
@@ -64,8 +64,7 @@ pub fn measure(system: System, load: &Load, stores: &Path, figures: &mut Figures
 
     create_acls(site.port)?;
     let mut streams = [frame::connect(plain.site.port, LIMIT)?, frame::connect(login, LIMIT)?];
-    choose(&mut streams[1], "PLAIN")?;
-    said(&mut streams[1], &format!("\0{USER}\0secret"))?;
+    login::plain(&mut streams[1], "secret")?;
     let [without, with] = produces(load, &mut streams, [plain.pid(), guarded.pid()])?;
     figures.put("ACLs: produce of 16 KiB, no authorizer: broker CPU", "us", without);
     figures.put("ACLs: produce of 16 KiB among 10,000: broker CPU", "us", with);

@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::net::TcpStream;
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use ring::{digest, hmac, pbkdf2};
 
-use super::LIMIT;
+use super::handshake;
 use crate::frame::{self, Bytes};
 
 pub const USER: &str = "bob";
@@ -16,21 +16,45 @@ pub const MECHANISM: &str = "SCRAM-SHA-256";
 const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
 
+/// Requests of a login: SaslHandshake, and SaslAuthenticate twice.
+pub const TURNS: usize = 3;
+
 /// A client that keeps the hash of its password, by the server's salt.
 #[derive(Default)]
 pub struct User {
     hashed: HashMap<String, [u8; digest::SHA256_OUTPUT_LEN]>,
-    done: u32,
 }
 
 impl User {
-    /// On a new connection.
+    /// The request of this turn of a login, for the answer before it; nothing once the user is in.
+    pub fn next(&mut self, turn: usize, answer: &[u8]) -> Result<Option<Vec<u8>>> {
+        let bare = || format!("n={USER},r=4vrh1zkl0mw7c9y2xq5e8bn3t");
+        Ok(match turn {
+            0 => Some(choosing(MECHANISM)),
+            1 => Some(chosen(answer).map(|()| saying(&format!("n,,{}", bare())))?),
+            2 => Some(saying(&self.proof(&bare(), &heard(answer)?)?)),
+            _ => {
+                let end = heard(answer)?;
+                ensure!(end.starts_with("v="), "the server says {end}");
+                None
+            }
+        })
+    }
+
+    /// On a new connection with TLS.
     pub fn log_in(&mut self, port: u16) -> Result<()> {
-        self.done += 1;
-        let mut stream = frame::connect(port, LIMIT)?;
-        choose(&mut stream, MECHANISM)?;
-        let bare = format!("n={USER},r=nonce{}", self.done);
-        let challenge = said(&mut stream, &format!("n,,{bare}"))?;
+        let (mut tunnel, mut frame) = (handshake::connect(port, 8 * 1024)?, Vec::new());
+        for turn in 0.. {
+            let Some(request) = self.next(turn, frame.get(8..).unwrap_or_default())? else { break };
+            tunnel.send(&request)?;
+            frame.clear();
+            tunnel.receive(&mut frame)?;
+        }
+        Ok(())
+    }
+
+    /// The client's last message.
+    fn proof(&mut self, bare: &str, challenge: &str) -> Result<String> {
         let part = |name: &str| {
             let found = challenge.split(',').find_map(|part| part.strip_prefix(name));
             found.with_context(|| format!("no {name} in {challenge}"))
@@ -51,9 +75,7 @@ impl User {
         let last = format!("c=biws,r={nonce}");
         let signature = signed(stored_key.as_ref(), format!("{bare},{challenge},{last}").as_bytes());
         let proof: Vec<u8> = client_key.as_ref().iter().zip(signature.as_ref()).map(|(a, b)| a ^ b).collect();
-        let end = said(&mut stream, &format!("{last},p={}", BASE64_STANDARD.encode(proof)))?;
-        ensure!(end.starts_with("v="), "the server says {end}");
-        Ok(())
+        Ok(format!("{last},p={}", BASE64_STANDARD.encode(proof)))
     }
 }
 
@@ -61,19 +83,34 @@ fn signed(key: &[u8], data: &[u8]) -> hmac::Tag {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data)
 }
 
-/// SaslHandshake.
-pub fn choose(stream: &mut TcpStream, mechanism: &str) -> Result<()> {
-    let hello = frame::request(SASL_HANDSHAKE, 1, 1, false, Bytes::new().string(mechanism));
-    let answer = frame::ask(stream, &hello, 1)?;
+/// Logs in by PLAIN.
+pub fn plain(stream: &mut TcpStream, password: &str) -> Result<()> {
+    chosen(&frame::ask(stream, &choosing("PLAIN"), 1)?)?;
+    heard(&frame::ask(stream, &saying(&format!("\0{USER}\0{password}")), 2)?).map(drop)
+}
+
+fn choosing(mechanism: &str) -> Vec<u8> {
+    frame::request(SASL_HANDSHAKE, 1, 1, false, Bytes::new().string(mechanism))
+}
+
+fn chosen(answer: &[u8]) -> Result<()> {
     ensure!(answer.starts_with(&[0, 0]), "SaslHandshake: {answer:?}");
     Ok(())
 }
 
-/// SaslAuthenticate: what the server answers to `message`.
-pub fn said(stream: &mut TcpStream, message: &str) -> Result<String> {
-    let body = Bytes::new().i32(message.len() as i32).raw(message.as_bytes());
-    let answer = frame::ask(stream, &frame::request(SASL_AUTHENTICATE, 0, 2, false, body), 2)?;
-    ensure!(answer.starts_with(&[0, 0]), "SaslAuthenticate: {}", String::from_utf8_lossy(&answer));
+fn saying(message: &str) -> Vec<u8> {
+    frame::request(
+        SASL_AUTHENTICATE,
+        0,
+        2,
+        false,
+        Bytes::new().i32(message.len() as i32).raw(message.as_bytes()),
+    )
+}
+
+/// The server's message in its answer to SaslAuthenticate.
+fn heard(answer: &[u8]) -> Result<String> {
+    ensure!(answer.starts_with(&[0, 0]), "SaslAuthenticate: {}", String::from_utf8_lossy(answer));
     // Behind the error code a message, which may be null or empty, and bytes behind their length.
     let message = answer.get(2..4).context("an answer that breaks off")?;
     let length = i16::from_be_bytes([message[0], message[1]]).max(0) as usize;
