@@ -19,11 +19,16 @@ use anyhow::{Context, Result, ensure};
 use crate::machine::Need;
 use crate::{process, server};
 
+const LIMIT: Duration = Duration::from_secs(60);
+
 /// Stands in for the program beside it, and has nodes watched.
 const WATCHED: &str = r#"#!/bin/sh
 [ "$1" = kafka-server-start ] && watch='valgrind -q --tool=callgrind --demangle=no --compress-strings=no --callgrind-out-file=calls.%p'
 exec $watch "$(dirname "$0")/program" "$@"
 "#;
+
+/// By these words functions say that they are for instructions which Valgrind's processor lacks, or are assembly that it cannot name.
+const UNSEEN: [&str; 6] = ["avx512", "vaes", "ifma", "_hw", "_asm", "curve25519_x25519"];
 
 /// Makes the program for a target, or for this machine's usual one, and says where it is. That takes a process of its own, whose
 /// program is the one that is watched.
@@ -64,10 +69,10 @@ pub fn run(target: Option<&str>) -> Result<()> {
 fn own_linker() -> Result<PathBuf> {
     let mut rustc = Command::new("rustc");
     rustc.args(["--print", "target-libdir"]).current_dir(process::root());
-    Ok(Path::new(process::checked(&mut rustc, Duration::from_secs(60))?.trim()).with_file_name("bin/gcc-ld"))
+    Ok(Path::new(process::checked(&mut rustc, LIMIT)?.trim()).with_file_name("bin/gcc-ld"))
 }
 
-/// The functions that the nodes of all scenes run, each once.
+/// The functions that the nodes of all scenes run, each once; then those that they may have run unseen.
 fn watch(program: &Path) -> Result<Vec<String>> {
     let watched = process::scratch("order")?.join("ottla");
     fs::write(&watched, WATCHED)?;
@@ -89,6 +94,11 @@ fn watch(program: &Path) -> Result<Vec<String>> {
         ensure!(all.len() > before, "{name}: Valgrind has told of no function");
         println!("{name}: {} functions", all.len() - before);
     }
+    let symbols = process::checked(Command::new("nm").arg("--numeric-sort").arg(program), LIMIT)?;
+    let symbols = symbols.lines().filter_map(|line| line.split(' ').next_back());
+    let unseen =
+        symbols.filter(|name| UNSEEN.iter().any(|word| name.contains(word)) && !known.contains(*name));
+    all.extend(unseen.map(str::to_owned));
     Ok(all)
 }
 

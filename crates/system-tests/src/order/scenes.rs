@@ -14,8 +14,12 @@ const LIMIT: Duration = Duration::from_secs(300);
 
 type Scene = fn() -> Result<Vec<PathBuf>>;
 /// A function lies with the first of these that runs it.
-pub const SCENES: [(&str, Scene); 3] =
-    [("a node alone", alone), ("TLS, logins and the authorizer", secured), ("three nodes at work", cluster)];
+pub const SCENES: [(&str, Scene); 4] = [
+    ("a node alone", alone),
+    ("TLS, logins and the authorizer", || secured(false)),
+    ("the same at work", || secured(true)),
+    ("three nodes at work", cluster),
+];
 
 fn tool(site: &Site, line: &str) -> Result<()> {
     let (name, words) = line.split_once(' ').context("a tool and its words")?;
@@ -36,8 +40,8 @@ fn alone() -> Result<Vec<PathBuf>> {
     Ok(vec![site.dir])
 }
 
-/// Each kind of key with each kind of password.
-fn secured() -> Result<Vec<PathBuf>> {
+/// Each kind of key with each kind of password. Users log in and look around; at work they are given rights, and write.
+fn secured(is_at_work: bool) -> Result<Vec<PathBuf>> {
     const MODULE: &str = "org.apache.kafka.common.security";
     let site = Site::fresh("order-secured")?;
     let stores = process::root().join("crates/security/tests/stores").display().to_string();
@@ -68,7 +72,9 @@ fn secured() -> Result<Vec<PathBuf>> {
     for topic in ["t", "forbidden"] {
         tool(&site, &format!("kafka-topics {inside} --create --topic {topic}"))?;
     }
-    tool(&site, &format!("kafka-acls {inside} --add --allow-principal User:u --producer --topic t"))?;
+    if is_at_work {
+        tool(&site, &format!("kafka-acls {inside} --add --allow-principal User:u --producer --topic t"))?;
+    }
     let user = "--entity-type users --entity-name u --add-config SCRAM-SHA-512=[password=p]";
     tool(&site, &format!("kafka-configs {inside} --alter {user}"))?;
     for (port, trusted, mechanism, module) in
@@ -82,7 +88,9 @@ fn secured() -> Result<Vec<PathBuf>> {
         fs::write(site.dir.join("client"), client)?;
         let outside = format!("--bootstrap-server localhost:{port} --command-config client");
         tool(&site, &format!("kafka-topics {outside} --list"))?;
-        tool(&site, &format!("kafka-verifiable-producer {outside} --topic t --max-messages 100"))?;
+        if is_at_work {
+            tool(&site, &format!("kafka-verifiable-producer {outside} --topic t --max-messages 100"))?;
+        }
     }
     node.stop()?;
     Ok(vec![site.dir])
