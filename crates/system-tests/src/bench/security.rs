@@ -29,6 +29,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS_A_SECOND: u64 = 375_000;
 /// Clients that cost little, at a time.
 const LIGHT: usize = 8;
+/// A rate is settled when so many rounds in a row were not so much better than the best.
+const SETTLED_ROUNDS: usize = 6;
+const BETTER: f64 = 1.05;
 /// So often a light client reads what it has written.
 const READINGS: usize = 4;
 
@@ -77,12 +80,10 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
     let half = whole / 2;
     // Each is done once before it is counted, for a JVM to compile what is used much.
     connections(tls, whole)?;
-    counted(&target, "TLS: new connections", figures, || connections(tls, whole))?;
-    for (key, port, warm) in [("RSA 2048", tls, half / 4), ("ECDSA P-256", curve, half)] {
-        let shakes = |time| together(LIGHT, time, |_: &mut ()| handshake::shake(port).context("a handshake"));
-        shakes(warm)?;
-        let name = format!("TLS: light clients: {key}: new connections");
-        cores::apart(&target.pids, || counted(&target, &name, figures, || shakes(half)))?;
+    put(figures, "TLS: new connections", counted(&target, || connections(tls, whole))?);
+    for (key, port) in [("RSA 2048", tls), ("ECDSA P-256", curve)] {
+        let shakes = || together(LIGHT, half, |_: &mut ()| handshake::shake(port).context("a handshake"));
+        put(figures, &format!("TLS: light clients: {key}: new connections"), settled(&target, shakes)?);
     }
 
     let user = format!("{MECHANISM}=[iterations=4096,password={PASSWORD}]");
@@ -93,13 +94,9 @@ pub fn measure(system: System, load: &Load, figures: &mut Figures) -> Result<()>
         storm::run(login, time, |turn, answer| user.next(turn, answer)).context("a login")
     };
     logins(whole * 2)?;
-    let name = "SCRAM-SHA-256: light clients: plaintext: logins";
-    cores::apart(&target.pids, || counted(&target, name, figures, || logins(half)))?;
-    let logins =
-        |time| together(LIGHT, time, |user: &mut User| user.log_in(both).context("a login over TLS"));
-    logins(half)?;
-    let name = "SCRAM-SHA-256: light clients: TLS, RSA 2048: logins";
-    cores::apart(&target.pids, || counted(&target, name, figures, || logins(half)))?;
+    put(figures, "SCRAM-SHA-256: light clients: plaintext: logins", settled(&target, || logins(half))?);
+    let logins = || together(LIGHT, half, |user: &mut User| user.log_in(both).context("a login over TLS"));
+    put(figures, "SCRAM-SHA-256: light clients: TLS, RSA 2048: logins", settled(&target, logins)?);
     server.stop()?;
     if system == System::Ottla {
         let name = "SCRAM-SHA-256: light clients: plaintext: a bare loop that echoes them";
@@ -136,15 +133,31 @@ fn light_records(load: &Load, target: &Target, port: u16, figures: &mut Figures)
 }
 
 /// How many there were a second, and what a thousand of them cost the node.
-fn counted(target: &Target, name: &str, figures: &mut Figures, run: impl Fn() -> Result<f64>) -> Result<()> {
+fn counted(target: &Target, run: impl Fn() -> Result<f64>) -> Result<[f64; 2]> {
     let (before, began) = (target.cpu_seconds()?, Instant::now());
     let count = run()?;
     // OpenSSL goes on to the end of a second of the clock.
     let took = began.elapsed().as_secs_f64();
-    let spent = target.cpu_seconds()? - before;
-    figures.put(name, "a second", count / took);
-    figures.put(&format!("{name}: broker CPU"), "s per thousand", spent / count * 1e3);
-    Ok(())
+    Ok([count / took, (target.cpu_seconds()? - before) / count * 1e3])
+}
+
+/// The best of rounds on cores apart, which go on until they get no better: a JVM compiles a login for a minute, and is then twice
+/// as fast.
+fn settled(target: &Target, round: impl Fn() -> Result<f64>) -> Result<[f64; 2]> {
+    cores::apart(&target.pids, || {
+        let (mut best, mut since) = ([0.0; 2], 0);
+        while since < SETTLED_ROUNDS {
+            let last = counted(target, &round)?;
+            since = if last[0] > best[0] * BETTER { 0 } else { since + 1 };
+            best = if last[0] > best[0] { last } else { best };
+        }
+        Ok(best)
+    })
+}
+
+fn put(figures: &mut Figures, name: &str, [rate, cost]: [f64; 2]) {
+    figures.put(name, "a second", rate);
+    figures.put(&format!("{name}: broker CPU"), "s per thousand", cost);
 }
 
 /// `openssl s_time`: full handshakes, one after the other.
