@@ -26,6 +26,9 @@ fn filled(options: &CommitLogOptions) -> (SimDisk, CommitLog, Offset) {
     (0..200).for_each(|_| _ = append(&log).unwrap());
     log.flush().unwrap();
     disk.set_room(Some(0));
+    // Until the log has been refused once it takes more than deleting makes room for, the later its thread writes.
+    append(&log).unwrap();
+    assert!(log.flush().unwrap_err().is_disk_full());
     while append(&log).is_ok() {}
     assert!(log.flush().unwrap_err().is_disk_full());
     let end = log.end().unwrap();
