@@ -24,15 +24,7 @@ const METRICS_BYTES: u64 = 64 << 20;
 
 /// What the live brokers have to say of themselves, but for lines that are `known`: of a broken directory, for example.
 pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
-    let nodes = cluster.nodes().into_iter().filter(|node| !node.fenced);
-    let asked: JoinSet<_> = nodes
-        .map(|node| {
-            let cluster = cluster.clone();
-            async move { (node.id, of(&cluster, node.id, &node.host).await) }
-        })
-        .collect();
-    let mut told = asked.join_all().await;
-    told.sort_by_key(|(id, _)| *id);
+    let told = of_each(cluster, |cluster, id, host| async move { of(&cluster, id, &host).await }).await;
     let of_one = |(id, told): (i32, Result<Vec<String>, String>)| match told {
         Ok(notices) => {
             let lines = notices.into_iter().map(|notice| format!("broker {id}: {notice}"));
@@ -67,15 +59,23 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
 
 /// The `/metrics` of each live broker, or why there are none.
 pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String, String>)> {
+    of_each(cluster, |cluster, id, host| async move { metrics(&cluster, id, &host).await }).await
+}
+
+/// Asks all live brokers side by side, each by its id and host; the answers are in the order of ids.
+async fn of_each<F>(cluster: &Cluster, ask: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
     let nodes = cluster.nodes().into_iter().filter(|node| !node.fenced);
     let asked: JoinSet<_> = nodes
         .map(|node| {
-            let cluster = cluster.clone();
-            async move { (node.id, metrics(&cluster, node.id, &node.host).await) }
+            let (id, answer) = (node.id, ask(cluster.clone(), node.id, node.host.clone()));
+            async move { (id, answer.await) }
         })
         .collect();
     let mut told = asked.join_all().await;
-    told.sort();
+    told.sort_by_key(|(id, _)| *id);
     told
 }
 
