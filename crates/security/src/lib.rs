@@ -8,6 +8,7 @@ pub mod delegation_token;
 mod der;
 pub mod guard;
 pub mod jaas;
+pub mod jvm;
 mod principal;
 #[cfg(feature = "tls")]
 mod principal_mapping;

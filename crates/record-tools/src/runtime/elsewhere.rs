@@ -8,6 +8,7 @@ use ottla_config::providers::Outside;
 use ottla_config::settings::Settings;
 use ottla_config::value::split_list;
 use ottla_security::jaas::{self, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
+use ottla_security::jvm::SystemProperties;
 
 /// The files and the environment of this process.
 #[derive(Debug, Clone, Copy)]
@@ -23,20 +24,17 @@ impl Outside for Elsewhere {
     }
 }
 
-/// Variables with options for a JVM, in which people name their JAAS file.
-const OPTIONS: [&str; 3] = ["KAFKA_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "JAVA_TOOL_OPTIONS"];
 const LOGINS: &str = "java.security.auth.login.config";
 const CONFIG: &str = "sasl.jaas.config";
 
-/// A property that `-Dname=value` in these options sets; the last one counts.
-fn property(options: &str, name: &str) -> Option<String> {
-    let mut set = options.split_whitespace().filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-    set.rfind(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
+/// The properties that `-Dname=value` sets in `KAFKA_OPTS` and the other variables with JVM options.
+pub fn system_properties() -> SystemProperties {
+    SystemProperties::read(&|name| std::env::var(name).ok())
 }
 
 /// The file that `-Djava.security.auth.login.config=FILE` names.
 pub fn jaas_file() -> Option<String> {
-    let found = OPTIONS.iter().find_map(|name| property(&std::env::var(name).ok()?, LOGINS))?;
+    let found = system_properties().get(LOGINS)?.to_owned();
     // Two equal signs mean this file alone; it may be a URL.
     let path = found.trim_start_matches('=');
     let path = path.strip_prefix("file:").map_or(path, |path| path.strip_prefix("//").unwrap_or(path));
@@ -47,7 +45,7 @@ fn sections() -> Result<jaas::File, String> {
     let Some(path) = jaas_file() else { return Ok(jaas::File::default()) };
     let text = std::fs::read_to_string(&path)
         .map_err(|error| format!("{path}: {error}\n    next: check the path of -D{LOGINS} in KAFKA_OPTS"))?;
-    let set = |name: &str| OPTIONS.iter().find_map(|options| property(&std::env::var(options).ok()?, name));
+    let set = |name: &str| system_properties().get(name).map(str::to_owned);
     jaas::File::parse(&text, &set).map_err(|error| format!("{path}: {error}"))
 }
 
@@ -118,13 +116,6 @@ fn of_listeners(settings: &Settings, file: &jaas::File) -> Vec<(String, String)>
 mod tests {
     use super::*;
     use ottla_config::settings::Origin;
-
-    #[test]
-    fn the_last_property_of_that_name_counts() {
-        let options = "-Xmx1g -Djava.security.auth.login.config=/a.conf -Da=b -Djava.security.auth.login.config=/b.conf";
-        assert_eq!(property(options, LOGINS).as_deref(), Some("/b.conf"));
-        assert_eq!(property("-Dx=y", LOGINS), None);
-    }
 
     #[test]
     fn sections_become_the_keys_of_their_listeners() {
