@@ -125,6 +125,13 @@ impl Epochs {
         Some(Replacement { version, content: self.encode(), last: self.last.get_or_insert_default().clone() })
     }
 
+    /// Keeps pending flushes from writing the file: the caller writes it in another way.
+    pub(crate) fn cancel_replacements(&mut self) {
+        if let Some(last) = &self.last {
+            *last.lock() = u32::MAX;
+        }
+    }
+
     pub(crate) fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }

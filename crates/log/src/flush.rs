@@ -17,12 +17,19 @@ use crate::error::Error;
 use crate::fs::DiskFile;
 use crate::index::FileKind;
 
+/// The current path of a partition's directory, shared by a log and its pending flushes; `None` once the log is deleted.
+///
+/// A flush can wait in the queue while its partition is renamed or deleted, and another partition can take the old name.
+pub(crate) type Location = Arc<Mutex<Option<PathBuf>>>;
+
 /// What has to become durable so that a log's recovery point may move. Holds the files open.
 #[derive(Debug)]
 #[must_use = "nothing is durable before it is run"]
 pub struct FlushWork {
     pub(crate) dir: LogDir,
+    /// The partition's directory when the work was created, for error messages.
     pub(crate) path: PathBuf,
+    pub(crate) location: Location,
     pub(crate) flushed: Flushed,
     pub(crate) files: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]>,
     /// New content of `leader-epoch-checkpoint`.
@@ -71,17 +78,21 @@ impl FlushWork {
     /// What comes before the files.
     fn prepare(&self) -> Result<(), Error> {
         self.dir.check()?;
-        if let Some(replacement) = &self.epochs {
-            let replaced = replacement.write(&**self.dir.disk(), &self.path);
-            self.dir.changed("write", &self.path.join(epochs::FILE), replaced)?;
+        if let Some(replacement) = &self.epochs
+            && let Some(path) = &*self.location.lock()
+        {
+            let replaced = replacement.write(&**self.dir.disk(), path);
+            self.dir.changed("write", &path.join(epochs::FILE), replaced)?;
         }
         Ok(())
     }
 
     /// What comes behind the files.
     fn finish(self) -> Result<Flushed, Error> {
-        if self.names || self.epochs.is_some() {
-            self.dir.sync_dir(&self.path)?;
+        if (self.names || self.epochs.is_some())
+            && let Some(path) = &*self.location.lock()
+        {
+            self.dir.sync_dir(path)?;
         }
         if self.new_dir {
             self.dir.sync_dir(self.dir.path())?;

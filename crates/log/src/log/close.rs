@@ -41,6 +41,13 @@ impl Log {
         self.flush_work_to(self.active().base, false)
     }
 
+    /// Whether a rolled segment is not durable yet, so that [`Log::flush_work_of_completed`] has work.
+    #[inline]
+    pub fn has_unflushed_segments(&self) -> bool {
+        let [.., previous, active] = &self.segments[..] else { return false };
+        self.recovery_point < active.base || (self.recovery_point == active.base && !previous.synced)
+    }
+
     fn flush_work_to(&mut self, up_to: Offset, active: bool) -> Result<Option<FlushWork>, Error> {
         self.dir.check()?;
         let epochs = self.epochs.unwritten();
@@ -96,7 +103,9 @@ impl Log {
             let path = snapshot_path(&self.path, *offset);
             files.push((FlushFile::Snapshot(*offset), self.dir.open_file(&path, OpenMode::Write)?));
         }
+        let location = self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into()));
         Ok(Some(FlushWork {
+            location: location.clone(),
             dir: self.dir.clone(),
             path: self.path.clone(),
             flushed: Flushed {
@@ -148,6 +157,7 @@ impl Log {
     /// or with [`Log::flush`] before.
     pub fn close(mut self) -> Result<(), Error> {
         self.complete_files()?;
+        self.prune_boundaries(self.recovery_point)?;
         self.write_epochs()
     }
 
@@ -170,14 +180,17 @@ impl Log {
     /// nothing of a log that had better be looked at.
     pub fn close_at_shutdown(mut self) -> Result<Option<ClosedLog>, Error> {
         self.complete_files()?;
+        self.prune_boundaries(self.recovery_point)?;
         // An election since the last record leaves no trace: thousands of small files, of which nothing would be read.
         self.epochs.truncate_end(self.end);
         if self.epochs.is_unwritten_before(self.end) {
+            self.epochs.cancel_replacements();
             self.dir.replace_at_shutdown(self.path.join(crate::epochs::FILE), &self.epochs.encode())?;
         }
         let name = self.path.file_name().and_then(|name| name.to_str());
         let is_plain = |segment: &Segment| segment.aborted.is_empty() && segment.swapped == 0;
-        let Some(name) = name.filter(|_| self.segments.iter().all(is_plain)) else {
+        let Some(name) = name.filter(|_| self.segments.iter().all(is_plain) && self.boundaries.is_empty())
+        else {
             return Ok(None);
         };
         let segment = |segment: &Segment| ClosedSegment {

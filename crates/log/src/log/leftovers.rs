@@ -8,6 +8,7 @@ use std::path::Path;
 
 use ottla_records::ids::Offset;
 
+use super::boundaries::Boundary;
 use super::open::{LoadReport, Repair};
 use crate::dir::LogDir;
 use crate::error::Error;
@@ -23,6 +24,8 @@ pub(super) struct Names {
     pub(super) snapshots: Vec<Offset>,
     /// Base offsets of transaction indexes, in no order.
     pub(super) transaction_indexes: Vec<Offset>,
+    /// Boundary files, in no order.
+    pub(super) boundaries: Vec<Boundary>,
 }
 
 /// The offset a file name begins with: 20 digits before the first dot.
@@ -59,7 +62,8 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
                 indexes.push((offset, FileKind::TxnIndex));
                 names.transaction_indexes.push(offset);
             }
-            _ => {}
+            Some((offset, rest)) => names.boundaries.extend(Boundary::parse(offset, rest)),
+            None => {}
         }
     }
     names.logs.sort_unstable();
@@ -77,7 +81,8 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
 
 /// Kafka's snapshots of the metadata log (`.checkpoint.deleted`) are not the log's business.
 fn is_leftover(name: &str) -> bool {
-    let deleted = name.ends_with(".deleted") && !name.ends_with(".checkpoint.deleted");
+    let is_boundary = || offset_of(name).is_some_and(|(base, rest)| Boundary::parse(base, rest).is_some());
+    let deleted = name.ends_with(".deleted") && !name.ends_with(".checkpoint.deleted") && !is_boundary();
     deleted || name.ends_with(".cleaned") || name.ends_with(".swap")
 }
 

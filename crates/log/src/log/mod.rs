@@ -5,6 +5,7 @@
 //! and carried out without it ([`Log::flush_work`]).
 
 mod append;
+mod boundaries;
 mod close;
 mod compact;
 mod leftovers;
@@ -36,10 +37,12 @@ pub use read::{Fetched, ReadUpTo};
 pub use retain::Deleted;
 pub use times::TimestampOffset;
 
+use self::boundaries::Boundary;
 use crate::config::LogConfig;
 use crate::dir::{LogDir, PartitionDir};
 use crate::epochs::{EpochEntry, Epochs};
 use crate::error::Error;
+use crate::flush::Location;
 use crate::producers::{ProducerEntry, Producers, VerificationGuard};
 use crate::segment::Segment;
 
@@ -78,6 +81,12 @@ pub struct Log {
     new_dir: bool,
     /// Snapshots written but not synced.
     unsynced_snapshots: Vec<Offset>,
+    /// The boundary files on disk, in no order.
+    boundaries: Vec<Boundary>,
+    /// See [`Log::unverified_gap`].
+    unverified_gap: Option<Offset>,
+    /// Where pending flushes find the partition's directory. Created with the first flush.
+    location: Option<Location>,
 }
 
 /// Where the last few batches begin: most reads are for one of them, and need not look into any file.
@@ -183,6 +192,11 @@ impl Log {
         self.recovery_point
     }
 
+    /// The base offset of the active segment.
+    pub fn active_base(&self) -> Offset {
+        self.active().base
+    }
+
     /// Bytes of all segments.
     pub fn size(&self) -> u64 {
         self.segments.iter().map(|segment| u64::from(segment.size)).sum()
@@ -278,6 +292,7 @@ impl Log {
         self.epochs.shrink();
         self.snapshots.shrink_to_fit();
         self.unsynced_snapshots.shrink_to_fit();
+        self.boundaries.shrink_to_fit();
         Ok(())
     }
 
@@ -288,7 +303,11 @@ impl Log {
         self.dir.check()?;
         let new = self.dir.partition_path(to);
         self.segments.iter().for_each(|segment| segment.close(segment.place(&self.dir, &self.path)));
+        let location = self.location.as_ref().map(|location| location.lock());
         self.dir.rename_file(&self.path, &new)?;
+        if let Some(mut location) = location.filter(|location| location.is_some()) {
+            *location = Some(new.clone());
+        }
         self.path = new;
         self.dir.sync_dir(self.dir.path())
     }
@@ -296,6 +315,9 @@ impl Log {
     /// Ends a log that is to be deleted: its directory gets the name `to`, durably, under which it is to be removed
     /// later. On a disk without room for that name it is removed at once. Returns whether it is still there.
     pub fn put_aside(mut self, to: &PartitionDir) -> Result<bool, Error> {
+        if let Some(location) = &self.location {
+            *location.lock() = None;
+        }
         match self.rename(to) {
             Err(Error::DiskFull { .. }) => {
                 let (dir, path) = (self.dir.clone(), self.path.clone());

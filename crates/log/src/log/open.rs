@@ -95,6 +95,23 @@ pub enum Repair {
         /// The log file.
         file: PathBuf,
     },
+    /// A segment does not end where it did when the next one was created: unflushed records were lost. The segments after it
+    /// are removed.
+    LostTail {
+        /// The log file.
+        file: PathBuf,
+        /// Where it ends.
+        end: Offset,
+        /// Where it ended when it was rolled.
+        expected: Offset,
+    },
+    /// There is a gap before a segment that may be a lost tail; see [`Log::unverified_gap`].
+    UnverifiedGap {
+        /// The log file after the gap.
+        file: PathBuf,
+        /// The first missing offset.
+        from: Offset,
+    },
     /// A producer snapshot was removed: it is damaged, or of records that are not there.
     RemovedSnapshot {
         /// The file.
@@ -133,6 +150,16 @@ impl fmt::Display for Repair {
             Repair::RemovedSegment { file } => {
                 write!(f, "removed segment {}, which does not follow the one before", file.display())
             }
+            Repair::LostTail { file, end, expected } => write!(
+                f,
+                "{} ends at offset {end} instead of {expected}: unflushed records were lost; truncating the log there",
+                file.display()
+            ),
+            Repair::UnverifiedGap { file, from } => write!(
+                f,
+                "the offsets from {from} up to {} were either compacted or lost in a power failure; a follower fetches them again",
+                file.display()
+            ),
             Repair::RemovedSnapshot { file, reason } => {
                 write!(f, "removed producer snapshot {}: {reason}", file.display())
             }
@@ -212,6 +239,7 @@ impl Log {
         let mut log = Log::empty(dir, path, topic_id, epochs, options);
         log.segments.reserve_exact(names.logs.len().max(1));
         log.snapshots = names.snapshots;
+        log.boundaries = names.boundaries;
         log.names_changed = u32::from(!report.repairs.is_empty());
         for base in names.logs {
             let place = SegmentFiles {
@@ -308,6 +336,9 @@ impl Log {
             names_synced: 0,
             new_dir: false,
             unsynced_snapshots: Vec::new(),
+            boundaries: Vec::new(),
+            unverified_gap: None,
+            location: None,
         }
     }
 
@@ -322,7 +353,9 @@ impl Log {
             Some(producers) => Some(producers.end_offset),
             None => self.end_of_last(options, report)?,
         };
-        self.settle(known_end, recovered, options, report)
+        self.settle(known_end, recovered, options, report)?;
+        self.load_boundaries()?;
+        if options.clean { self.prune_boundaries(self.recovery_point) } else { Ok(()) }
     }
 
     /// The segments are there and end at `known_end`: finds out the rest.

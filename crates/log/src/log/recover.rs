@@ -1,6 +1,7 @@
 //! Reading segments again after a crash: batches checked, indexes made anew, epochs and producers found again.
 
 use ottla_records::ids::Offset;
+use ottla_records::mutant;
 
 use super::Log;
 use super::open::{LoadReport, OpenOptions, Repair};
@@ -36,6 +37,8 @@ impl Log {
                 let recovered = self.recover_segment(at, None, options, report)?;
                 if at + 1 == self.segments.len() {
                     producers = Some(recovered);
+                } else if !options.clean {
+                    self.snapshot_before(at + 1, recovered)?;
                 }
             }
             at += 1;
@@ -46,12 +49,21 @@ impl Log {
         // Snapshots behind the first doubtful record may be of records that were truncated before the crash.
         let doubtful = self.segments[at].base;
         self.remove_snapshots(|offset| offset > doubtful)?;
-        let first_doubtful = at;
         while at < self.segments.len() {
-            if at > 0 && !self.follows(at, producers.as_ref(), at == first_doubtful)? {
+            let follows = match (&producers, at.checked_sub(1)) {
+                (Some(recovered), _) => self.follows(at, recovered.end_offset, report)?,
+                // The previous segment is below the recovery point, so a gap after it was left by compaction.
+                (None, Some(previous)) => {
+                    let previous = &self.segments[previous];
+                    previous.next_offset(previous.place(&self.dir, &self.path))? <= doubtful
+                }
+                (None, None) => true,
+            };
+            if !follows {
                 self.remove_segments_from(at, options.now_ms, report)?;
                 break;
             }
+            producers = producers.map(|recovered| self.snapshot_before(at, recovered)).transpose()?;
             let cuts = report.repairs.len();
             producers = Some(self.recover_segment(at, producers.take(), options, report)?);
             at += 1;
@@ -62,18 +74,40 @@ impl Log {
         Ok(producers)
     }
 
-    /// Whether a doubtful segment begins where the one before ends. It may overlap, if it was deleted before the
-    /// crash and has come back; or there may be a gap, if the end of the one before was never written: not if that was
-    /// durable as a whole. Compaction leaves gaps too, so where it is at work nothing can be said of them, and Kafka's
-    /// way is taken.
-    fn follows(&self, at: usize, before: Option<&Producers>, was_durable: bool) -> Result<bool, Error> {
-        let previous = &self.segments[at - 1];
-        let end = match before {
-            Some(producers) => producers.end_offset,
-            None => previous.next_offset(previous.place(&self.dir, &self.path))?,
-        };
+    /// Whether the segment at index `at` continues the one before it, which ends at `end` and may not have been durable.
+    ///
+    /// They overlap if a deleted segment has come back. There is a gap if the tail of the previous one was lost, or if the
+    /// missing records were removed by compaction. The boundary file tells these two apart.
+    fn follows(&mut self, at: usize, end: Offset, report: &mut LoadReport) -> Result<bool, Error> {
         let base = self.segments[at].base;
-        Ok(end == base || (end < base && (was_durable || self.config.compact)))
+        let file = |log: &Log, at: usize| log.segments[at].place(&log.dir, &log.path).path_of(FileKind::Log);
+        if end > base {
+            return Ok(false);
+        }
+        if self.config.compact && mutant::is("lost-tail-taken-for-gap") {
+            return Ok(true);
+        }
+        match self.boundary_at(base).map(|boundary| boundary.previous_end) {
+            Some(Some(expected)) if expected != end => {
+                report.repairs.push(Repair::LostTail { file: file(self, at - 1), end, expected });
+                Ok(false)
+            }
+            Some(_) => Ok(true),
+            None if end < base && self.config.compact => {
+                report.repairs.push(Repair::UnverifiedGap { file: file(self, at), from: end });
+                self.record_unverified_gap(base).map(|()| true)
+            }
+            None => Ok(end == base),
+        }
+    }
+
+    /// Writes a producer snapshot at the base of the segment at index `at`, so that its recovery, or a later truncation, need
+    /// not read the segment before it again. `producers` are those at the end of that one.
+    fn snapshot_before(&mut self, at: usize, mut producers: Producers) -> Result<Producers, Error> {
+        producers.end_offset = producers.end_offset.max(self.segments[at].base);
+        self.producers = producers;
+        self.write_snapshot_if_room()?;
+        Ok(std::mem::take(&mut self.producers))
     }
 
     fn remove_segments_from(&mut self, at: usize, now_ms: i64, report: &mut LoadReport) -> Result<(), Error> {
@@ -152,7 +186,6 @@ impl Log {
         }
         report.segments_checked += 1;
         report.bytes_checked += u64::from(segment.size);
-        let sound = unsound.is_none();
         if let Some((position, reason)) = unsound {
             if !may_cut {
                 return Err(place.corrupt(FileKind::Log, position.into(), reason));
@@ -166,16 +199,6 @@ impl Log {
             // What the disk has no room for waits in memory: a log can be read, and deleted from, without its indexes.
             Err(Error::DiskFull { .. }) => {}
             finished => finished?,
-        }
-        // The next segment's recovery, or a truncation later, need not read this one again.
-        if sound && at + 1 < self.segments.len() && !options.clean {
-            let next = self.segments[at + 1].base;
-            if self.config.compact && producers.end_offset < next {
-                producers.end_offset = next;
-            }
-            self.producers = producers;
-            self.write_snapshot_if_room()?;
-            producers = std::mem::take(&mut self.producers);
         }
         Ok(producers)
     }

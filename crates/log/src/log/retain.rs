@@ -71,6 +71,7 @@ impl Log {
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
         self.dir.check()?;
         self.prune_snapshots()?;
+        self.prune_boundaries(self.recovery_point)?;
         let start = self.start;
         let below_start = self.segments[1..].iter().take_while(|next| next.base <= start).count();
         let below_start = self.delete_first(below_start, now_ms)?;
@@ -186,6 +187,7 @@ impl Log {
             }
             self.dir.windows().forget(segment.key);
         }
+        self.remove_boundaries(|boundary| bases.binary_search(&boundary.base).is_ok())?;
         self.remove_snapshots(|offset| bases.binary_search(&offset).is_ok())
     }
 

@@ -58,6 +58,7 @@ impl Log {
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-18: a log has a segment");
         active.finish(active.place(dir, path))?;
+        self.record_boundary(self.segments.len() - 1, base)?;
         self.begin_segment(base, now_ms)
     }
 
@@ -74,8 +75,12 @@ impl Log {
         if self.active().base == base {
             return Ok(());
         }
-        let old = self.segments.pop().expect("LOG-19: a log has a segment");
+        if let Some(previous) = self.segments.len().checked_sub(2) {
+            self.record_boundary(previous, base)?;
+        }
+        // Before the old one is taken out: the log must keep a segment if this fails.
         let segment = self.new_segment(base, now_ms)?;
+        let old = self.segments.pop().expect("LOG-19: a log has a segment");
         self.segments.push(segment);
         self.recent.clear();
         self.delete_segments(vec![old], now_ms)

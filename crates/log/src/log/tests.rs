@@ -8,6 +8,7 @@ mod full;
 mod hostile;
 mod kafka_files;
 mod model;
+mod pending_flush;
 mod recovery;
 mod retention;
 mod transactions;

@@ -55,6 +55,8 @@ impl Log {
     /// go for them that are all there is once they are cut off again.
     pub fn confirm(&mut self) {
         self.unconfirmed = Offset::MAX;
+        // A failure takes the directory offline, which the next call reports.
+        let _ = self.accept_gaps();
     }
 
     /// How much there is to compact.

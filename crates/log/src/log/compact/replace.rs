@@ -63,6 +63,8 @@ impl Log {
                 && self.segments[range.clone()].iter().map(|segment| &segment.key).eq(sources)
         });
         let Some(there) = there else { return Ok(None) };
+        // The replaced segments are durable, and the new ones end elsewhere.
+        self.prune_boundaries(self.segments[there.end].base)?;
         if let Err(error) = self.rename_all(&rewritten.output.segments, UNFINISHED, FINISHED) {
             // The old ones are all there; a start must not take half of the new ones for complete.
             for (segment, kind) in each_file(&rewritten.output.segments) {

@@ -2,6 +2,7 @@
 
 mod bounds;
 mod chunks;
+mod holes;
 mod old_formats;
 mod power;
 mod transactions;

@@ -121,18 +121,14 @@ fn workload(bench: &Bench, written: &mut Written, seed: u64) -> Result<(), Appen
     Ok(())
 }
 
-/// The same batches in a log that nobody compacts. Of those that were not flushed only what is in `log`: a power cut may
-/// take the end of a segment and leave the next one.
+/// The same batches in a log that is never compacted, up to the end of `log`.
 fn reference(written: &Written, log: &Log) -> Log {
     let mut reference = Bench::new(LogConfig::default()).create();
     for (base, bytes) in written.batches.iter().take_while(|(base, _)| *base < log.log_end()) {
-        let there = log.read(*base, 1, true, ReadUpTo::LogEnd).unwrap().slice.to_vec().unwrap();
-        if *base < written.flushed || Batch::parse(&there).is_ok_and(|batch| batch.base_offset == *base) {
-            let mut bytes = bytes.clone();
-            let fields = LeaderFields { base_offset: *base, leader_epoch: 0, timestamp: None };
-            fields.patch_in_place(&mut bytes).unwrap();
-            reference.append_as_follower(NOW, 0, &bytes).unwrap();
-        }
+        let mut bytes = bytes.clone();
+        let fields = LeaderFields { base_offset: *base, leader_epoch: 0, timestamp: None };
+        fields.patch_in_place(&mut bytes).unwrap();
+        reference.append_as_follower(NOW, 0, &bytes).unwrap();
     }
     reference.set_high_watermark(reference.log_end());
     reference

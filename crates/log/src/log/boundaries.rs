@@ -1,0 +1,135 @@
+//! Boundary files: where the previous segment ended when a segment was created.
+//!
+//! A power loss can remove the unflushed tail of a segment and leave the next segment in place. In a compacted log the
+//! segments alone cannot tell that hole from a gap left by compaction. So each roll first creates an empty file named
+//! `BASE.follows-END.deleted`. A directory keeps the order of its name changes, so if the new segment survives, its boundary
+//! file does too, without an fsync. Recovery compares `END` with the end that it finds.
+//!
+//! The suffix makes Apache Kafka and earlier releases delete the file when they load the log. It therefore never describes
+//! segments that another program has changed since. A gap without a boundary file was written by such a program and cannot be
+//! checked locally: see [`Log::unverified_gap`].
+
+use ottla_records::ids::Offset;
+
+use super::Log;
+use crate::error::Error;
+use crate::fs::OpenMode;
+
+const PREFIX: &str = "follows-";
+const SUFFIX: &str = ".deleted";
+const UNKNOWN: &str = "unknown";
+
+/// One boundary file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Boundary {
+    /// The base offset of the segment after the boundary.
+    pub(super) base: Offset,
+    /// The end offset of the segment before it, or `None` for a gap that recovery could not verify.
+    pub(super) previous_end: Option<Offset>,
+}
+
+impl Boundary {
+    /// Parses a file name that was split into its offset and the text after the first dot.
+    pub(super) fn parse(base: Offset, rest: &str) -> Option<Boundary> {
+        let previous_end = match rest.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)? {
+            UNKNOWN => None,
+            digits => Some(digits.parse().ok()?),
+        };
+        Some(Boundary { base, previous_end })
+    }
+
+    fn file_name(self) -> String {
+        let end = self.previous_end.map_or_else(|| UNKNOWN.to_owned(), |end| end.to_string());
+        format!("{:020}.{PREFIX}{end}{SUFFIX}", self.base)
+    }
+}
+
+impl Log {
+    /// The start of the first gap that recovery could not verify, if there is one.
+    ///
+    /// Such a gap lies above the recovery point in a compacted log that Apache Kafka or an earlier release did not close. It is
+    /// either the result of compaction or a lost tail. The records after it are kept, because they may be the only copy. A
+    /// follower must truncate to this offset before it fetches, and then call [`Log::accept_gaps`]. The gap is reported again
+    /// after a restart until then.
+    pub fn unverified_gap(&self) -> Option<Offset> {
+        self.unverified_gap
+    }
+
+    /// Accepts the log as it is: [`Log::unverified_gap`] returns `None` from here on. [`Log::confirm`] does this too.
+    pub fn accept_gaps(&mut self) -> Result<(), Error> {
+        if self.unverified_gap.take().is_none() {
+            return Ok(());
+        }
+        self.remove_boundaries(|boundary| boundary.previous_end.is_none())?;
+        self.dir.sync_dir(&self.path)
+    }
+
+    /// Records the end of the segment at index `previous`, before a segment at `base` is created after it.
+    pub(super) fn record_boundary(&mut self, previous: usize, base: Offset) -> Result<(), Error> {
+        // A roll that failed may have left one.
+        let active = self.active().base;
+        self.remove_boundaries(|boundary| boundary.base > active)?;
+        // Without compaction, recovery takes every gap for a lost tail. The exception is a gap in what the leader sent: the
+        // topic was compacted earlier.
+        if !self.config.compact && base == self.end {
+            return Ok(());
+        }
+        let segment = &self.segments[previous];
+        let end = segment.next_offset(segment.place(&self.dir, &self.path))?;
+        self.create_boundary(Boundary { base, previous_end: Some(end) })
+    }
+
+    /// Records that the gap before the segment at `base` could not be verified.
+    pub(super) fn record_unverified_gap(&mut self, base: Offset) -> Result<(), Error> {
+        let boundary = Boundary { base, previous_end: None };
+        match self.create_boundary(boundary) {
+            // A node must start on a full disk. The gap is still known for as long as the log is open.
+            Err(Error::DiskFull { .. }) => self.boundaries.push(boundary),
+            created => created?,
+        }
+        Ok(())
+    }
+
+    fn create_boundary(&mut self, boundary: Boundary) -> Result<(), Error> {
+        self.dir.open_file(&self.path.join(boundary.file_name()), OpenMode::Replace)?;
+        self.names_changed += 1;
+        self.boundaries.push(boundary);
+        Ok(())
+    }
+
+    pub(super) fn boundary_at(&self, base: Offset) -> Option<Boundary> {
+        self.boundaries.iter().copied().find(|boundary| boundary.base == base)
+    }
+
+    /// Runs after recovery: removes the boundary files that separate no two segments, and finds the first unverified gap.
+    pub(super) fn load_boundaries(&mut self) -> Result<(), Error> {
+        if self.boundaries.is_empty() {
+            return Ok(());
+        }
+        let bases: Vec<Offset> = self.segments[1..].iter().map(|segment| segment.base).collect();
+        let start = self.start;
+        self.remove_boundaries(|it| it.base <= start || bases.binary_search(&it.base).is_err())?;
+        let unverified = self.boundaries.iter().filter(|boundary| boundary.previous_end.is_none());
+        if let Some(base) = unverified.map(|boundary| boundary.base).min() {
+            let previous = &self.segments[self.segment_at(base - 1)];
+            let end = previous.next_offset(previous.place(&self.dir, &self.path))?;
+            self.unverified_gap = Some(end);
+            self.unconfirmed = self.unconfirmed.min(end);
+        }
+        Ok(())
+    }
+
+    /// Removes the boundary files after segments that are durable. Those of unverified gaps stay.
+    pub(super) fn prune_boundaries(&mut self, durable: Offset) -> Result<(), Error> {
+        self.remove_boundaries(|boundary| boundary.base <= durable && boundary.previous_end.is_some())
+    }
+
+    pub(super) fn remove_boundaries(&mut self, is_removed: impl Fn(&Boundary) -> bool) -> Result<(), Error> {
+        for boundary in self.boundaries.iter().filter(|boundary| is_removed(boundary)) {
+            self.dir.remove_file(&self.path.join(boundary.file_name()))?;
+            self.names_changed += 1;
+        }
+        self.boundaries.retain(|boundary| !is_removed(boundary));
+        Ok(())
+    }
+}
