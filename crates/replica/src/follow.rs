@@ -1,6 +1,6 @@
 //! Following: what to ask the leader, and what its answers do to the own log.
 
-use ottla_log::{AppendError, Error};
+use ottla_log::{AppendError, Error, Log};
 use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
@@ -47,7 +47,11 @@ impl Replica {
         loop {
             let Role::Follows(follower) = &self.role else { return Question::Nothing };
             match follower.next(host.now_ms()) {
-                Next::Fetch(fetch) => return Question::Fetch(fetch),
+                // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
+                Next::Fetch(fetch) => match self.log.as_ref().and_then(Log::unverified_gap) {
+                    Some(gap) => self.truncate(gap, host),
+                    None => return Question::Fetch(fetch),
+                },
                 Next::AskOffset(query) => return Question::Offset(query),
                 Next::Wait { until_ms } => return Question::Wait { until_ms },
                 Next::Stopped(_) => return Question::Nothing,
@@ -103,7 +107,7 @@ impl Replica {
             Step::Truncate { to, lost } => {
                 if lost > 0 {
                     warn!(
-                        "[ReplicaFetcher partition={self:?}] truncating to {to}, {lost} records below the high watermark go"
+                        "[ReplicaFetcher partition={self:?}] truncating to offset {to}, below the high watermark: discarding {lost} committed records"
                     );
                 }
                 self.truncate(to, host);
@@ -111,7 +115,7 @@ impl Replica {
             Step::StartAt { offset, lost } => {
                 if lost > 0 {
                     warn!(
-                        "[ReplicaFetcher partition={self:?}] starting anew at {offset}, {lost} records below the high watermark go"
+                        "[ReplicaFetcher partition={self:?}] truncating the whole log to start at offset {offset}: discarding {lost} committed records"
                     );
                 }
                 if self.empty_at(offset, host)
@@ -183,6 +187,9 @@ impl Replica {
             };
             if !mutant::is("checkpoint-outlives-truncation") {
                 host.lower_checkpoints(log.recovery_point(), first_dirty)?;
+            }
+            if log.unverified_gap().is_some_and(|gap| to <= gap) {
+                log.accept_gaps()?;
             }
             Ok(changed)
         });

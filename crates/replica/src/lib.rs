@@ -6,6 +6,7 @@ mod checkpoints;
 mod compact;
 mod effects;
 mod fetch;
+mod flush;
 mod follow;
 mod host;
 mod look_up;

@@ -8,6 +8,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replication::{Follower, Leader};
 
 use crate::effects::{Effects, Shown};
+use crate::flush::SegmentFlush;
 use crate::role::Role;
 use crate::storage::log_config;
 
@@ -20,6 +21,7 @@ pub struct Replica {
     pub(crate) config: Arc<TopicRules>,
     pub(crate) effects: Effects,
     pub(crate) shown: Shown,
+    pub(crate) segment_flush: SegmentFlush,
 }
 
 impl Replica {
@@ -34,6 +36,7 @@ impl Replica {
             role,
             config,
             effects: Effects::default(),
+            segment_flush: SegmentFlush::default(),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use ottla_log::{Flushed, VerificationGuard};
+use ottla_log::{FlushWork, Flushed, LogDir, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
@@ -110,21 +110,15 @@ impl Partition {
         done: ottla_replica::Appended,
     ) -> Appended {
         let durable = done.flush_due.then(|| self.flush_soon(&mut state));
-        if done.rolled && durable.is_none() {
-            self.flush_completed(&mut state);
-        }
         self.settle(state);
         Appended { done, durable }
     }
 
-    /// Flushes completed segments in the background, so that recovery need not read them.
-    fn flush_completed(self: &Arc<Self>, state: &mut State) {
-        let work = state.replica.log_mut().map(|log| log.flush_work_of_completed());
-        let Some(Ok(Some(work))) = work else { return };
+    /// Runs the flush of rolled segments in the background. Must be called without the partition's lock.
+    pub(super) fn flush_segments(self: &Arc<Self>, work: FlushWork, dir: &LogDir) {
         let partition = self.clone();
-        state.dir.log().flusher().submit(work, move |flushed| match flushed {
-            Ok(flushed) => partition.note_flushed(&flushed),
-            Err(error) => tracing::error!("cannot flush {partition:?}: {error}"),
+        dir.flusher().submit(work, move |flushed| {
+            partition.act(|replica, around| replica.segments_flushed(flushed.as_ref(), around));
         });
     }
 

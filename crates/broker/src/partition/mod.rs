@@ -157,7 +157,12 @@ impl Partition {
         if let Some(proposal) = effects.proposal {
             self.brokers.propose(self.clone(), proposal);
         }
+        let flush = self.call(&mut state, |replica, around| replica.take_segment_flush(around));
+        let flush = flush.map(|work| (work, state.dir.clone()));
         drop(state);
+        if let Some((work, dir)) = flush {
+            self.flush_segments(work, dir.log());
+        }
         if effects.wakes {
             self.waiters.wake_all();
         }

@@ -1,0 +1,78 @@
+//! Rolled segments are flushed in every role, and a follower does not fetch past a gap that may be a hole.
+
+use ottla_log::LogConfig;
+use ottla_replica::Question;
+
+use crate::support::{Member, three};
+
+/// A leader and its follower, with three segments of one record each.
+fn with_three_segments() -> (Member, Member) {
+    let [mut leader, mut follower, _] = three();
+    leader.lead(1, &[1, 2]);
+    follower.follow(1, 1);
+    for member in [&mut leader, &mut follower] {
+        let log = member.replica.log_mut().unwrap();
+        log.set_config(LogConfig { segment_bytes: 100, compact: true, ..log.config().clone() }.into());
+    }
+    for value in ["a", "b", "c"] {
+        leader.append(1, value);
+        follower.fetch(&mut leader).unwrap();
+    }
+    (leader, follower)
+}
+
+#[test]
+fn leaders_and_followers_flush_rolled_segments_one_flush_at_a_time() {
+    let (leader, follower) = with_three_segments();
+    for mut member in [leader, follower] {
+        let work = member.replica.take_segment_flush(&member.node).unwrap();
+        member.replica.log_mut().unwrap().roll(1).unwrap();
+        assert!(member.replica.take_segment_flush(&member.node).is_none());
+        member.replica.segments_flushed(work.run().as_ref(), &member.node);
+        assert_eq!(member.replica.log().unwrap().recovery_point(), 2);
+        let work = member.replica.take_segment_flush(&member.node).unwrap();
+        member.replica.segments_flushed(work.run().as_ref(), &member.node);
+        assert_eq!(member.replica.log().unwrap().recovery_point(), 3);
+        assert!(member.replica.take_segment_flush(&member.node).is_none());
+    }
+}
+
+/// Loses the middle segment's record in a log without boundary files, as Apache Kafka writes it.
+fn recover_with_a_hole(member: &mut Member) {
+    let log = member.replica.end().unwrap();
+    let (dir, path, config) = (log.dir().clone(), log.path().to_owned(), log.config().clone());
+    drop(log);
+    for file in std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()) {
+        if file.extension().is_some_and(|extension| extension == "deleted") {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+    std::fs::write(path.join("00000000000000000001.log"), "").unwrap();
+    let options = ottla_log::OpenOptions::new(config.into(), 0, false);
+    let (log, _) = ottla_log::Log::open(&dir, &ottla_log::PartitionDir::current("t", 0), &options).unwrap();
+    member.replica = ottla_replica::Replica::new(log, member.config.clone());
+}
+
+#[test]
+fn a_follower_fetches_an_unverified_gap_again() {
+    let (mut leader, mut follower) = with_three_segments();
+    recover_with_a_hole(&mut follower);
+    follower.follow(1, 1);
+    let question = follower.replica.question(&follower.node);
+    assert!(matches!(question, Question::Fetch(fetch) if fetch.offset == 1), "{question:?}");
+    while follower.end() < 3 {
+        follower.fetch(&mut leader).unwrap();
+    }
+    let segments = |member: &Member| member.replica.log().unwrap().segments().collect::<Vec<_>>();
+    assert_eq!(segments(&follower), segments(&leader));
+}
+
+#[test]
+fn a_leader_keeps_the_records_after_an_unverified_gap() {
+    let (_, mut member) = with_three_segments();
+    recover_with_a_hole(&mut member);
+    member.lead(2, &[2]);
+    member.follow(1, 3);
+    let question = member.replica.question(&member.node);
+    assert!(matches!(question, Question::Fetch(fetch) if fetch.offset == 3), "{question:?}");
+}
