@@ -105,8 +105,8 @@ pub fn build_for(target: Option<&str>) -> Result<PathBuf> {
     Ok(built(target))
 }
 
-/// The Cargo profile of our program. `OTTLA_PROFILE=sim` builds in a third of the time, for work on a judge; figures come
-/// from the default alone: what a release has.
+/// The Cargo profile of our program. `OTTLA_PROFILE=quick` builds faster, for work on a system test. Benchmark results
+/// come only from the default, which is the profile of a release.
 pub fn profile() -> String {
     std::env::var("OTTLA_PROFILE").unwrap_or_else(|_| "release-lto".to_owned())
 }
