@@ -1,183 +1,213 @@
-//! One question over HTTP to those who issue tokens: a short answer, in time, from nowhere else than asked.
+//! Outgoing HTTP requests, sent with `reqwest`: to token issuers, and to the operations port of a node.
+//!
+//! Every request has a deadline and a limit on the size of its response. Errors never quote a query, a header or a response
+//! body, because these may hold secrets.
 
+mod proxy;
+#[cfg(test)]
+mod tests;
+
+use std::error::Error;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Method, Request, Uri};
-use hyper_util::rt::TokioIo;
 use ottla_security::stores::Settings;
 use ottla_security::tls;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Proxy, Response, Url};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// A set of keys or a token is far smaller.
-const MOST_BYTES: usize = 1 << 20;
-/// How long all of it may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+use proxy::Proxies;
 
-/// An address that can be asked. `Debug` shows it without what stands behind a question mark.
+/// A JWKS or a token is far smaller.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// The deadline of a request to an issuer, including its redirects.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same limit as Java's `HttpURLConnection`.
+const MAX_REDIRECTS: usize = 20;
+
+/// An HTTP endpoint of a token issuer. `Debug` shows its URL without the query.
+///
+/// Requests use the proxy that Java's properties (`-Dhttps.proxyHost` in `KAFKA_OPTS`) or the variables `https_proxy`,
+/// `http_proxy` and `no_proxy` name. Redirects are followed, but never from `https` to `http`, and a request with credentials
+/// never leaves its origin.
 #[derive(Clone)]
 pub struct Site {
-    uri: Uri,
-    host: String,
-    port: u16,
-    tls: Option<Arc<tokio_rustls::rustls::ClientConfig>>,
+    url: Url,
+    client: Client,
+    proxies: Arc<Proxies>,
 }
 
 impl fmt::Debug for Site {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        write!(f, "{scheme}://{}:{}{}", self.host, self.port, self.uri.path())
+        f.write_str(&shown(&self.url))
     }
 }
 
 impl Site {
-    /// Reads an `http` or `https` URL. `get` gives the `ssl.*` settings for the latter; without a trust store, the
-    /// authorities of this machine count.
+    /// Reads an `http` or `https` URL. `get` gives the `ssl.*` settings for the latter; without a trust store, the system's
+    /// certificate authorities are trusted.
     ///
     /// # Errors
-    /// Why it cannot be asked, as a sentence.
+    /// The URL, the TLS settings or the proxy settings are invalid.
     pub fn of(url: &str, get: Settings<'_>) -> Result<Site, String> {
-        let uri: Uri = url.trim().parse().map_err(|error| format!("{url} is no URL: {error}"))?;
-        let is_secured = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err(format!("{url} is no http, https or file URL")),
-        };
-        let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'));
-        let host = authority.map(|authority| authority.host()).filter(|host| !host.is_empty());
-        let host = host.ok_or_else(|| "a URL needs a host, and takes no user".to_owned())?;
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let names = |key: &str| match key {
-            // Whoever answers there vouches for others: its own name is always looked at.
+        Site::with_proxies(url, get, Proxies::read(&|name| std::env::var(name).ok())?)
+    }
+
+    fn with_proxies(url: &str, get: Settings<'_>, proxies: Proxies) -> Result<Site, String> {
+        let url = Url::parse(url.trim()).map_err(|error| format!("invalid URL: {error}"))?;
+        check(&url)?;
+        let settings = |key: &str| match key {
+            // The issuer vouches for clients, so its host name is always verified.
             "ssl.endpoint.identification.algorithm" => Some("https".to_owned()),
             _ => get(key),
         };
-        let tls = is_secured.then(|| tls::client(&names).map_err(|error| error.to_string())).transpose()?;
-        let port = uri.port_u16().unwrap_or(if is_secured { 443 } else { 80 });
-        Ok(Site { host, port, tls, uri })
+        let tls = match tls::client(&settings) {
+            Ok(tls) => ClientConfig::clone(&tls),
+            // An `http` URL needs TLS only if it redirects to `https`.
+            Err(_) if url.scheme() == "http" => trusting_nothing()?,
+            Err(error) => return Err(error.to_string()),
+        };
+        let proxies = Arc::new(proxies);
+        let chooser = proxies.clone();
+        let client = builder(tls).proxy(Proxy::custom(move |url| chooser.for_url(url).cloned()));
+        Ok(Site { url, client: client.build().map_err(causes)?, proxies })
     }
 
-    /// Asks for what is there.
+    /// Sends a GET request and returns the body of the response.
     ///
     /// # Errors
-    /// Why there is no answer, as a sentence.
+    /// The request failed or timed out, or the response is too large or not a success.
     pub async fn get(&self) -> Result<String, String> {
-        self.ask(Request::builder().method(Method::GET), String::new()).await
+        self.request(None).await
     }
 
-    /// Sends a form, with the value of an `Authorization` header.
+    /// Posts a form, with the value of an `Authorization` header.
     ///
     /// # Errors
     /// As [`Site::get`].
     pub async fn post(&self, authorization: &str, form: String) -> Result<String, String> {
-        let request = Request::builder()
-            .method(Method::POST)
-            .header(AUTHORIZATION, authorization)
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        self.ask(request, form).await
+        self.request(Some((authorization, &form))).await
     }
 
-    async fn ask(&self, request: hyper::http::request::Builder, body: String) -> Result<String, String> {
-        let done = timeout(PATIENCE, self.asked(request, body)).await;
-        done.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())))
-            .map_err(|why| format!("{self:?}: {why}"))
+    async fn request(&self, post: Option<(&str, &str)>) -> Result<String, String> {
+        let outcome = timeout(REQUEST_TIMEOUT, self.follow(post)).await;
+        let outcome =
+            outcome.unwrap_or_else(|_| Err(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())));
+        outcome.map_err(|why| match self.proxies.for_url(&self.url) {
+            Some(proxy) => format!("{self:?} (through the proxy {}): {why}", shown(proxy)),
+            None => format!("{self:?}: {why}"),
+        })
     }
 
-    async fn asked(&self, request: hyper::http::request::Builder, body: String) -> Result<String, String> {
-        let stream = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(told)?;
-        let Some(tls) = &self.tls else { return self.talk(stream, request, body).await };
-        let name = ServerName::try_from(self.host.clone()).map_err(told)?;
-        let stream = TlsConnector::from(tls.clone()).connect(name, stream).await.map_err(told)?;
-        self.talk(stream, request, body).await
-    }
-
-    async fn talk<S>(
-        &self,
-        stream: S,
-        request: hyper::http::request::Builder,
-        body: String,
-    ) -> Result<String, String>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let target = self.uri.path_and_query().map_or("/", |target| target.as_str());
-        let host = self.uri.authority().map_or(self.host.as_str(), |authority| authority.as_str());
-        let request = request
-            .uri(target)
-            .header(HOST, host)
-            .header(ACCEPT, "application/json")
-            .body(Full::new(Bytes::from(body)))
-            .map_err(told)?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(told)?;
-        let driver = tokio::spawn(connection);
-        let answer = async {
-            let answer = sender.send_request(request).await.map_err(told)?;
-            let status = answer.status();
-            // What an error says may have the secret in it that was sent.
-            if !status.is_success() {
-                return Err(format!("it answers {status}"));
+    /// Sends one request for each redirect, so that each is checked and gets the credentials of its own proxy.
+    async fn follow(&self, post: Option<(&str, &str)>) -> Result<String, String> {
+        let mut url = self.url.clone();
+        for _ in 0..=MAX_REDIRECTS {
+            let request = match post {
+                None => self.client.get(url.clone()),
+                Some((authorization, form)) => self
+                    .client
+                    .post(url.clone())
+                    .header(AUTHORIZATION, authorization)
+                    .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+                    .body(form.to_owned()),
+            };
+            let response = request.header(ACCEPT, "application/json").send().await.map_err(causes)?;
+            let status = response.status();
+            if status.is_success() {
+                return text(response, MAX_RESPONSE_BYTES).await;
             }
-            let body = Limited::new(answer.into_body(), MOST_BYTES).collect().await.map_err(told)?;
-            String::from_utf8(body.to_bytes().to_vec()).map_err(|_| "its answer is no text".to_owned())
-        };
-        let answer = answer.await;
-        driver.abort();
-        answer
-    }
-}
-
-fn told(error: impl fmt::Display) -> String {
-    error.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpListener;
-
-    #[tokio::test]
-    async fn an_answer_is_read_and_an_error_keeps_secrets() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}/token?key=hush", listener.local_addr().expect("an address"));
-        let server = tokio::spawn(async move {
-            let mut heads = Vec::new();
-            for answer in
-                ["200 OK\r\ncontent-length: 2\r\n\r\n{}", "401 No\r\ncontent-length: 6\r\n\r\nsecret"]
-            {
-                let (mut stream, _) = listener.accept().await.expect("a connection");
-                let mut head = [0; 1024];
-                let read = stream.read(&mut head).await.expect("a request");
-                heads.push(String::from_utf8_lossy(&head[..read]).into_owned());
-                stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.expect("sent");
-            }
-            heads
-        });
-        let site = Site::of(&url, &|_| None).expect("a URL");
-        assert_eq!(site.get().await.as_deref(), Ok("{}"));
-        let refused = site.post("Basic c2VjcmV0", "a=b".to_owned()).await.expect_err("401");
-        assert!(
-            refused.contains("401") && !refused.contains("secret") && !refused.contains("hush"),
-            "{refused}"
-        );
-        let heads = server.await.expect("it ends");
-        assert!(heads[0].starts_with("GET /token?key=hush HTTP/1.1") && heads[1].contains("Basic c2VjcmV0"));
-    }
-
-    #[test]
-    fn only_urls_that_can_be_asked() {
-        for url in ["ftp://a/b", "token", "http://", "http://user:pass@host/", "file:///etc/passwd"] {
-            let said = Site::of(url, &|_| None).map(|_| ()).expect_err(url);
-            assert!(!said.contains("pass@"), "{said}");
+            let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
+            let Some(location) = location.filter(|_| status.is_redirection()) else {
+                return Err(format!("the server responded with {status}"));
+            };
+            url = redirect(&url, location, post.is_some())?;
         }
+        Err(format!("more than {MAX_REDIRECTS} redirects"))
     }
+}
+
+/// Sends a GET request to a node's operations port, without a proxy, TLS or redirects. Returns the status and the body.
+///
+/// # Errors
+/// The request failed or took longer than `deadline`, or the body is longer than `max_bytes` or not UTF-8.
+pub async fn http_get(
+    address: SocketAddr,
+    path: &str,
+    max_bytes: usize,
+    deadline: Duration,
+) -> Result<(u16, String), String> {
+    let client = builder(trusting_nothing()?).no_proxy().timeout(deadline).build().map_err(causes)?;
+    let response = client.get(format!("http://{address}{path}")).send().await.map_err(causes)?;
+    Ok((response.status().as_u16(), text(response, max_bytes).await?))
+}
+
+fn builder(tls: ClientConfig) -> ClientBuilder {
+    Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(Policy::none())
+        // Requests are rare, and may come from different runtimes.
+        .pool_max_idle_per_host(0)
+        .http1_title_case_headers()
+        .user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION")))
+}
+
+fn trusting_nothing() -> Result<ClientConfig, String> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+    Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+}
+
+fn check(url: &Url) -> Result<(), String> {
+    if !matches!(url.scheme(), "http" | "https") {
+        return Err(format!("{} is no http or https URL", shown(url)));
+    }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(format!("the URL of {} must not contain a user name or password", shown(url)));
+    }
+    Ok(())
+}
+
+/// The target of a redirect, if it is safe to follow.
+fn redirect(from: &Url, location: &str, has_credentials: bool) -> Result<Url, String> {
+    let to = from.join(location).map_err(|error| format!("redirect to an invalid URL: {error}"))?;
+    check(&to).map_err(|why| format!("redirect not followed: {why}"))?;
+    let danger = if from.scheme() == "https" && to.scheme() != "https" {
+        "it is not encrypted"
+    } else if has_credentials && from.origin() != to.origin() {
+        "another server would receive the credentials"
+    } else {
+        return Ok(to);
+    };
+    Err(format!("redirect to {} not followed because {danger}; configure the final URL", shown(&to)))
+}
+
+async fn text(mut response: Response, max_bytes: usize) -> Result<String, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(causes)? {
+        if chunk.len() > max_bytes - body.len() {
+            return Err(format!("the response is larger than {max_bytes} bytes"));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    String::from_utf8(body).map_err(|_| "the response is not UTF-8".to_owned())
+}
+
+/// A URL without its credentials and query.
+fn shown(url: &Url) -> String {
+    let port = url.port_or_known_default().map(|port| format!(":{port}")).unwrap_or_default();
+    format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), url.path())
+}
+
+/// An error with its causes, and without the URL.
+fn causes(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let chain = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }

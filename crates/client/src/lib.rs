@@ -31,7 +31,7 @@ pub use consumer::{
 pub use errors::{CallError, CloseReason, ConnectError};
 pub use gate::Gate;
 pub use handshake::Versions;
-pub use http::Site;
+pub use http::{Site, http_get};
 pub use peers::{Backoff, Peer, PeerEvent, Peers};
 pub use producer::{Delivered, Producer, ProducerError, ProducerStats, Sent, ToSend};
 pub use properties::{Properties, PropertiesError, Role, Unknown};

@@ -4,23 +4,22 @@
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use ottla_client::Cluster;
 use ottla_client::overview::Health;
+use ottla_client::{Cluster, http_get};
 use ottla_config::describe::OPS_LISTENER;
 use ottla_config::node::fault_tolerance;
 use ottla_protocol::messages::{DescribeConfigsRequest, describe_configs_request::DescribeConfigsResource};
 use serde::Deserialize;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
 /// An answer has a line for each thing that is not as it should be; more than this is no such answer.
-const MOST_BYTES: u64 = 1 << 20;
+const MOST_BYTES: usize = 1 << 20;
 /// So much of its metrics is read.
-const METRICS_BYTES: u64 = 64 << 20;
+const METRICS_BYTES: usize = 64 << 20;
 
 /// What the live brokers have to say of themselves, but for lines that are `known`: of a broken directory, for example.
 pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
@@ -45,16 +44,12 @@ async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, Strin
     let Some(at) = reachable(told, host).await else { return Ok(Vec::new()) };
     let silent =
         |why: String| format!("broker {id} does not tell how it is: its operations port {at}: {why}");
-    let answer = timeout(PATIENCE, ask(at, "/healthz?verbose", MOST_BYTES))
-        .await
-        .map_err(|_| silent("no answer".to_owned()))?;
-    let answer = answer.map_err(|error| silent(error.to_string()))?;
+    let (status, body) = http_get(at, "/healthz?verbose", MOST_BYTES, PATIENCE).await.map_err(silent)?;
     // Where health is not told without a login either, there is nothing wrong with the node.
-    if answer.starts_with(b"HTTP/1.1 401") {
+    if status == 401 {
         return Ok(Vec::new());
     }
-    notices(&answer, id, &cluster_id(cluster).await)
-        .ok_or_else(|| silent("another program answers".to_owned()))
+    notices(&body, id, &cluster_id(cluster).await).ok_or_else(|| silent("another program answers".to_owned()))
 }
 
 /// The `/metrics` of each live broker, or why there are none.
@@ -82,10 +77,8 @@ where
 async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, String> {
     let told = told_port(cluster, id).await.ok_or("it tells of no operations port")?;
     let at = reachable(told, host).await.ok_or("its operations port is not for this machine")?;
-    let answer = timeout(PATIENCE, ask(at, "/metrics", METRICS_BYTES)).await;
-    let answer = answer.map_err(|_| format!("{at}: no answer"))?.map_err(|error| format!("{at}: {error}"))?;
-    match String::from_utf8_lossy(&answer).split_once("\r\n\r\n") {
-        Some((head, body)) if head.starts_with("HTTP/1.1 200") => Ok(body.to_owned()),
+    match http_get(at, "/metrics", METRICS_BYTES, PATIENCE).await.map_err(|why| format!("{at}: {why}"))? {
+        (200, body) => Ok(body),
         _ => Err(format!(
             "{at} does not tell them; where it asks for a login, ottla.ops.open may name metrics"
         )),
@@ -131,15 +124,6 @@ fn is_here(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-async fn ask(at: SocketAddr, path: &str, most_bytes: u64) -> std::io::Result<Vec<u8>> {
-    let mut stream = TcpStream::connect(at).await?;
-    let head = format!("GET {path} HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n");
-    stream.write_all(head.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(most_bytes).read_to_end(&mut answer).await?;
-    Ok(answer)
-}
-
 /// What a node says of itself, as far as it matters here.
 #[derive(Deserialize)]
 struct NodeStatus {
@@ -156,9 +140,7 @@ struct Quorum {
 }
 
 /// The notices in the answer of this very node; nothing when it is somebody else's.
-fn notices(answer: &[u8], id: i32, cluster_id: &str) -> Option<Vec<String>> {
-    let text = std::str::from_utf8(answer).ok()?;
-    let (_, body) = text.split_once("\r\n\r\n")?;
+fn notices(body: &str, id: i32, cluster_id: &str) -> Option<Vec<String>> {
     let mut told: NodeStatus = serde_json::from_str(body).ok()?;
     if told.node_id != id || told.cluster_id != cluster_id {
         return None;
@@ -178,11 +160,10 @@ mod tests {
 
     #[test]
     fn a_node_tells_what_only_it_knows() {
-        let answer = format!("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n\r\n{BODY}");
-        let told = |id, cluster| notices(answer.as_bytes(), id, cluster);
+        let told = |id, cluster| notices(BODY, id, cluster);
         assert_eq!(told(2, "c"), Some(vec!["t-0 is not compacted and only grows: why".to_owned()]));
         assert_eq!((told(1, "c"), told(2, "d")), (None, None), "another node has taken the port");
-        for strange in [&b""[..], b"\xff\r\n\r\n{}", b"HTTP/1.1 200 OK\r\n\r\n[]", BODY.as_bytes()] {
+        for strange in ["", "{}", "[]", "<html>"] {
             assert_eq!(notices(strange, 2, "c"), None);
         }
     }
