@@ -1,18 +1,51 @@
-//! Signatures of tokens, and the keys of their issuer.
+//! Token signatures (JWS, RFC 7515) and the issuer's public keys (JWKS, RFC 7517).
+//!
+//! Keys are read as leniently as Kafka's jose4j reads them, because issuers write numbers with base64 padding, with a sign
+//! byte, or without leading zeros. The signatures are verified by `jsonwebtoken`, except for ES512, which it lacks.
 
 use std::sync::Once;
 
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, URL_SAFE_NO_PAD};
+use jsonwebtoken::DecodingKey;
 use jsonwebtoken::crypto::aws_lc::DEFAULT_PROVIDER;
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
 use super::token::Refused;
 
-/// An issuer's public keys (RFC 7517).
+const RSA_ALGORITHMS: [&str; 6] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
+const OTHER_ALGORITHMS: [&str; 4] = ["ES256", "ES384", "ES512", "EdDSA"];
+const MIN_RSA_BITS: usize = 2_048;
+
+/// An issuer's public keys (RFC 7517). The default is the empty set, which verifies no token.
+#[derive(Debug, Clone, Default)]
+pub struct KeySet(Vec<Key>);
+
 #[derive(Debug, Clone)]
-pub struct KeySet(Vec<Jwk>);
+struct Key {
+    id: Option<String>,
+    /// The only algorithm that the issuer allows for this key, if it names one.
+    algorithm: Option<String>,
+    material: Material,
+}
+
+#[derive(Debug, Clone)]
+enum Material {
+    /// Big-endian numbers without leading zeros.
+    Rsa {
+        modulus: Vec<u8>,
+        exponent: Vec<u8>,
+    },
+    /// An uncompressed point, and the one algorithm that uses its curve.
+    Ec {
+        algorithm: &'static str,
+        point: Vec<u8>,
+    },
+    Ed25519(Vec<u8>),
+}
 
 /// A text that is no set of keys, or has none that could verify a token.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -26,87 +59,162 @@ pub enum KeySetError {
 }
 
 impl KeySet {
-    /// Reads `{"keys": [...]}`. Keys of other kinds are left out: shared secrets above all, which whoever reads them could
-    /// sign with.
+    /// Reads `{"keys": [...]}`. Malformed keys and keys of other types are skipped. That includes shared secrets, because
+    /// every reader of the set could sign with them.
     ///
     /// # Errors
     /// [`KeySetError`].
     pub fn parse(text: &str) -> Result<KeySet, KeySetError> {
-        let set: JwkSet =
-            serde_json::from_str(text).map_err(|error| KeySetError::Unread(error.to_string()))?;
-        let verifies = |key: &Jwk| {
-            family(key).is_some() && !matches!(key.common.public_key_use, Some(PublicKeyUse::Encryption))
+        let set: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|error| KeySetError::Unread(error.to_string()))?;
+        let Some(listed) = set["keys"].as_array() else {
+            return Err(KeySetError::Unread("it has no array named \"keys\"".to_owned()));
         };
-        let keys: Vec<Jwk> = set.keys.into_iter().filter(verifies).collect();
+        let keys: Vec<Key> = listed.iter().filter_map(Key::parse).collect();
         if keys.is_empty() { Err(KeySetError::Empty) } else { Ok(KeySet(keys)) }
     }
 
     /// Whether a key has this id.
     #[must_use]
     pub fn has(&self, id: &str) -> bool {
-        self.0.iter().any(|key| key.common.key_id.as_deref() == Some(id))
+        self.0.iter().any(|key| key.id.as_deref() == Some(id))
     }
+
+    /// Whether the set has no key.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Key {
+    fn parse(key: &Value) -> Option<Key> {
+        let text = |name: &str| key[name].as_str();
+        let may_verify = key["key_ops"].as_array().is_none_or(|all| all.iter().any(|op| op == "verify"));
+        if text("use") == Some("enc") || !may_verify {
+            return None;
+        }
+        let curve = |algorithm, width: usize| {
+            let mut point = vec![4];
+            for coordinate in [number(text("x")?)?, number(text("y")?)?] {
+                point.resize(point.len() + width.checked_sub(coordinate.len())?, 0);
+                point.extend(coordinate);
+            }
+            Some(Material::Ec { algorithm, point })
+        };
+        let material = match (text("kty")?, text("crv")) {
+            ("RSA", _) => Material::Rsa { modulus: number(text("n")?)?, exponent: number(text("e")?)? },
+            ("EC", Some("P-256")) => curve("ES256", 32)?,
+            ("EC", Some("P-384")) => curve("ES384", 48)?,
+            ("EC", Some("P-521")) => curve("ES512", 66)?,
+            ("OKP", Some("Ed25519")) => Material::Ed25519(octets(text("x")?)?),
+            _ => return None,
+        };
+        Some(Key { id: text("kid").map(str::to_owned), algorithm: text("alg").map(str::to_owned), material })
+    }
+
+    fn is_for(&self, algorithm: &str) -> bool {
+        match &self.material {
+            Material::Rsa { .. } => {
+                RSA_ALGORITHMS.contains(&algorithm)
+                    && self.algorithm.as_ref().is_none_or(|own| own == algorithm)
+            }
+            // A curve has one algorithm, whatever the issuer calls it.
+            Material::Ec { algorithm: own, .. } => *own == algorithm,
+            Material::Ed25519(_) => algorithm == "EdDSA",
+        }
+    }
+
+    /// The size of an RSA key that is too short to be trusted.
+    fn weak_bits(&self) -> Option<usize> {
+        let Material::Rsa { modulus, .. } = &self.material else { return None };
+        let bits = modulus.first().map_or(0, |first| modulus.len() * 8 - first.leading_zeros() as usize);
+        (bits < MIN_RSA_BITS).then_some(bits)
+    }
+
+    fn verifies(&self, algorithm: &str, message: &[u8], signature: &str) -> bool {
+        static PROVIDER: Once = Once::new();
+        // A provider that the program has installed before stays.
+        PROVIDER.call_once(|| _ = DEFAULT_PROVIDER.install_default());
+        let key = match &self.material {
+            Material::Ec { algorithm: "ES512", point } => {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point);
+                return URL_SAFE_NO_PAD
+                    .decode(signature)
+                    .is_ok_and(|bytes| key.verify(message, &bytes).is_ok());
+            }
+            Material::Ec { point, .. } => DecodingKey::from_ec_der(point),
+            Material::Rsa { modulus, exponent } => DecodingKey::from_rsa_raw_components(modulus, exponent),
+            Material::Ed25519(point) => DecodingKey::from_ed_der(point),
+        };
+        algorithm.parse().is_ok_and(|algorithm| {
+            jsonwebtoken::crypto::verify(signature, message, &key, algorithm).unwrap_or(false)
+        })
+    }
+}
+
+/// Decodes base64 in either alphabet, with or without padding and line breaks.
+fn octets(text: &str) -> Option<Vec<u8>> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
+    let text = text.replace('+', "-").replace('/', "_").replace(['=', ' ', '\r', '\n'], "");
+    LENIENT.decode(text).ok()
+}
+
+/// Decodes an unsigned big-endian number and removes its leading zeros.
+fn number(text: &str) -> Option<Vec<u8>> {
+    Some(octets(text)?.into_iter().skip_while(|byte| *byte == 0).collect())
+}
+
+/// Decodes the header or the claims of a token.
+fn object(part: &str) -> Option<Map<String, Value>> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
 /// The id of the key that signed the token in a client's message, if it names one.
 #[must_use]
 pub fn key_id(message: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(message);
-    let (_, rest) = text.split_once("auth=")?;
+    let (_, rest) = text.split_once("\x01auth=")?;
     let token = rest.split('\x01').next()?.split_once(' ')?.1.trim();
-    decode_header(token).ok()?.kid
+    Some(object(token.split_once('.')?.0)?.get("kid")?.as_str()?.to_owned())
 }
 
 /// The claims of a token that one of the keys has signed.
 pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, Refused> {
-    static PROVIDER: Once = Once::new();
-    // Where the program has one of its own already, that one counts.
-    PROVIDER.call_once(|| _ = DEFAULT_PROVIDER.install_default());
-    // `none` is no algorithm to the library, either.
-    let Ok(head) = decode_header(token) else {
+    let malformed = || Refused::because("the token is not a signed JWT");
+    let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
+    let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
+    let header = object(header).ok_or_else(malformed)?;
+    let named = header.get("alg").and_then(Value::as_str);
+    let supported = RSA_ALGORITHMS.into_iter().chain(OTHER_ALGORITHMS).find(|known| Some(*known) == named);
+    let Some(algorithm) = supported else {
         return Err(Refused::because(
-            "the token has no head that names a known algorithm: unsigned ones are refused",
+            "the token is unsigned or uses an unsupported algorithm (alg): have the issuer sign with RSA, ECDSA or Ed25519",
         ));
     };
-    if head.alg.family() == AlgorithmFamily::Hmac {
-        return Err(Refused::because(format!(
-            "the token is signed by {:?}, which is not taken here",
-            head.alg
-        )));
+    if header.contains_key("crit") {
+        return Err(Refused::because("the token requires header extensions that are not supported (crit)"));
     }
-    let fits = |key: &&Jwk| {
-        family(key) == Some(head.alg.family())
-            && key.common.key_algorithm.is_none_or(|own| own == KeyAlgorithm::from(head.alg))
+    let id = match header.get("kid") {
+        None | Some(Value::Null) => None,
+        Some(id) => Some(id.as_str().ok_or_else(malformed)?),
     };
-    let is_meant = |key: &&Jwk| head.kid.is_none() || key.common.key_id == head.kid;
-    if let Some(id) = &head.kid
-        && !keys.has(id)
-    {
+    if let Some(id) = id.filter(|id| !keys.has(id)) {
         let why =
             format!("the issuer's keys have none with the id that the token names ({})", id.escape_debug());
         return Err(Refused { unknown_key: true, ..Refused::because(why) });
     }
-    let mut checks = Validation::new(head.alg);
-    // Times and audience are looked at with the clock and the words of Kafka.
-    (checks.validate_exp, checks.validate_nbf, checks.validate_aud) = (false, false, false);
-    checks.required_spec_claims.clear();
-    for key in keys.0.iter().filter(is_meant).filter(fits) {
-        let Ok(key) = DecodingKey::from_jwk(key) else { continue };
-        if let Ok(read) = decode::<Map<String, Value>>(token, &key, &checks) {
-            return Ok(read.claims);
+    let mut why = format!("no key of the issuer has signed the token by {algorithm}");
+    for key in keys.0.iter().filter(|key| (id.is_none() || key.id.as_deref() == id) && key.is_for(algorithm))
+    {
+        if let Some(bits) = key.weak_bits() {
+            why = format!(
+                "the issuer's RSA key has {bits} bits, which is unsafe: have the issuer sign with a key of at least {MIN_RSA_BITS} bits"
+            );
+        } else if key.verifies(algorithm, signed.as_bytes(), signature) {
+            return object(claims).ok_or_else(malformed);
         }
     }
-    Err(Refused::because(format!("no key of the issuer has signed the token by {:?}", head.alg)))
-}
-
-/// The algorithms that a key is for; none for a shared secret.
-fn family(key: &Jwk) -> Option<AlgorithmFamily> {
-    match &key.algorithm {
-        AlgorithmParameters::RSA(_) => Some(AlgorithmFamily::Rsa),
-        AlgorithmParameters::EllipticCurve(_) => Some(AlgorithmFamily::Ec),
-        AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-            Some(AlgorithmFamily::Ed)
-        }
-        _ => None,
-    }
+    Err(Refused::because(why))
 }

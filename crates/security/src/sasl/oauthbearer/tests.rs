@@ -1,9 +1,13 @@
 //! Tokens that are good, and everything that must not come in.
 
 use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
+use aws_lc_rs::rsa::KeySize;
+use aws_lc_rs::signature::{
+    ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair,
+    KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair,
+};
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use super::*;
@@ -168,4 +172,50 @@ fn unsigned_tokens_are_for_tests_and_checked_all_the_same() {
     let signed = Issuer::new().token(&json!({"alg": "ES256"}), &claims());
     assert!(rules("").verify(&signed, NOW_MS).unwrap_err().why.contains("jwks.endpoint.url"));
     assert!(unsecured(&entry(""), NOW_MS).is_none(), "nobody is named");
+}
+
+fn verified_by(key: &Value, token: &str) -> Result<String, String> {
+    // A malformed key does not spoil the set.
+    let keys = KeySet::parse(&json!({"keys": [{"kty": "RSA", "n": 7}, null, key]}).to_string()).unwrap();
+    rules().verify(token, &keys, NOW_MS).map(|who| who.user).map_err(|refused| refused.why)
+}
+
+#[test]
+fn rsa_numbers_may_be_padded_or_have_a_sign_byte() {
+    let pair = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
+    let text = format!("{}.{}", part(&json!({"alg": "RS256", "x-tenant": 7})), part(&claims()));
+    let mut signature = [0; 256];
+    pair.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature).unwrap();
+    let token = format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature));
+    // The DER form has two headers of four bytes, then the modulus with its sign byte.
+    let signed = &pair.public_key().as_ref()[8..265];
+    for engine in [URL_SAFE_NO_PAD, URL_SAFE, STANDARD] {
+        for modulus in [signed, &signed[1..]] {
+            let key = json!({"kty": "RSA", "n": engine.encode(modulus), "e": engine.encode([0, 1, 0, 1])});
+            assert_eq!(verified_by(&key, &token).as_deref(), Ok("alice"), "{key}");
+        }
+    }
+    let short = json!({"kty": "RSA", "n": URL_SAFE.encode(&signed[..129]), "e": "AQAB"});
+    assert!(verified_by(&short, &token).unwrap_err().contains("1024 bits"));
+}
+
+#[test]
+fn es512_is_verified_with_coordinates_of_any_width() {
+    let pair = loop {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P521_SHA512_FIXED_SIGNING).unwrap();
+        if pair.public_key().as_ref()[1] == 0 {
+            break pair;
+        }
+    };
+    let point = pair.public_key().as_ref();
+    let (x, y) = (URL_SAFE.encode(&point[2..67]), URL_SAFE.encode([&[0], &point[67..]].concat()));
+    let key = json!({"kty": "EC", "crv": "P-521", "alg": "ES512", "x": x, "y": y});
+    let issuer = Issuer(pair);
+    let token = issuer.token(&json!({"alg": "ES512"}), &claims());
+    assert_eq!(verified_by(&key, &token).as_deref(), Ok("alice"));
+    let forged = token.replace(&part(&claims()), &part(&with("sub", json!("admin"))));
+    assert!(verified_by(&key, &forged).is_err());
+    for head in [json!({"alg": "ES256"}), json!({"alg": "ES512", "crit": ["exp"]})] {
+        assert!(verified_by(&key, &issuer.token(&head, &claims())).is_err(), "{head}");
+    }
 }

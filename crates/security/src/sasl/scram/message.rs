@@ -31,7 +31,10 @@ impl<'a> ClientFirst<'a> {
         let nonce = nonce(parts.next()?)?;
         let mut by_token = false;
         for part in parts {
-            by_token |= extension(part)? == ("tokenauth", "true");
+            if let ("tokenauth", value) = extension(part)? {
+                // Kafka uses `Boolean.parseBoolean`, and clients send the option as it is written.
+                by_token = value.eq_ignore_ascii_case("true");
+            }
         }
         Some(ClientFirst { authorization_id, user, nonce, by_token, bare })
     }
@@ -142,7 +145,9 @@ mod tests {
         let read = ClientFirst::parse(b"n,a=a=2Cb,n=a=2Cb,r=abc,tokenauth=false,x=y=z").unwrap();
         assert_eq!((read.authorization_id.as_str(), read.user.as_str(), read.nonce), ("a,b", "a,b", "abc"));
         assert!(!read.by_token && read.bare == "n=a=2Cb,r=abc,tokenauth=false,x=y=z");
-        assert!(ClientFirst::parse(b"n,,n=u,r=r,tokenauth=true").unwrap().by_token);
+        for value in ["true", "True", "TRUE"] {
+            assert!(ClientFirst::parse(format!("n,,n=u,r=r,tokenauth={value}").as_bytes()).unwrap().by_token);
+        }
         for wrong in [
             &b"y,,n=u,r=r"[..],
             b"p=tls-unique,,n=u,r=r",
