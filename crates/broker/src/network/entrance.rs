@@ -64,7 +64,7 @@ pub(crate) async fn enter(
     match pass(thread, (stream, &mut ahead), &rules, &peer).await {
         Ok((stream, principal, login)) => {
             thread.services.quotas.arrivals.authenticated(&peer.listener_name, true);
-            let session = login.map(|login| Session::new(rules.clone(), login, thread.now_ms()));
+            let session = login.map(|login| Session::new(security.clone(), login, thread.now_ms()));
             ahead.shrink_to_fit();
             return Some((stream, peer.known_as(&principal, session), ahead));
         }
@@ -142,7 +142,9 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
                 return Err(Denied::Gone);
             }
         }
-        if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer) {
+        if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer)
+            && login.refusal().is_none()
+        {
             bearer.prepare(&frame).await;
         }
         match react(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {

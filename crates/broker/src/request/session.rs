@@ -16,11 +16,12 @@ use crate::metrics::line_budget::tame;
 use crate::reply::{Outcome, Refusal, Reply};
 use crate::request::{Call, RequestContext};
 use crate::security::tokens::DelegationTokens;
-use crate::security::{Rules, Sasl};
+use crate::security::{ListenerSecurity, Sasl};
 use crate::services::Services;
 
 /// Who repeats a login more often than this is refused. The first repetition may come at once: a token may be about to end.
 const PAUSE_MS: i64 = 1_000;
+const UNEXPECTED: Refusal = Refusal::Told("something else came in the middle of a login");
 
 /// How a client logged in, and for how many milliseconds that counts; nothing: as long as its connection.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +32,8 @@ pub(crate) struct Login {
 
 /// The login of a connection.
 pub(crate) struct Session {
-    rules: Arc<Rules>,
+    /// Re-authentication uses the listener's current users and keys.
+    listener: Arc<ListenerSecurity>,
     login: Cell<Login>,
     /// When the client logged in last.
     began_ms: Cell<i64>,
@@ -48,9 +50,9 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    pub(crate) fn new(rules: Arc<Rules>, login: Login, now_ms: i64) -> Session {
+    pub(crate) fn new(listener: Arc<ListenerSecurity>, login: Login, now_ms: i64) -> Session {
         let (began_ms, next_ms) = (Cell::new(now_ms), Cell::new(now_ms));
-        Session { rules, login: Cell::new(login), began_ms, next_ms, again: RefCell::default() }
+        Session { listener, login: Cell::new(login), began_ms, next_ms, again: RefCell::default() }
     }
 
     /// Answers what belongs to a login; `None` for every other request, as long as the login counts.
@@ -77,26 +79,50 @@ impl Session {
             self.next_ms.set(now_ms + PAUSE_MS);
             *again = Some(Authenticator::again(mechanism, &call.context.principal.name));
         }
-        let (Some(login), Some(sasl)) = (&mut *again, &self.rules.sasl) else { return Ok(None) };
+        // Only the token waits for keys, not the acknowledgement of its rejection.
+        let awaits_token = again.as_ref().is_some_and(|login| {
+            login.mechanism() == Some(Mechanism::OAuthBearer) && login.refusal().is_none()
+        });
+        drop(again);
+        if !awaits_token {
+            return self.reauthenticate(call).map(Some);
+        }
+        let (kept, rules) = (call.keep(), self.listener.now.load_full());
+        Ok(Some(Outcome::Alone(Box::pin(async move {
+            let call = kept.call();
+            if let Some(bearer) = rules.bearer() {
+                bearer.prepare(call.frame()).await;
+            }
+            match call.context.session.as_ref().ok_or(UNEXPECTED)?.reauthenticate(&call)? {
+                Outcome::Reply(reply) => Ok(reply),
+                Outcome::Alone(delayed) | Outcome::Later(delayed) => delayed.await,
+                Outcome::Silence => Err(UNEXPECTED),
+            }
+        }))))
+    }
+
+    /// Passes a request to the re-authentication that is in progress.
+    fn reauthenticate(&self, call: &Call<'_>) -> Result<Outcome, Refusal> {
+        let (mut again, rules, now_ms) =
+            (self.again.borrow_mut(), self.listener.now.load_full(), call.now_ms());
+        let (Some(login), Some(sasl)) = (&mut *again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
         match react(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
-            Reaction::Answer(answer) => Ok(Some(Outcome::Reply(reply(answer)))),
+            Reaction::Answer(answer) => Ok(Outcome::Reply(reply(answer))),
             Reaction::Welcome { answer, mechanism, lifetime_ms, .. } => {
                 *again = None;
                 self.login.set(Login { mechanism, lifetime_ms });
                 self.began_ms.set(now_ms);
-                Ok(Some(Outcome::Reply(reply(answer))))
+                Ok(Outcome::Reply(reply(answer)))
             }
             Reaction::Refused { answer, is_late: true, .. } if !answer.is_empty() => {
                 let delay = sasl.failure_delay;
-                Ok(Some(Outcome::Alone(Box::pin(async move {
+                Ok(Outcome::Alone(Box::pin(async move {
                     tokio::time::sleep(delay).await;
                     Ok(Reply { last: true, ..reply(answer) })
-                }))))
+                })))
             }
-            Reaction::Refused { .. } | Reaction::Versions => {
-                Err(Refusal::Told("something else came in the middle of a login"))
-            }
+            Reaction::Refused { .. } | Reaction::Versions => Err(UNEXPECTED),
         }
     }
 }

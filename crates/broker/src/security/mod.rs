@@ -3,6 +3,7 @@
 
 pub(crate) mod authorizer;
 pub(crate) mod issuer;
+mod jwks;
 pub(crate) mod principal;
 pub(crate) mod tokens;
 
@@ -74,11 +75,18 @@ pub(crate) fn outgoing(
     let keys = Keys { config, listener, protocol };
     let mechanism = config.settings().text(mechanism_key).unwrap_or_default();
     let is_scram = matches!(Mechanism::of_name(&mechanism), Some(Mechanism::Scram(_)));
-    if protocol.uses_sasl() && is_scram && mechanism_key == TO_CONTROLLERS {
-        return Err(keys.wrong(
-            mechanism_key,
-            format!("controllers cannot find each other by {mechanism}: its users are in the log that they must agree on first. Use PLAIN or certificates there"),
-        ));
+    // A single controller has the SCRAM credentials in its own log, and a broker only needs its password.
+    if protocol.uses_sasl() && is_scram && mechanism_key == TO_CONTROLLERS && config.roles.controller {
+        let why = format!(
+            "controllers cannot authenticate each other with {mechanism}, because its credentials are in the metadata log \
+             that they must agree on first; use PLAIN or certificates between controllers"
+        );
+        if config.settings().list("controller.quorum.voters").len() > 1 {
+            return Err(keys.wrong(mechanism_key, why));
+        }
+        if config.settings().list("controller.quorum.bootstrap.servers").len() > 1 {
+            warn!("{mechanism_key}: {why}");
+        }
     }
     if protocol.uses_sasl() && mechanism == Mechanism::OAuthBearer.name() && mechanism_key == TO_CONTROLLERS {
         return Err(keys.wrong(
@@ -160,7 +168,7 @@ impl ListenerSecurity {
         if listener.protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
-        let rules = Rules::of(config, listener)?;
+        let rules = Rules::of(config, listener)?.started(None)?;
         if matches!(rules.sasl, Some(Sasl { bearer: Some(Bearer::Unsigned(_)), .. })) {
             warn!(
                 "the listener {} takes tokens of OAUTHBEARER that nobody has signed, which is for tests alone: set sasl.oauthbearer.jwks.endpoint.url",
@@ -185,7 +193,7 @@ impl ListenerSecurity {
 
     /// Reads its key stores and the rest anew, for those who come from now on.
     pub(crate) fn renew(&self, config: &NodeConfig) {
-        match Rules::of(config, &self.listener) {
+        match Rules::of(config, &self.listener).and_then(|rules| rules.started(Some(&self.now.load_full()))) {
             Ok(rules) => self.now.store(Arc::new(rules)),
             Err(error) => warn!("{error}: clients come in as before"),
         }
@@ -193,6 +201,19 @@ impl ListenerSecurity {
 }
 
 impl Rules {
+    /// The verifier of OAUTHBEARER tokens, if that mechanism is enabled.
+    pub(crate) fn bearer(&self) -> Option<&Bearer> {
+        self.sasl.as_ref()?.bearer.as_ref()
+    }
+
+    /// Starts refreshing the token issuer's keys. Those that `previous` has cached stay valid.
+    fn started(mut self, previous: Option<&Rules>) -> Result<Rules, StartError> {
+        if let Some(bearer) = self.sasl.as_mut().and_then(|sasl| sasl.bearer.as_mut()) {
+            bearer.start(previous.and_then(Rules::bearer)).map_err(StartError::Thread)?;
+        }
+        Ok(self)
+    }
+
     fn of(config: &NodeConfig, listener: &Listener) -> Result<Rules, StartError> {
         let keys = Keys { config, listener: &listener.name, protocol: listener.protocol };
         let mapping = keys.mapping()?;

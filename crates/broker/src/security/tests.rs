@@ -69,3 +69,23 @@ fn secured_listeners_are_read() {
     assert_eq!(sasl.mechanisms[1].1, 0);
     assert!(both.tls.is_some());
 }
+
+#[test]
+fn scram_to_controllers_is_rejected_only_between_several_of_them() {
+    let connect = |node: &str, voters: &str| {
+        let text = format!(
+            "{node}\nlog.dirs=/none\ncontroller.quorum.voters={voters}\ncontroller.listener.names=C\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,C:SASL_PLAINTEXT\n{TO_CONTROLLERS}=SCRAM-SHA-512\n\
+             sasl.enabled.mechanisms=SCRAM-SHA-512\n\
+             listener.name.c.scram-sha-512.sasl.jaas.config={SCRAM_MODULE} required username=n password=p;"
+        );
+        let config = NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file").config;
+        outgoing(&config, ("C", SecurityProtocol::SaslPlaintext), TO_CONTROLLERS)
+            .map_err(|error| error.to_string())
+    };
+    let controller = "process.roles=controller\nnode.id=1\nlisteners=C://localhost:9093";
+    let broker = "process.roles=broker\nnode.id=9\nlisteners=PLAINTEXT://localhost:9092";
+    let (one, two) = ("1@localhost:9093", "1@localhost:9093,2@localhost:9094");
+    assert!(connect(controller, one).is_ok() && connect(broker, two).is_ok());
+    assert!(connect(controller, two).unwrap_err().contains("use PLAIN or certificates"));
+}

@@ -52,9 +52,9 @@ keys! {
         "Share of a credential's life after which it is refreshed.";
     Double "sasl.login.refresh.window.jitter" = "0.05", Any, Medium, PerBroker, NoEffect("a new token is fetched after four fifths of the old one's life"),
         "Random share added to the time of a refresh.";
-    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, NoEffect("the issuer is asked again with the next login"),
+    Long "sasl.login.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Served,
         "Longest pause before a failed login is tried again.";
-    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly, NoEffect("the issuer is asked again with the next login"),
+    Long "sasl.login.retry.backoff.ms" = "100", Any, Low, ReadOnly, Served,
         "First pause before a failed login is tried again.";
     String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", Any, Medium, PerBroker, Served,
         "SASL mechanism among brokers.";
@@ -102,9 +102,9 @@ keys! {
         "Issuer that a token must name.";
     Long "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000", Any, Low, ReadOnly, Served,
         "How often the issuer's keys are fetched again.";
-    Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, NoEffect("the issuer is asked again with the next login"),
+    Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000", Any, Low, ReadOnly, Served,
         "Longest pause before a failed fetch of keys is tried again.";
-    Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Any, Low, ReadOnly, NoEffect("the issuer is asked again with the next login"),
+    Long "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms" = "100", Any, Low, ReadOnly, Served,
         "First pause before a failed fetch of keys is tried again.";
     String "sasl.oauthbearer.jwks.endpoint.url" = null, Any, Medium, ReadOnly, Served,
         "Where the issuer's public keys are.";
