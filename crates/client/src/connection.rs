@@ -105,6 +105,21 @@ impl Connection {
         options: &Options,
         security: &Security,
     ) -> Result<Connection, ConnectError> {
+        let first = Connection::attempt(host, port, options, security).await;
+        // Apache Kafka reads a non-ASCII password from its own file as ISO-8859-1, and then expects that form.
+        let is_denied = first.as_ref().is_err_and(|error| error.denial().is_some());
+        match is_denied.then(|| security.with_latin1_credentials()).flatten() {
+            Some(other) => Box::pin(Connection::attempt(host, port, options, &other)).await.or(first),
+            None => first,
+        }
+    }
+
+    async fn attempt(
+        host: &str,
+        port: u16,
+        options: &Options,
+        security: &Security,
+    ) -> Result<Connection, ConnectError> {
         let deadline = Instant::now() + options.connect_timeout;
         let late = || ConnectError::Timeout { host: host.to_owned(), port, after: options.connect_timeout };
         let dialled = async {

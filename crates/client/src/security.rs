@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_config::SecurityProtocol;
+use ottla_config::text::latin1;
 use ottla_protocol::frame::{LENGTH_BYTES, RequestHead};
 use ottla_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ottla_protocol::wire::{Message, Reader, Request};
@@ -137,6 +138,22 @@ impl Security {
             Login::Password { user, .. } => Some(user),
             Login::Token(_) => None,
         }
+    }
+
+    /// The same settings with the user and password that Java would read from a UTF-8 `.properties` file, which it decodes as
+    /// ISO-8859-1. `None` if that makes no difference.
+    pub(crate) fn with_latin1_credentials(&self) -> Option<Security> {
+        let protection = self.protection.as_ref()?;
+        let Some(Login::Password { mechanism, user, password, by_token }) = &protection.login else {
+            return None;
+        };
+        if user.is_ascii() && password.is_ascii() {
+            return None;
+        }
+        let (user, password) = (latin1(user.as_bytes()), latin1(password.as_bytes()));
+        let login = Some(Login::Password { mechanism: *mechanism, user, password, by_token: *by_token });
+        let tls = protection.tls.as_ref().map(|tls| RwLock::new(tls.read().clone()));
+        Some(Security { protection: Some(Arc::new(Protection { tls, login })), gate: self.gate.clone() })
     }
 
     /// Shakes hands and logs in. The second value is for how many milliseconds the login counts, 0 for as long as the

@@ -52,7 +52,7 @@ pub enum JaasError {
     #[error("{0} is no section of a JAAS file: write NAME {{ MODULE required ...; }};")]
     Section(String),
     /// `${...}` of a property that Java was not given.
-    #[error("unable to expand property {0}")]
+    #[error("unable to expand property {0}: set it with -D{0}=... in KAFKA_OPTS")]
     Property(String),
 }
 
@@ -61,26 +61,32 @@ pub enum JaasError {
 pub struct File(Vec<(String, Vec<Entry>)>);
 
 impl File {
-    /// Reads a file. `property` is what `-D` has set, for `${...}` in values.
+    /// Reads a file. `property` returns the system properties for `${...}` in values.
+    ///
+    /// Entries of the same module in one section are merged. As in Kafka, the first entry that has an option decides it.
     ///
     /// # Errors
     /// [`JaasError`], which quotes no value.
     pub fn parse(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<File, JaasError> {
         let mut tokens = Tokens(text.chars().peekable());
         let mut sections = Vec::new();
+        let expands = property("policy.expandProperties").is_none_or(|value| value != "false");
         while let Some(token) = tokens.next() {
             let Token::Word(name) = token else { return Err(JaasError::Section("This".to_owned())) };
             let broken = || JaasError::Section(name.clone());
             let Some(Token::Sign('{')) = tokens.next() else { return Err(broken()) };
-            let mut entries = Vec::new();
+            let mut entries: Vec<Entry> = Vec::new();
             loop {
                 match tokens.next() {
                     Some(Token::Word(module)) => {
                         let mut entry = Entry::read(module, &mut tokens)?;
-                        for (_, value) in &mut entry.options {
+                        for (_, value) in entry.options.iter_mut().filter(|_| expands) {
                             *value = expanded(value, property)?;
                         }
-                        entries.push(entry);
+                        match entries.iter_mut().find(|earlier| earlier.module == entry.module) {
+                            Some(earlier) => earlier.complete(entry.options),
+                            None => entries.push(entry),
+                        }
                     }
                     Some(Token::Sign('}')) => break,
                     _ => return Err(broken()),
@@ -99,12 +105,43 @@ impl File {
             sections.iter().find_map(|wanted| self.0.iter().find(|(name, _)| name == wanted))?;
         entries.iter().find(|entry| entry.module == module)
     }
+
+    /// As [`File::entry`], with the `username` and `password` that Java would log in with. The modules of a section share
+    /// one subject there, so PLAIN uses the credentials of the SCRAM module if it has none of its own, and the reverse.
+    #[must_use]
+    pub fn entry_with_credentials(&self, sections: &[&str], module: &str) -> Option<Entry> {
+        let own = self.entry(sections, module).cloned();
+        let other = match module {
+            PLAIN_MODULE => self.entry(sections, SCRAM_MODULE),
+            SCRAM_MODULE => self.entry(sections, PLAIN_MODULE),
+            _ => None,
+        };
+        let has_user = |entry: &Entry| entry.option("username").is_some();
+        let Some(other) = other.filter(|other| has_user(other) && !own.as_ref().is_some_and(has_user)) else {
+            return own;
+        };
+        let mut entry = own.unwrap_or_else(|| Entry { module: module.to_owned(), options: Vec::new() });
+        entry.complete(
+            other.options.iter().filter(|(key, _)| key == "username" || key == "password").cloned(),
+        );
+        Some(entry)
+    }
 }
 
-/// `${name}` as Java's `PropertyExpander` puts it in.
-fn expanded(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, JaasError> {
+/// Replaces each `${name}` with that system property, as Java's `PropertyExpander` does.
+///
+/// # Errors
+/// [`JaasError::Property`] for a property that is not set.
+pub fn expanded(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, JaasError> {
     let (mut out, mut rest) = (String::new(), value);
     while let Some((before, behind)) = rest.split_once("${") {
+        // `${{...}}` is kept as it is.
+        if behind.starts_with('{') {
+            let end = rest.len() - behind.split_once("}}").map_or(0, |(_, after)| after.len());
+            out.push_str(&rest[..end]);
+            rest = &rest[end..];
+            continue;
+        }
         let Some((name, after)) = behind.split_once('}') else { break };
         out.push_str(before);
         match name {
@@ -166,6 +203,15 @@ impl Entry {
             options.push((key, value));
         }
         Ok(Entry { module, options })
+    }
+
+    /// Adds those of `options` that this entry does not have.
+    fn complete(&mut self, options: impl IntoIterator<Item = (String, String)>) {
+        for (key, value) in options {
+            if self.option(&key).is_none() {
+                self.options.push((key, value));
+            }
+        }
     }
 
     /// The entry as the line that `sasl.jaas.config` takes. Its passwords are in it.
@@ -254,7 +300,7 @@ impl Iterator for Tokens<'_> {
     type Item = Token;
 
     fn next(&mut self) -> Option<Token> {
-        let begins = |c: char| c.is_ascii_alphabetic() || c == '_' || c == '$' || c >= '\u{a0}';
+        let begins = |c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '$' | '*') || c >= '\u{a0}';
         loop {
             let c = self.0.next()?;
             match c {
@@ -341,5 +387,29 @@ mod tests {
         let read = entry("username=\"a\\\"b\\\\\" password='x\\ny' \"user_a@b\"=\"${file:/a:b}\";").unwrap();
         assert_eq!(read.option("password"), Some("x\ny"));
         assert_eq!(Entry::parse(&read.line()), Ok(read));
+    }
+
+    #[test]
+    fn entries_of_one_module_are_merged_and_the_first_wins() {
+        let text = format!(
+            "S {{ {PLAIN_MODULE} required user_a=*a*b user_b=\"${{{{x}}}}${{/}}\"; other.Module optional user_d=d;
+                  {PLAIN_MODULE} sufficient user_a=second user_c=c-1.$; }};"
+        );
+        let file = File::parse(&text, &|_| None).unwrap();
+        let users: Vec<_> = file.entry(&["S"], PLAIN_MODULE).unwrap().users().collect();
+        assert_eq!(users, [("a", "*a*b"), ("b", "${{x}}/"), ("c", "c-1.$")]);
+        let literal = File::parse(&text, &|_| Some("false".to_owned())).unwrap();
+        assert_eq!(literal.entry(&["S"], PLAIN_MODULE).unwrap().option("user_b"), Some("${{x}}${/}"));
+    }
+
+    #[test]
+    fn password_modules_share_credentials_but_not_users() {
+        let text = format!(
+            "S {{ {PLAIN_MODULE} required user_a=a; {SCRAM_MODULE} required username=n password=p user_b=b; }};"
+        );
+        let file = File::parse(&text, &|_| None).unwrap();
+        let plain = file.entry_with_credentials(&["S"], PLAIN_MODULE).unwrap();
+        assert_eq!(plain, entry("user_a=a username=n password=p;").unwrap());
+        assert_eq!(file.entry_with_credentials(&["S"], OAUTHBEARER_MODULE), None);
     }
 }

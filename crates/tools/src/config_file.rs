@@ -1,9 +1,11 @@
 //! Reading a node's configuration file for a tool or the server: what is wrong is printed, with what to do next.
 
+use std::cell::Cell;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 
+use ottla_config::properties::Properties;
 use ottla_config::settings::Settings;
 use ottla_config::value::split_list;
 use ottla_config::{Loaded, NodeConfig, OWN_ADDRESS, Problem, Problems, text};
@@ -30,12 +32,38 @@ pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result
         };
         format!("{shown}: cannot read the configuration file: {error}{next}")
     })?;
-    let logins = elsewhere::logins_of_node()?;
+    let jaas_error = Cell::new(None);
+    let logins = |settings: &Settings| {
+        elsewhere::jaas_settings(settings).map_err(|error| jaas_error.set(Some(error))).unwrap_or_default()
+    };
     let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &Elsewhere, &logins);
     Ok(loaded.map(where_the_data_is).map(|mut loaded| {
+        // A server must not start without its JAAS file; `kafka-storage` does not need it.
+        loaded.unserved.extend(jaas_error.take().map(Problem::new));
+        let warnings = ambiguous_secrets(loaded.config.settings(), &bytes);
+        loaded.warnings.extend(warnings);
         loaded.config = loaded.config.reaching(Arc::new(Elsewhere));
         loaded
     }))
+}
+
+/// Warns of secrets that Apache Kafka would read differently from `file`, because they have non-ASCII characters in UTF-8.
+fn ambiguous_secrets(settings: &Settings, file: &[u8]) -> Vec<Problem> {
+    let (Ok(ours), Ok(java)) =
+        (Properties::parse("", file), Properties::parse("", text::latin1(file).as_bytes()))
+    else {
+        return Vec::new();
+    };
+    let differs = |key: &str| java.get(key).is_some_and(|value| Some(value) != ours.get(key));
+    let keys = settings.iter().map(|(key, _)| key).filter(|key| settings.is_hidden(key) && differs(key));
+    keys.map(|key| {
+        let message = format!(
+            "{key} has non-ASCII characters, which are read as UTF-8 here and as ISO-8859-1 by Apache Kafka and Java clients"
+        );
+        let next = "write them as \\uXXXX escapes, which all of them read the same way".to_owned();
+        Problem { next: Some(next), ..settings.problem(key, message) }
+    })
+    .collect()
 }
 
 /// Apache Kafka reads its file as ISO-8859-1, so that a name with other letters than ASCII, written in UTF-8, has become
@@ -139,5 +167,21 @@ mod tests {
         std::fs::create_dir(&written).expect("a directory");
         std::fs::write(written.join("meta.properties"), "").expect("a file");
         assert_eq!(used().config.dirs.data[0], written.display().to_string());
+    }
+
+    #[test]
+    fn secrets_that_java_reads_differently_get_a_warning() {
+        let warnings = |line: &str| {
+            let mut settings = Settings::default();
+            settings.set(
+                line.split_once('=').expect("a key").0,
+                "",
+                ottla_config::settings::Origin::Override,
+            );
+            ambiguous_secrets(&settings, format!("# größe\n{line}\n").as_bytes()).len()
+        };
+        assert_eq!(warnings("delegation.token.secret.key=bär"), 1);
+        assert_eq!(warnings("listener.name.a.plain.sasl.jaas.config=bär"), 1);
+        assert_eq!(warnings("delegation.token.secret.key=b\\u00e4r") + warnings("broker.rack=süd"), 0);
     }
 }

@@ -1,11 +1,13 @@
 //! What configurations refer to and is not in them: files and environment variables that providers put in, and the JAAS
 //! file that `KAFKA_OPTS` names.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use ottla_client::Properties;
 use ottla_config::providers::Outside;
 use ottla_config::settings::Settings;
+use ottla_config::text;
 use ottla_config::value::split_list;
 use ottla_security::jaas::{self, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::jvm::SystemProperties;
@@ -32,21 +34,56 @@ pub fn system_properties() -> SystemProperties {
     SystemProperties::read(&|name| std::env::var(name).ok())
 }
 
+/// A system property: one that `-D` sets, else one that every JVM has.
+fn property(properties: &SystemProperties, name: &str) -> Option<String> {
+    if let Some(value) = properties.get(name) {
+        return Some(value.to_owned());
+    }
+    let variable = |name: &str| std::env::var(name).ok();
+    let fixed = |value: &str| Some(value.to_owned());
+    match name {
+        "user.home" => Some(std::env::home_dir()?.display().to_string()),
+        "user.dir" => Some(std::env::current_dir().ok()?.display().to_string()),
+        "user.name" => account_name().or_else(|| variable("USER")),
+        "java.home" => variable("JAVA_HOME").or_else(|| fixed("/usr")),
+        "kafka.logs.dir" => variable("LOG_DIR"),
+        "java.io.tmpdir" => fixed("/tmp"),
+        "file.separator" => fixed("/"),
+        "path.separator" => fixed(":"),
+        "line.separator" => fixed("\n"),
+        "file.encoding" => fixed("UTF-8"),
+        "os.name" => fixed(if cfg!(target_os = "macos") { "Mac OS X" } else { "Linux" }),
+        "os.arch" => fixed(if cfg!(target_arch = "x86_64") { "amd64" } else { std::env::consts::ARCH }),
+        _ => None,
+    }
+}
+
+/// The name of this process's user in `/etc/passwd`.
+fn account_name() -> Option<String> {
+    let id = rustix::process::getuid().as_raw().to_string();
+    let accounts = std::fs::read_to_string("/etc/passwd").ok()?;
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&id))?;
+    account.split(':').next().map(str::to_owned)
+}
+
 /// The file that `-Djava.security.auth.login.config=FILE` names.
 pub fn jaas_file() -> Option<String> {
-    let found = system_properties().get(LOGINS)?.to_owned();
+    let properties = system_properties();
     // Two equal signs mean this file alone; it may be a URL.
-    let path = found.trim_start_matches('=');
+    let path = properties.get(LOGINS)?.trim_start_matches('=');
     let path = path.strip_prefix("file:").map_or(path, |path| path.strip_prefix("//").unwrap_or(path));
-    Some(path.to_owned()).filter(|path| !path.is_empty())
+    let expanded = jaas::expanded(path, &|name| property(&properties, name));
+    Some(expanded.unwrap_or_else(|_| path.to_owned())).filter(|path| !path.is_empty())
 }
 
 fn sections() -> Result<jaas::File, String> {
     let Some(path) = jaas_file() else { return Ok(jaas::File::default()) };
-    let text = std::fs::read_to_string(&path)
+    let bytes = std::fs::read(&path)
         .map_err(|error| format!("{path}: {error}\n    next: check the path of -D{LOGINS} in KAFKA_OPTS"))?;
-    let set = |name: &str| system_properties().get(name).map(str::to_owned);
-    jaas::File::parse(&text, &set).map_err(|error| format!("{path}: {error}"))
+    // Java replaces bytes that are not UTF-8, so a comment in another encoding does no harm.
+    let text = text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
+    let properties = system_properties();
+    jaas::File::parse(&text, &|name| property(&properties, name)).map_err(|error| format!("{path}: {error}"))
 }
 
 /// The login module of a mechanism.
@@ -71,7 +108,7 @@ pub fn login_of_client(properties: &Properties) -> Result<Option<(&'static str, 
     }
     let module = properties.get("sasl.mechanism").and_then(module);
     let file = sections()?;
-    let entry = module.and_then(|module| file.entry(&["KafkaClient"], module));
+    let entry = module.and_then(|module| file.entry_with_credentials(&["KafkaClient"], module));
     Ok(entry.map(|entry| (CONFIG, entry.line())))
 }
 
@@ -84,32 +121,59 @@ pub fn logins_of_node() -> Result<impl Fn(&Settings) -> Vec<(String, String)>, S
     Ok(move |settings: &Settings| of_listeners(settings, &file))
 }
 
+/// The `sasl.jaas.config` settings that a node takes from the JAAS file. As in Kafka, the file is opened only if a SASL
+/// listener has a mechanism without a setting of its own.
+///
+/// # Errors
+/// The file is needed and cannot be read. The message quotes no secret.
+pub fn jaas_settings(settings: &Settings) -> Result<Vec<(String, String)>, String> {
+    if unconfigured(settings).is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(of_listeners(settings, &sections()?))
+}
+
+fn jaas_key(listener: &str, mechanism: &str) -> String {
+    format!("listener.name.{listener}.{}.{CONFIG}", mechanism.to_lowercase())
+}
+
+/// The SASL listeners, in lower case, with each of their mechanisms that has no `sasl.jaas.config`.
+fn unconfigured(settings: &Settings) -> BTreeSet<(String, String)> {
+    let list = |key: &str| settings.raw(key).map(split_list).unwrap_or_default();
+    let protocols = list("listener.security.protocol.map");
+    let uses_sasl = |name: &str| {
+        let mut entries = protocols.iter().filter_map(|entry| entry.split_once(':'));
+        let mapped = entries.rfind(|(known, _)| known.trim().eq_ignore_ascii_case(name));
+        mapped.map_or(name, |(_, protocol)| protocol.trim()).to_uppercase().starts_with("SASL_")
+    };
+    let mut found = BTreeSet::new();
+    for endpoint in list("listeners") {
+        let Some((name, _)) = endpoint.split_once("://") else { continue };
+        let name = name.to_lowercase();
+        let own = list(&format!("listener.name.{name}.sasl.enabled.mechanisms"));
+        let mechanisms = if own.is_empty() { list("sasl.enabled.mechanisms") } else { own };
+        found.extend(mechanisms.into_iter().map(|mechanism| (name.clone(), mechanism)));
+    }
+    // The listeners at which this node is a client of other nodes.
+    let to_brokers = [list("inter.broker.listener.name"), list("security.inter.broker.protocol")].concat();
+    for (names, key) in [
+        (to_brokers, "sasl.mechanism.inter.broker.protocol"),
+        (list("controller.listener.names"), "sasl.mechanism.controller.protocol"),
+    ] {
+        found.extend(names.first().map(|name| name.to_lowercase()).zip(list(key).pop()));
+    }
+    found.retain(|(name, mechanism)| uses_sasl(name) && !settings.is_set(&jaas_key(name, mechanism)));
+    found
+}
+
 /// `KafkaServer`, or `LISTENER.KafkaServer` where there is one, for each listener and mechanism.
 fn of_listeners(settings: &Settings, file: &jaas::File) -> Vec<(String, String)> {
-    let list = |key: &str| settings.raw(key).map(split_list).unwrap_or_default();
-    let bound = list("listeners").into_iter().filter_map(|at| Some(at.split_once("://")?.0.to_lowercase()));
-    let mut names: Vec<String> = bound.collect();
-    names.extend(list("controller.listener.names").iter().map(|name| name.to_lowercase()));
-    names.sort_unstable();
-    names.dedup();
-    let mut lines = Vec::new();
-    for name in names {
-        let own = list(&format!("listener.name.{name}.sasl.enabled.mechanisms"));
-        let mut mechanisms = if own.is_empty() { list("sasl.enabled.mechanisms") } else { own };
-        for key in ["sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol"] {
-            mechanisms.extend(list(key));
-        }
-        mechanisms.sort_unstable();
-        mechanisms.dedup();
+    let line = |(name, mechanism): (String, String)| {
         let sections = [&*format!("{name}.KafkaServer"), "KafkaServer"];
-        for mechanism in mechanisms {
-            if let Some(entry) = module(&mechanism).and_then(|module| file.entry(&sections, module)) {
-                let key = format!("listener.name.{name}.{}.{CONFIG}", mechanism.to_lowercase());
-                lines.push((key, entry.line()));
-            }
-        }
-    }
-    lines
+        let entry = file.entry_with_credentials(&sections, module(&mechanism)?)?;
+        Some((jaas_key(&name, &mechanism), entry.line()))
+    };
+    unconfigured(settings).into_iter().filter_map(line).collect()
 }
 
 #[cfg(test)]
@@ -129,7 +193,8 @@ mod tests {
             ("listeners", "INT://:9092, EXT://:9093"),
             ("controller.listener.names", "CTL"),
             ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512"),
-            ("listener.name.ctl.sasl.enabled.mechanisms", "PLAIN"),
+            ("sasl.mechanism.controller.protocol", "PLAIN"),
+            ("listener.security.protocol.map", "INT:SASL_SSL,EXT:SASL_SSL,CTL:SASL_PLAINTEXT"),
         ] {
             settings.set(key, value, Origin::Override);
         }
@@ -145,5 +210,25 @@ mod tests {
             ]
         );
         assert!(lines[1].1.contains("user_b") && lines[2].1.contains("user_a"));
+    }
+
+    #[test]
+    fn the_file_is_needed_only_by_sasl_listeners_without_their_own_setting() {
+        let mut settings = Settings::default();
+        let mut needs_file = |key: &str, value: &str| {
+            settings.set(key, value, Origin::Override);
+            !unconfigured(&settings).is_empty()
+        };
+        assert!(!needs_file("sasl.enabled.mechanisms", "PLAIN"));
+        assert!(!needs_file("listeners", "PLAINTEXT://:9092,SSL://:9093"));
+        assert!(needs_file("listeners", "PLAINTEXT://:9092,SASL_SSL://:9093"));
+        assert!(!needs_file("listener.name.sasl_ssl.plain.sasl.jaas.config", "..."));
+    }
+
+    #[test]
+    fn built_in_properties_are_known_and_can_be_overridden() {
+        let properties = SystemProperties::read(&|_| Some("-Duser.home=/srv".to_owned()));
+        assert_eq!(property(&properties, "user.home").as_deref(), Some("/srv"));
+        assert!(property(&properties, "user.dir").is_some() && property(&properties, "other").is_none());
     }
 }

@@ -12,6 +12,9 @@ pub fn message(user: &str, password: &str) -> Vec<u8> {
 
 /// The user who sent `message`.
 ///
+/// Java reads `.properties` files as ISO-8859-1, so a Java client with a UTF-8 file sends each byte of a non-ASCII name or
+/// password as a character of its own. That form is accepted too, and yields the same user.
+///
 /// # Errors
 /// [`Denied`], in the order of Kafka's checks.
 pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
@@ -30,9 +33,13 @@ pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
     if password.is_empty() {
         return told("Authentication failed: password not specified");
     }
-    let known = users.password(user);
-    // Somebody who is not known is compared too, so that both take the same time.
-    let equal = known.unwrap_or(user).as_bytes().ct_eq(password.as_bytes());
+    let name = as_utf8(user).filter(|_| users.password(user).is_none()).unwrap_or_else(|| user.to_owned());
+    let known = users.password(&name);
+    // An unknown user is compared too, so that both take the same time.
+    let expected = known.unwrap_or(user).as_bytes();
+    let repaired = as_utf8(password);
+    let equal = expected.ct_eq(password.as_bytes())
+        | expected.ct_eq(repaired.as_deref().unwrap_or(password).as_bytes());
     if known.is_none() || !bool::from(equal) {
         return told("Authentication failed: Invalid username or password");
     }
@@ -41,7 +48,13 @@ pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
             "Authentication failed: Client requested an authorization id that is different from username",
         );
     }
-    Ok(user.to_owned())
+    Ok(name)
+}
+
+/// The original of a UTF-8 text that was decoded as ISO-8859-1; `None` if `text` cannot be the result of that.
+fn as_utf8(text: &str) -> Option<String> {
+    let bytes: Option<Vec<u8>> = text.chars().map(|c| u8::try_from(c).ok()).collect();
+    String::from_utf8(bytes?).ok()
 }
 
 #[cfg(test)]
@@ -53,7 +66,7 @@ mod tests {
 
     impl Users for Bob {
         fn password(&self, user: &str) -> Option<&str> {
-            (user == "bob").then_some("bob-secret")
+            (user == "bob").then_some("bob-secret").or((user == "jörg").then_some("비밀"))
         }
 
         fn credential(&self, _: Hash, _: &str) -> Option<Credential> {
@@ -79,6 +92,16 @@ mod tests {
             ),
         ] {
             assert_eq!(said(sent), Err(answer.to_owned()));
+        }
+    }
+
+    #[test]
+    fn credentials_that_java_read_as_latin1_are_accepted() {
+        let latin1 = |text: &str| text.bytes().map(char::from).collect::<String>();
+        assert_eq!(verify(&message("jörg", "비밀"), &Bob).as_deref(), Ok("jörg"));
+        assert_eq!(verify(&message(&latin1("jörg"), &latin1("비밀")), &Bob).as_deref(), Ok("jörg"));
+        for wrong in [latin1("비밀번호"), latin1(&latin1("비밀")), "??".to_owned()] {
+            assert!(verify(&message("jörg", &wrong), &Bob).is_err(), "{wrong}");
         }
     }
 }
