@@ -10,7 +10,7 @@ RUN useradd --uid 1000 --user-group --create-home --shell /bin/bash appuser \
  && mkdir -p /etc/kafka/docker /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config /usr/logs
 
 COPY ottla /opt/kafka
-COPY ottla/container/run /etc/kafka/docker/run
+COPY ottla/container/run ottla/container/security /etc/kafka/docker/
 
 RUN chown -R appuser:appuser /opt/kafka/config /etc/kafka /var/lib/kafka /mnt/shared/config /usr/logs \
  && mkdir -p /opt/kafka/logs && chown appuser:appuser /opt/kafka/logs

@@ -26,6 +26,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("container: a mounted file, variables over it, arguments over them", mounted);
     tally.check("container: the stock configuration when nothing is said", nothing_said);
     tally.check("container: the variables and the volume of bitnami/kafka", bitnami);
+    tally.check("container: the users of bitnami/kafka, the secrets of apache/kafka", credentials);
     tally.check("container: the address that clients are told, and nothing else", advertised_alone);
     tally.check("container: a controller that advertises, arguments that are none", refusals);
     Ok(())
@@ -320,6 +321,65 @@ fn bitnami() -> Result<()> {
     let meta = fs::read_to_string(format!("{volume}/data/meta.properties"))?;
     ensure!(meta.contains(&format!("cluster.id={CLUSTER}")), "{meta}");
     Ok(())
+}
+
+/// A SASL_SSL listener whose users and key store come from the variables of the two images.
+fn credentials() -> Result<()> {
+    let image = Image::make("container-credentials")?;
+    let [clients, controllers] = free_ports()?;
+    let stores = process::root().join("crates/security/tests/stores");
+    fs::copy(stores.join("java.p12"), image.dir.join("node.p12"))?;
+    fs::write(image.dir.join("password"), "store-secret\n")?;
+    let listeners = format!("CLIENT://localhost:{clients},CONTROLLER://localhost:{controllers}");
+    let (voters, dir) = (format!("0@localhost:{controllers}"), image.dir.display().to_string());
+    let given = [
+        ("OTTLA_SECRETS", dir.as_str()),
+        ("KAFKA_VOLUME_DIR", &dir),
+        ("KAFKA_CFG_NODE_ID", "0"),
+        ("KAFKA_CFG_PROCESS_ROLES", "controller,broker"),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", &voters),
+        ("KAFKA_CFG_LISTENERS", &listeners),
+        ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "CLIENT:SASL_SSL,CONTROLLER:SASL_PLAINTEXT"),
+        ("KAFKA_CFG_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
+        ("KAFKA_CFG_INTER_BROKER_LISTENER_NAME", "CLIENT"),
+        ("KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", "PLAIN"),
+        ("KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL", "SCRAM-SHA-512"),
+        ("KAFKA_CONTROLLER_PASSWORD", "controller-secret"),
+        ("KAFKA_INTER_BROKER_PASSWORD", "broker-secret"),
+        ("KAFKA_CLIENT_USERS", "ann,bob@corp"),
+        ("KAFKA_CLIENT_PASSWORDS", r#"ann-secret,1*"\$b"#),
+        ("KAFKA_SSL_KEYSTORE_FILENAME", "node.p12"),
+        ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "password"),
+    ];
+    let node = image.start(&mut image.run(&given))?;
+    let authenticates = |mechanism: &str, module: &str, password: &str| -> Result<bool> {
+        let settings = format!(
+            "security.protocol=SASL_SSL\nssl.truststore.location={}\nsasl.mechanism={mechanism}\n\
+             sasl.jaas.config=org.apache.kafka.common.security.{module} required username='bob@corp' password='{password}';",
+            stores.join("trust.jks").display()
+        );
+        let file = image.dir.join("client.properties");
+        fs::write(&file, settings)?;
+        let mut list = Command::new(dist::tree().join("bin/kafka-topics.sh"));
+        list.args(["--bootstrap-server", &format!("localhost:{clients}"), "--list", "--command-config"]);
+        Ok(process::capture(list.arg(file), LIMIT)?.status.success())
+    };
+    for (mechanism, module) in
+        [("PLAIN", "plain.PlainLoginModule"), ("SCRAM-SHA-256", "scram.ScramLoginModule")]
+    {
+        ensure!(authenticates(mechanism, module, r#"1*"\\\\$b"#)?, "{mechanism} rejects the password");
+        ensure!(
+            !authenticates(mechanism, module, "ann-secret")?,
+            "{mechanism} accepts another user's password"
+        );
+    }
+    node.end("TERM")?;
+    let lines = image.lines()?;
+    ensure!(
+        !lines.contains_key("client.passwords") && !lines.contains_key("ssl.keystore.filename"),
+        "{lines:?}"
+    );
+    refused(image.run(&given).env("KAFKA_CLIENT_PASSWORDS", "one"), &["KAFKA_CLIENT_USERS"])
 }
 
 /// The address that clients are told, and nothing else.
