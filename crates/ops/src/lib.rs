@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `observed` | what a node shows of itself: the seam between it and this crate |
 //! | `port` | the socket, connections and their limits |
+//! | `connections` | which connection is closed when there are too many |
 //! | `guard` | who may ask, and who may change something: Host, Origin, method, address |
 //! | `visitors` | who looks, where clients have to say who they are |
 //! | `attempts` | how long somebody waits who guesses passwords |
@@ -29,6 +30,7 @@
 mod api;
 mod attempts;
 mod collector;
+mod connections;
 mod grpc;
 mod guard;
 mod health;

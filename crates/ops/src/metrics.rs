@@ -10,6 +10,10 @@ use hyper::header::{ACCEPT, HeaderMap};
 use crate::observed::{Figure, Kind, Observed};
 use crate::survey::Survey;
 
+/// The sums that clients push. As an OpenMetrics counter, this family would have the same name as the gauge `ottla_client_metric`,
+/// and could not have the negative values that a client may send.
+const CLIENT_TOTALS: &str = "ottla_client_metric_total";
+
 /// How figures are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -110,16 +114,16 @@ impl Page {
     fn add(&mut self, figure: &Figure<'_>) {
         if self.family != figure.name {
             self.family = figure.name;
-            // In OpenMetrics a counter's family has the name without the ending of its figures.
-            let name = match (self.format, figure.kind) {
-                (Format::OpenMetrics, Kind::Counter) => {
-                    figure.name.strip_suffix("_total").unwrap_or(figure.name)
+            let (name, kind) = match (self.format, figure.kind) {
+                (_, Kind::Gauge) => (figure.name, "gauge"),
+                (Format::Text, Kind::Counter) => (figure.name, "counter"),
+                (Format::OpenMetrics, Kind::Counter) if figure.name == CLIENT_TOTALS => {
+                    (figure.name, "unknown")
                 }
-                _ => figure.name,
-            };
-            let kind = match figure.kind {
-                Kind::Counter => "counter",
-                Kind::Gauge => "gauge",
+                // In OpenMetrics a counter's family is named without the suffix of its samples.
+                (Format::OpenMetrics, Kind::Counter) => {
+                    (figure.name.strip_suffix("_total").unwrap_or(figure.name), "counter")
+                }
             };
             let _ = writeln!(self.out, "# HELP {name} {}", figure.help);
             let _ = writeln!(self.out, "# TYPE {name} {kind}");
@@ -135,7 +139,11 @@ impl Page {
         if !figure.labels.is_empty() {
             self.out.push('}');
         }
-        let _ = writeln!(self.out, " {}", figure.value);
+        let _ = match figure.value {
+            f64::INFINITY => writeln!(self.out, " +Inf"),
+            f64::NEG_INFINITY => writeln!(self.out, " -Inf"),
+            value => writeln!(self.out, " {value}"),
+        };
     }
 
     fn end(mut self) -> String {
@@ -189,6 +197,20 @@ mod tests {
         let text = page(Format::OpenMetrics);
         assert!(text.contains("# TYPE in counter\nin_total{"), "{text}");
         assert!(text.ends_with("\n# EOF\n"), "{text}");
+    }
+
+    #[test]
+    fn the_sums_and_gauges_of_clients_are_different_families() {
+        let mut page = Page::new(Format::OpenMetrics);
+        for (name, kind) in [(CLIENT_TOTALS, Kind::Counter), ("ottla_client_metric", Kind::Gauge)] {
+            page.add(&Figure { name, help: "Help.", kind, labels: &[], value: f64::NEG_INFINITY });
+        }
+        let text = page.end();
+        assert!(
+            text.contains("# TYPE ottla_client_metric_total unknown\nottla_client_metric_total -Inf\n"),
+            "{text}"
+        );
+        assert!(text.contains("# TYPE ottla_client_metric gauge\n"), "{text}");
     }
 
     #[test]

@@ -5,28 +5,30 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use http_body_util::BodyExt as _;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tonic::body::Body;
 use tracing::{debug, warn};
 
+use crate::connections::{Activity, Connections};
 use crate::grpc;
 use crate::guard::Names;
 use crate::observed::Observed;
 use crate::route::{self, Shared};
 use crate::visitors::Peer;
 
-/// So many connections at a time; others wait in the system's backlog.
-const CONNECTIONS: usize = 64;
+/// The most open connections. One more closes the least important of them.
+const CONNECTIONS: usize = 256;
 /// The head of a request has this long to come, and a connection may idle as long.
 const HEAD: Duration = Duration::from_secs(15);
 /// Bytes and fields that a head may have.
@@ -134,12 +136,14 @@ async fn accept(socket: TcpListener, shared: Arc<Shared>) {
         Ok(socket) => socket,
         Err(error) => return warn!("the operations port cannot be served: {error}"),
     };
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let mut connections = Connections::new(CONNECTIONS);
     loop {
-        // Never closed, so that there is always a place some time.
-        let Ok(place) = places.clone().acquire_owned().await else { return };
         match socket.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(serve(stream, shared.clone(), place))),
+            Ok((stream, peer)) => {
+                connections.spawn(peer.ip(), |activity| serve(stream, shared.clone(), activity));
+                // In a flood, open connections are served and closed ones release their sockets before the next is accepted.
+                tokio::task::yield_now().await;
+            }
             Err(error) => {
                 debug!("the operations port cannot accept: {error}");
                 sleep(PAUSE).await;
@@ -156,9 +160,8 @@ enum Beginning {
     Http2,
 }
 
-async fn serve(stream: TcpStream, shared: Arc<Shared>, place: OwnedSemaphorePermit) {
+async fn serve(stream: TcpStream, shared: Arc<Shared>, activity: Arc<Activity>) {
     let Ok(address) = stream.peer_addr().map(|peer| peer.ip()) else { return };
-    // Who connects and says nothing keeps a place from others.
     let Ok(Ok(beginning)) = timeout(HEAD, beginning(&stream)).await else { return };
     let from = |is_encrypted| Peer { address, is_encrypted };
     match shared.node.tls() {
@@ -166,15 +169,14 @@ async fn serve(stream: TcpStream, shared: Arc<Shared>, place: OwnedSemaphorePerm
             match timeout(HEAD, for_both(&tls).accept(stream)).await {
                 Ok(Ok(stream)) => {
                     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
-                    talk(TokioIo::new(stream), is_http2, shared, from(true)).await;
+                    talk(TokioIo::new(stream), is_http2, shared, from(true), activity).await;
                 }
                 Ok(Err(error)) => debug!("no TLS with a client of the operations port: {error}"),
                 Err(_) => {}
             }
         }
-        _ => talk(TokioIo::new(stream), beginning == Beginning::Http2, shared, from(false)).await,
+        _ => talk(TokioIo::new(stream), beginning == Beginning::Http2, shared, from(false), activity).await,
     }
-    drop(place);
 }
 
 /// The node's certificate, for clients of either HTTP.
@@ -202,24 +204,30 @@ async fn beginning(stream: &TcpStream) -> io::Result<Beginning> {
     }
 }
 
-async fn talk<S>(stream: S, is_http2: bool, shared: Arc<Shared>, from: Peer)
+async fn talk<S>(stream: S, is_http2: bool, shared: Arc<Shared>, from: Peer, activity: Arc<Activity>)
 where
     S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
-    // Somebody watches on this connection.
-    let is_watched = Arc::new(AtomicBool::new(false));
-    let watched = is_watched.clone();
+    let requests = activity.clone();
     let answers = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-        let (shared, watched) = (shared.clone(), watched.clone());
+        let (shared, mut in_progress) = (shared.clone(), requests.begin_request());
         async move {
-            if request.uri().path().to_ascii_lowercase().ends_with("/watch") {
-                watched.store(true, Ordering::Relaxed);
+            let is_watch = request.uri().path().to_ascii_lowercase().ends_with("/watch");
+            let response = if grpc::is_asked(&request) {
+                grpc::answer(&shared, request, from).await
+            } else {
+                route::answer(&shared, &request.into_parts().0, from).await
+            };
+            if is_watch && response.status().is_success() {
+                in_progress.become_watch();
             }
-            if grpc::is_asked(&request) {
-                return Ok::<_, Infallible>(grpc::answer(&shared, request, from).await);
-            }
-            let (head, _) = request.into_parts();
-            Ok(route::answer(&shared, &head, from).await)
+            // The request is in progress until its body is dropped. Unlike `map_frame`, `map_err` keeps the body's length.
+            Ok::<_, Infallible>(response.map(|body| {
+                Body::new(body.map_err(move |error| {
+                    let _held = &in_progress;
+                    error
+                }))
+            }))
         }
     });
     let ended = if is_http2 {
@@ -232,7 +240,7 @@ where
             .keep_alive_interval(HEAD)
             .keep_alive_timeout(HEAD)
             .serve_connection(stream, answers);
-        live(connection, &is_watched, http2::Connection::graceful_shutdown).await
+        live(connection, &activity, http2::Connection::graceful_shutdown).await
     } else {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -240,7 +248,7 @@ where
             .max_buf_size(HEAD_BYTES)
             .max_headers(HEAD_FIELDS)
             .serve_connection(stream, answers);
-        live(connection, &is_watched, http1::Connection::graceful_shutdown).await
+        live(connection, &activity, http1::Connection::graceful_shutdown).await
     };
     if let Err(error) = ended {
         debug!("a connection to the operations port broke: {error}");
@@ -250,7 +258,7 @@ where
 /// Serves a connection to its end. After a time it takes no more requests; what is under way may end, and who watches may stay.
 async fn live<C: Future<Output = hyper::Result<()>>>(
     connection: C,
-    is_watched: &AtomicBool,
+    activity: &Activity,
     end: impl FnOnce(Pin<&mut C>),
 ) -> hyper::Result<()> {
     let mut connection = pin!(connection);
@@ -258,8 +266,54 @@ async fn live<C: Future<Output = hyper::Result<()>>>(
         ended = connection.as_mut() => return ended,
         () = sleep(LIFE) => end(connection.as_mut()),
     }
-    if is_watched.load(Ordering::Relaxed) {
+    if activity.is_watching() {
         return connection.await;
     }
     timeout(GRACE, connection).await.unwrap_or(Ok(()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+
+    use super::*;
+    use crate::observed::{Figure, NodeStatus, WayIn};
+
+    struct Node;
+
+    impl Observed for Node {
+        fn standing(&self) -> NodeStatus {
+            crate::health::tests::standing()
+        }
+        fn measure(&self, _: &mut dyn FnMut(Figure<'_>)) {}
+        fn way_in(&self) -> Option<WayIn> {
+            None
+        }
+    }
+
+    #[test]
+    fn idle_connections_do_not_block_probes() {
+        let bound = Bound::first_of([SocketAddr::from(([127, 0, 0, 1], 0))]).unwrap();
+        let ops = Ops::serve(bound, [], Arc::new(Node)).unwrap();
+        let send = |bytes: &[u8]| {
+            let mut stream = std::net::TcpStream::connect(ops.address()).unwrap();
+            stream.write_all(bytes).unwrap();
+            stream
+        };
+        let openings: [&[u8]; 4] = [
+            b"",
+            b"GET /liv",
+            b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n",
+            b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+        ];
+        let idle: Vec<_> = openings.iter().cycle().take(CONNECTIONS + 8).map(|bytes| send(bytes)).collect();
+        let mut response = String::new();
+        let mut probe = send(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        probe.read_to_string(&mut response).unwrap();
+        assert!(response.starts_with("HTTP/1.1 200") && response.contains("content-length"), "{response}");
+        // The probe did not wait for the idle connections to time out: a silent one that came early is still open.
+        let mut silent = &idle[40];
+        silent.set_nonblocking(true).unwrap();
+        assert_eq!(silent.read(&mut [0]).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    }
 }

@@ -32,6 +32,8 @@ const STALE: Duration = Duration::from_secs(60);
 const MOST_PARTITIONS: usize = 10_000;
 /// Groups of one coordinator that are asked for.
 const MOST_GROUPS: usize = 1_000;
+/// The longest group id that has metrics. Any client chooses its group's id, which is repeated for each partition.
+const MAX_GROUP_ID_BYTES: usize = 1_024;
 
 /// What the brokers told at one time.
 #[derive(Debug)]
@@ -137,8 +139,10 @@ async fn coordinated(
     let listed = cluster.node(node, &ListGroupsRequest::default()).await?.groups;
     // Share groups have no offsets of this kind.
     let mut listed: Vec<_> = listed.into_iter().filter(|group| group.group_type != "share").collect();
-    let left_out = listed.len().saturating_sub(MOST_GROUPS);
+    let count = listed.len();
+    listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
     listed.truncate(MOST_GROUPS);
+    let left_out = count - listed.len();
     let of_type = |wanted: &str| -> Vec<String> {
         let those = listed.iter().filter(|group| group.group_type == wanted);
         those.map(|group| group.group_id.clone()).collect()
@@ -146,7 +150,7 @@ async fn coordinated(
     let (of_consumers, of_streams) = (of_type("consumer"), of_type("streams"));
     let names: Vec<String> = listed.into_iter().map(|group| group.group_id).collect();
     if names.is_empty() {
-        return Ok((BTreeMap::new(), 0));
+        return Ok((BTreeMap::new(), left_out));
     }
     let offsets = OffsetFetchRequest {
         groups: names.iter().map(|name| every_offset_of(name)).collect(),
@@ -229,7 +233,12 @@ impl Survey {
             |at: &TopicPartition, committed| lag(self.extents.get(at).map(|(_, next)| next), committed);
         self.by_topic((name, help), (sum, help_of_sum), behind, &mut gauge);
         let name = "ottla_metrics_groups_without_figures";
-        gauge(name, "Groups that have no figures because there are too many.", &[], self.left_out as i64);
+        gauge(
+            name,
+            "Groups that have no figures because there are too many, or their ids are too long.",
+            &[],
+            self.left_out as i64,
+        );
     }
 
     /// A figure of every partition that a group has committed in, then the sums by topic.

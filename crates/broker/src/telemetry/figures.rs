@@ -6,6 +6,13 @@ use super::last_values::Series;
 use super::{ClientTelemetry, Counts};
 use crate::metrics::{Family, Tell, counter, gauge};
 
+/// The longest label value taken from a client's description. `client_id` is repeated in each of its series, and may have 32 KiB.
+const MAX_ATTRIBUTE_BYTES: usize = 256;
+
+fn shortened(value: &str) -> &str {
+    &value[..value.floor_char_boundary(MAX_ATTRIBUTE_BYTES)]
+}
+
 impl ClientTelemetry {
     /// Tells who pushes, what, and what became of it.
     pub(crate) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
@@ -21,7 +28,9 @@ impl ClientTelemetry {
             counter("ottla_client_metrics_left_out_total", "Metrics of a client that had no room here.");
         for client in &clients {
             let id = client.id_text();
-            tell(&CLIENTS, &client.client.attributes(&id), 1.0);
+            let mut attributes = client.client.attributes(&id);
+            attributes.iter_mut().for_each(|(_, value)| *value = shortened(value));
+            tell(&CLIENTS, &attributes, 1.0);
         }
         for client in &clients {
             let age_ms = (now_ms - client.values.lock().pushed_ms()).max(0);
@@ -53,7 +62,7 @@ impl ClientTelemetry {
 fn tell_figure(client: &Pushed, family: &Family, (series, value): (&Series, &f64), tell: &mut Tell<'_>) {
     let id = client.id_text();
     let mut labels = vec![
-        ("client_id", client.client.client_id.as_deref().unwrap_or_default()),
+        ("client_id", shortened(client.client.client_id.as_deref().unwrap_or_default())),
         ("client_instance_id", id.as_str()),
         ("metric", series.metric.as_str()),
     ];

@@ -16,6 +16,9 @@ const FIGURE_BYTES: usize = 160;
 /// Labels that are given here.
 const OWN_LABELS: [&str; 3] = ["client_id", "client_instance_id", "metric"];
 
+/// Labels that Prometheus sets itself, or reads as the bounds of histograms and summaries.
+const RESERVED_LABELS: [&str; 4] = ["instance", "job", "le", "quantile"];
+
 /// What the figures of all clients take.
 #[derive(Debug, Default)]
 pub(super) struct Budget(AtomicUsize);
@@ -121,10 +124,14 @@ impl Drop for LastValues {
     }
 }
 
-/// The labels under names that Prometheus takes, each once.
+/// The labels under names that Prometheus accepts, each once. Prometheus treats an empty label as absent, so keeping one could
+/// produce the same series twice.
 fn named(labels: Vec<(String, String)>) -> Vec<(String, String)> {
-    let mut named: Vec<(String, String)> =
-        labels.into_iter().map(|(key, value)| (label(&key), value)).collect();
+    let mut named: Vec<(String, String)> = labels
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(key, value)| (label(&key), value))
+        .collect();
     named.sort_unstable();
     named.dedup_by(|one, other| one.0 == other.0);
     named.retain(|(key, _)| !OWN_LABELS.contains(&key.as_str()));
@@ -133,8 +140,9 @@ fn named(labels: Vec<(String, String)>) -> Vec<(String, String)> {
 
 fn label(key: &str) -> String {
     let mut label: String = key.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
-    if label.starts_with(|c: char| c.is_ascii_digit()) || label.is_empty() {
-        label.insert(0, '_');
+    // Names that begin with an underscore are reserved: a single `__name__` makes Prometheus drop the whole scrape.
+    if !label.starts_with(|c: char| c.is_ascii_alphabetic()) || RESERVED_LABELS.contains(&label.as_str()) {
+        label.insert_str(0, "key_");
     }
     label
 }
@@ -183,6 +191,9 @@ mod tests {
 
     #[test]
     fn labels_have_names_that_prometheus_takes() {
-        assert_eq!(["node.id", "", "9", "a-b"].map(label), ["node_id", "_", "_9", "a_b"]);
+        assert_eq!(["node.id", "", "9", "a-b"].map(label), ["node_id", "key_", "key_9", "a_b"]);
+        let reserved = ["__name__", "..name..", "le", "job"].map(label);
+        assert_eq!(reserved, ["key___name__", "key___name__", "key_le", "key_job"]);
+        assert_eq!(named(vec![("empty".to_owned(), String::new())]), []);
     }
 }
