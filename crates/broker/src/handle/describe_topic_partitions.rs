@@ -11,6 +11,7 @@ use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use ottla_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
+use ottla_security::authorizer::{Operation, Resource};
 use uuid::Uuid;
 
 use crate::handle::operations;
@@ -28,19 +29,27 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         .partition_limit
         .min(request.response_partition_limit)
         .max(1);
+    let access = call.access();
+    let is_visible = |name: &str| {
+        access.as_ref().is_none_or(|access| access.sees(Operation::Describe, Resource::Topic(name)))
+    };
     call.reply(&answer(
         &call.services().metadata.image(),
         &call.context.listener_name,
         request,
         limit as usize,
+        is_visible,
     ))
 }
 
+/// When all topics are requested, those that are not visible are skipped before paging, so that neither the cursor nor the size
+/// of a page reveals them. Topics that are requested by name have already been authorized.
 fn answer(
     image: &Image,
     listener: &str,
     request: DescribeTopicPartitionsRequest,
     limit: usize,
+    is_visible: impl Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
     if !is_sound(&request) {
         let refused = |name| DescribeTopicPartitionsResponseTopic {
@@ -54,7 +63,7 @@ fn answer(
     let first = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
     let mut page = Page { image, listener, limit, cursor: request.cursor.as_ref(), topics: Vec::new() };
     let next_cursor = if request.topics.is_empty() {
-        let all = image.topics.iter_by_name_from(first);
+        let all = image.topics.iter_by_name_from(first).filter(|topic| is_visible(&topic.name));
         page.fill(all.map(|topic| (&*topic.name, Some(topic))))
     } else {
         let names: BTreeSet<&str> =
@@ -183,7 +192,7 @@ mod tests {
             cursor: cursor.map(|(name, index)| Asked { topic_name: name.to_owned(), partition_index: index }),
             ..Default::default()
         };
-        let response = answer(&image(), "PLAINTEXT", request, limit);
+        let response = answer(&image(), "PLAINTEXT", request, limit, |_| true);
         let shown = response.topics.into_iter().map(|topic| {
             let indexes: Vec<String> =
                 topic.partitions.iter().map(|p| p.partition_index.to_string()).collect();
@@ -208,6 +217,19 @@ mod tests {
     }
 
     #[test]
+    fn hidden_topics_are_neither_counted_nor_named_by_the_cursor() {
+        let page = |visible: &[&str], limit| {
+            let request = DescribeTopicPartitionsRequest::default();
+            let response = answer(&image(), "PLAINTEXT", request, limit, |name| visible.contains(&name));
+            let names: Vec<String> = response.topics.into_iter().filter_map(|topic| topic.name).collect();
+            (names.join(","), response.next_cursor.map(|c| (c.topic_name, c.partition_index)))
+        };
+        assert_eq!(page(&[], 1), (String::new(), None));
+        assert_eq!(page(&["b"], 1), ("b".into(), None));
+        assert_eq!(page(&["a", "c"], 3), ("a".into(), next("c", 0)));
+    }
+
+    #[test]
     fn named_topics_come_sorted_once_each_with_their_errors() {
         let (topics, cursor) = ask(&["c", "x", "a", "c", "no/name"], None, 9);
         assert_eq!(topics, ["a:0,1,2", "c:0,1", "no/name!17:", "x!3:"]);
@@ -224,7 +246,7 @@ mod tests {
     #[test]
     fn leaders_that_cannot_be_reached_are_not_named() {
         let request = DescribeTopicPartitionsRequest::default();
-        let response = answer(&image(), "PLAINTEXT", request, 1);
+        let response = answer(&image(), "PLAINTEXT", request, 1, |_| true);
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, &partition.offline_replicas[..]), (-1, &[1][..]));
         assert_eq!(partition.eligible_leader_replicas.as_deref(), Some(&[][..]));
@@ -233,7 +255,7 @@ mod tests {
     #[test]
     fn partitions_of_several_brokers() {
         let request = DescribeTopicPartitionsRequest::default();
-        let response = answer(&crate::handle::three_brokers::image("t"), "INSIDE", request, 9);
+        let response = answer(&crate::handle::three_brokers::image("t"), "INSIDE", request, 9, |_| true);
         let told: Vec<_> = response.topics[0]
             .partitions
             .iter()

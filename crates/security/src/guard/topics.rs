@@ -89,7 +89,17 @@ pub(super) fn describe_partitions(
 ) -> Left<DescribeTopicPartitionsRequest> {
     let asks_all = request.topics.is_empty();
     let is_denied = |name: &str| !access.may(Operation::Describe, Resource::Topic(name));
-    let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
+    let mut denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
+    if let Some(cursor) = &mut request.cursor
+        && denied.iter().any(|topic| topic.name == cursor.topic_name)
+    {
+        // The handler requires a cursor to name a requested topic: it moves on to the next authorized one.
+        denied.retain(|topic| topic.name >= cursor.topic_name);
+        request.topics.retain(|topic| topic.name > cursor.topic_name);
+        if let Some(next) = request.topics.iter().map(|topic| &topic.name).min() {
+            (cursor.topic_name, cursor.partition_index) = (next.clone(), 0);
+        }
+    }
     let denied: Vec<_> = denied
         .into_iter()
         .map(|topic| DescribeTopicPartitionsResponseTopic {
@@ -105,6 +115,8 @@ pub(super) fn describe_partitions(
     let complete = move |answer: &mut DescribeTopicPartitionsResponse| {
         let sees = |name: &str| access.sees(Operation::Describe, Resource::Topic(name));
         answer.topics.retain(|topic| !asks_all || topic.name.as_deref().is_none_or(sees));
+        // A handler filters before it pages. If it did not, a short listing is better than a disclosed name.
+        answer.next_cursor.take_if(|cursor| !sees(&cursor.topic_name));
         for topic in &mut answer.topics {
             if topic.topic_authorized_operations != NOT_ASKED {
                 let name = topic.name.as_deref().unwrap_or_default();
@@ -204,4 +216,45 @@ pub(super) fn create_partitions(
             error_message: None,
         }));
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use ottla_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+    use ottla_protocol::{ApiKey, Listener};
+
+    use super::*;
+    use crate::authorizer::test_access;
+    use crate::guard::Topics;
+
+    struct NoTopics;
+
+    impl Topics for NoTopics {
+        fn name(&self, _: uuid::Uuid) -> Option<String> {
+            None
+        }
+        fn exists(&self, _: &str) -> bool {
+            false
+        }
+        fn are_made_on_demand(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_cursor_at_a_denied_topic_moves_to_the_next_authorized_one() {
+        let access = test_access("ann", &[(3, "ann", 8, "a"), (3, "ann", 8, "c")]);
+        let topics: Arc<dyn Topics> = Arc::new(NoTopics);
+        let api = ApiKey::DescribeTopicPartitions;
+        let asked = Asked { api, version: 0, body: &[], listener: Listener::Broker, topics: &topics };
+        let mut request = DescribeTopicPartitionsRequest {
+            topics: ["a", "b", "c"].map(|name| TopicRequest { name: name.to_owned() }).into(),
+            cursor: Some(Cursor { topic_name: "b".to_owned(), partition_index: 4 }),
+            ..Default::default()
+        };
+        assert!(matches!(describe_partitions(&mut request, &access, asked), Left::Part(_)));
+        assert_eq!(request.cursor, Some(Cursor { topic_name: "c".to_owned(), partition_index: 0 }));
+    }
 }
