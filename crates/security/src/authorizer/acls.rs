@@ -37,7 +37,11 @@ pub(super) enum Found<'a> {
 
 /// All entries. A question looks only at those about its resource and its principal, however many there are.
 #[derive(Debug, Default)]
-pub struct Acls(HashMap<i8, OfKind>);
+pub struct Acls {
+    by_kind: HashMap<i8, OfKind>,
+    /// The metadata has not loaded, so any entry may exist.
+    are_unknown: bool,
+}
 
 /// The entries about resources of one type, by name.
 #[derive(Debug, Default)]
@@ -124,11 +128,22 @@ impl OfKind {
 }
 
 impl Acls {
+    /// The ACLs of a node that has not loaded the metadata yet. They authorize only super users, whatever
+    /// `allow.everyone.if.no.acl.found` is (KIP-801).
+    #[must_use]
+    pub fn unknown() -> Acls {
+        Acls { by_kind: HashMap::new(), are_unknown: true }
+    }
+
+    pub(super) fn are_unknown(&self) -> bool {
+        self.are_unknown
+    }
+
     /// Puts the entries in order.
     pub fn new<'a>(entries: impl Iterator<Item = &'a Entry>) -> Acls {
         let mut acls = Acls::default();
         for entry in entries {
-            let of_kind = acls.0.entry(entry.resource_type).or_default();
+            let of_kind = acls.by_kind.entry(entry.resource_type).or_default();
             let is_prefix = entry.pattern_type == PREFIXED;
             let names = if is_prefix { &mut of_kind.prefixed } else { &mut of_kind.literal };
             names.entry(entry.resource_name.as_str().into()).or_default().held.push(Held::new(entry));
@@ -136,7 +151,7 @@ impl Acls {
                 of_kind.prefix_bytes.push(entry.resource_name.len());
             }
         }
-        for of_kind in acls.0.values_mut() {
+        for of_kind in acls.by_kind.values_mut() {
             of_kind.literal.values_mut().chain(of_kind.prefixed.values_mut()).for_each(Entries::sort);
         }
         acls
@@ -150,7 +165,7 @@ impl Acls {
         on: Resource<'a>,
     ) -> Found<'a> {
         let mut found = Found::NoneForAnybody;
-        let Some(of_kind) = self.0.get(&on.kind()) else { return found };
+        let Some(of_kind) = self.by_kind.get(&on.kind()) else { return found };
         let who = mark(principal);
         for entries in of_kind.about(on.name()) {
             if matches!(found, Found::NoneForAnybody) {
@@ -171,7 +186,7 @@ impl Acls {
 
     /// Whether an entry allows something on a topic and none takes that back (Kafka's `authorizeByResourceType`).
     pub(super) fn allows_some_topic(&self, principal: &str, host: &str, operation: Operation) -> bool {
-        let Some(topics) = self.0.get(&TOPIC) else { return false };
+        let Some(topics) = self.by_kind.get(&TOPIC) else { return false };
         let applies = |held: &&Held| {
             let said = held.entry.operation;
             (said == ALL || said == operation as i8) && held.is_for(principal, host)

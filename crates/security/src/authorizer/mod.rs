@@ -47,6 +47,10 @@ pub enum Operation {
     TwoPhaseCommit = 15,
 }
 
+/// Explains a denial that no ACL can prevent.
+const NOT_LOADED: &str = " (the ACLs are not loaded yet, so only super.users are authorized; add the controllers' \
+                          principals to super.users, or they cannot form a quorum)";
+
 /// Every operation, in the entries of the metadata.
 const ALL: i8 = 2;
 
@@ -226,6 +230,9 @@ impl Access {
         if self.is_super() {
             return Rule::SuperUser;
         }
+        if self.acls.are_unknown() {
+            return Rule::DefaultDeny;
+        }
         let found = self.acls.decide(self.principal.as_str(), &self.host, operation, on);
         match found {
             acls::Found::Entry(entry) => Rule::Entry(entry),
@@ -244,8 +251,9 @@ impl Access {
         };
         if let Some(audit) = audit {
             let (who, from, what, api) = (&self.principal, &self.host, operation.name(), self.api.name());
+            let note = if self.acls.are_unknown() && !rule.allows() { NOT_LOADED } else { "" };
             audit(format_args!(
-                "Principal = {who} is {verdict} operation = {what} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}"
+                "Principal = {who} is {verdict} operation = {what} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}{note}"
             ));
         }
         rule.allows()

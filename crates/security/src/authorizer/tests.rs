@@ -188,3 +188,19 @@ fn refusals_are_written_down_and_omissions_are_not() {
         ]
     );
 }
+
+#[test]
+fn only_super_users_are_authorized_until_the_acls_are_loaded() {
+    let is_authorized = |user: &str, acls: Acls| {
+        let mut access = access(user, acls);
+        Arc::get_mut(&mut access.authorizer).unwrap().allows_without_entries = true;
+        [
+            access.may(Operation::ClusterAction, Resource::Cluster),
+            access.may_on_some_topic(Operation::Write),
+            access.operations(Resource::Topic("t")) != 0,
+        ]
+    };
+    assert_eq!(is_authorized("guest", Acls::unknown()), [false; 3]);
+    assert_eq!(is_authorized("admin", Acls::unknown()), [true; 3]);
+    assert_eq!(is_authorized("guest", Acls::default()), [true; 3]);
+}

@@ -132,6 +132,8 @@ fn on_both_scenarios(suite: &Suite, system: System, choice: &Choice, units: &[Un
             continue;
         }
         settings.push(("default.replication.factor", &copies));
+        // Controllers form a quorum only as super users. The tests that expect a denial therefore pass only on one node.
+        settings.push(("super.users", "User:ANONYMOUS"));
         let shape = Shape::Combined(nodes);
         let mut several =
             Nodes::of_kinds(&[system], HEAP_OF_SERVER, &name, shape, Voters::Static, &settings)?;
