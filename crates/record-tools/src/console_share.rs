@@ -72,6 +72,7 @@ fn parser() -> Parser {
 }
 
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
+    out.keep_controls();
     let mut p = parser();
     let found = match p.parse(args) {
         Ok(found) => found,

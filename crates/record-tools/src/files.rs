@@ -31,10 +31,22 @@ pub fn first_json(text: &str) -> serde_json::Result<Value> {
 }
 
 /// The lines of a CSV file that say something, with their numbers (from 1): spreadsheets leave lines of commas alone and say
-/// how columns are parted, old editors leave a Ctrl-Z.
+/// how columns are parted, old editors leave a Ctrl-Z. A line break inside a quoted field does not end the line.
 pub fn csv_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let ends = if text.contains('\n') { '\n' } else { '\r' };
-    let lines = text.split(ends).map(|line| line.trim_end_matches('\r')).enumerate();
+    let (mut is_quoted, mut may_open) = (false, true);
+    let is_end = move |c: char| {
+        // A quote opens at the start of a field, or directly after a closing one: `""` stands for a quote.
+        let closes = is_quoted && c == '"';
+        is_quoted = if c == '"' { !is_quoted && may_open } else { is_quoted };
+        may_open = closes || [',', ';', '\t', ends].contains(&c);
+        c == ends && !is_quoted
+    };
+    let lines = text.split(is_end).scan(0, move |next, line| {
+        let at = *next;
+        *next += 1 + line.matches(ends).count();
+        Some((at, line.trim_end_matches('\r')))
+    });
     let says = |line: &str| !line.trim_matches([',', ';', '\u{1a}']).trim().is_empty();
     lines
         .filter(move |(at, line)| says(line) && !(*at == 0 && line.starts_with("sep=")))

@@ -2,11 +2,20 @@
 //! (`ottla topic list | head -n 1`): that is no error, and never a panic. In this crate and in the server's `print!`,
 //! `println!` and `eprintln!` are the ones from here.
 
+use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::fmt::Arguments;
 use std::io::{self, IsTerminal as _, Write as _};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+/// The text with U+FFFD in place of each control character other than line feed and tab. Clients choose group ids, client ids
+/// and the like, and a terminal would obey the escape sequences in them.
+#[must_use]
+pub fn without_controls(text: &str) -> Cow<'_, str> {
+    let is_control = |c: char| c.is_control() && c != '\n' && c != '\t';
+    if text.contains(is_control) { text.replace(is_control, "\u{fffd}").into() } else { text.into() }
+}
 
 /// As std's, but nobody need read it.
 #[macro_export]

@@ -33,6 +33,11 @@ pub(crate) async fn no_group(cluster: &Cluster, name: &str) -> String {
 
 /// A line of its own with the known name that lies near, if there is one.
 pub(crate) fn hint(name: &str, known: &[String]) -> String {
-    let others = known.iter().map(String::as_str).filter(|known| *known != name);
+    let others = known.iter().map(String::as_str).filter(|known| *known != name && is_safe_to_copy(known));
     nearest(name, others).map_or_else(String::new, |near| format!("\n    did you mean: {near}?"))
+}
+
+/// Whether a suggested name can be pasted into a shell as it is. Any client chooses its group's name.
+fn is_safe_to_copy(name: &str) -> bool {
+    name.chars().all(|c| c.is_alphanumeric() || " ._-:/@+,=".contains(c))
 }

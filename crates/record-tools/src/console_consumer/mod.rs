@@ -25,6 +25,7 @@ const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const PIECE: usize = 64 * 1024;
 
 fn consume(args: &[String], out: &mut Out) -> Result<(), Stop> {
+    out.keep_controls();
     let options = Options::parse(args, out)?;
     let mut console = Console { options, count: 0, line: Vec::with_capacity(2 * PIECE) };
     runtime::block_on(async {

@@ -98,7 +98,7 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
         let mut fields = fields.iter().map(String::as_str);
         let group = match single {
             Some(group) => group,
-            None => fields.next().unwrap_or_default(),
+            None => from_text(fields.next().unwrap_or_default()),
         };
         let bad = |what: &str| {
             let columns =
@@ -153,13 +153,31 @@ pub(crate) fn to_csv(groups: &[(String, Vec<(TopicPartition, i64)>)], with_group
     for (group, offsets) in groups {
         for (at, offset) in offsets {
             if with_group {
-                text.push_str(&quoted(group));
+                text.push_str(&quoted(&as_text(group)));
                 text.push(',');
             }
             text.push_str(&format!("{},{},{offset}\n", quoted(&at.topic), at.partition));
         }
     }
     text
+}
+
+/// Whether a spreadsheet would evaluate the field, once any leading apostrophes are removed.
+fn is_formula(field: &str) -> bool {
+    let field = field.trim_start_matches('\'');
+    field.starts_with(['\t', '\r', '\n'])
+        || field.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+}
+
+/// A group's id with the leading apostrophe that keeps a spreadsheet from evaluating it. Topic names need none: their
+/// characters cannot form a function call.
+fn as_text(group: &str) -> String {
+    if is_formula(group) { format!("'{group}") } else { group.to_owned() }
+}
+
+/// Reverses [`as_text`].
+fn from_text(field: &str) -> &str {
+    field.strip_prefix('\'').filter(|group| is_formula(group)).unwrap_or(field)
 }
 
 fn quoted(field: &str) -> String {

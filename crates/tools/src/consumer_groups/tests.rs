@@ -210,3 +210,19 @@ fn words_of_servers_are_spelled_as_java_spells_them() {
     assert_eq!(spelled(&TYPES, "new"), "Unknown");
     assert_eq!(spelled(&TYPES, ""), "");
 }
+
+#[test]
+fn exported_group_ids_are_not_formulas_and_are_read_back() {
+    let groups =
+        ["=1+1", "+SUM(A1)", "-2", "@x", "\t=1", " =1", "'=1", "'plain", "a\nother,t,0,9\r\n\"b", "plain"];
+    let at = ottla_client::TopicPartition::new("t", 0);
+    let offsets: Vec<_> = groups.iter().map(|group| ((*group).to_owned(), vec![(at.clone(), 5)])).collect();
+    let text = super::plan::to_csv(&offsets, true);
+    assert!(text.starts_with("\"'=1+1\",t,0,5\n") && text.ends_with("\nplain,t,0,5\n"), "{text}");
+    assert!(
+        !text.lines().any(|line| line.trim_start_matches(['"', ' ', '\t']).starts_with(['=', '+', '-', '@']))
+    );
+    let read = super::plan::from_csv(&text, &[]).expect("a plan");
+    assert_eq!(read.len(), groups.len());
+    assert!(groups.iter().all(|group| read[*group][&at] == 5), "{read:?}");
+}

@@ -4,10 +4,12 @@ use std::process::ExitCode;
 
 use ottla_client::exception;
 use ottla_protocol::ErrorCode;
+use ottla_record_tools::stdio::without_controls;
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
 
 use super::Form;
+use super::status::plain;
 use crate::absent::hint;
 use crate::answer;
 
@@ -77,9 +79,9 @@ impl Deeds {
             match &deed.failure {
                 Some(failure) => {
                     let name = &deed.asked.name;
-                    eprintln!("{name}: {}{}", failure.message, hint(name, known));
+                    eprintln!("{}: {}{}", plain(name), without_controls(&failure.message), hint(name, known));
                 }
-                None if form == Form::Text => println!("{} {}", deed.asked.done, deed.asked.what),
+                None if form == Form::Text => println!("{} {}", deed.asked.done, plain(&deed.asked.what)),
                 None => {}
             }
         }

@@ -168,7 +168,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, String> {
 /// Ends a command: what it says goes to standard error.
 pub(crate) fn end(done: Result<ExitCode, String>) -> ExitCode {
     done.unwrap_or_else(|message| {
-        eprintln!("{message}");
+        eprintln!("{}", ottla_record_tools::stdio::without_controls(&message));
         ExitCode::from(1)
     })
 }

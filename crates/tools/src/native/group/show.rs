@@ -104,7 +104,7 @@ pub(super) fn describe(all: &[Described], form: Form) -> String {
         }
         out.push('\n');
         for topic in gone {
-            let _ = writeln!(out, "  {topic} is committed but no longer there");
+            let _ = writeln!(out, "  {} is committed but no longer there", plain(topic));
         }
         match in_flight.as_ref().map(InFlight::waiting) {
             None | Some(Records { count: 0, .. }) => {}
@@ -150,8 +150,11 @@ pub(super) fn describe(all: &[Described], form: Form) -> String {
 }
 
 fn heading(group: &Group) -> String {
-    let assignor =
-        if group.assignor.is_empty() { String::new() } else { format!(", assignor {}", group.assignor) };
+    let assignor = if group.assignor.is_empty() {
+        String::new()
+    } else {
+        format!(", assignor {}", plain(&group.assignor))
+    };
     // Until the members are assigned anew they follow the epoch before.
     let epoch = match (group.epoch, group.target_epoch) {
         (Some(epoch), Some(target)) if target != epoch => format!(", epoch {epoch} (assigned: {target})"),

@@ -123,9 +123,16 @@ async fn present(bootstrap: &str, names: Names) -> Vec<String> {
             Err(_) => Vec::new(),
         },
     };
+    found.retain(|name| can_be_completed(name));
     found.sort();
     cluster.close();
     found
+}
+
+/// Whether a name can be offered. A line break would split it into several candidates, other control characters would reach the
+/// terminal, and a leading dash would make it an option of the command.
+fn can_be_completed(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('-') && !name.contains(char::is_control)
 }
 
 pub(super) fn man(args: &[OsString]) -> ExitCode {

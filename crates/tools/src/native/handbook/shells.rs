@@ -1,5 +1,8 @@
 //! Completion scripts: pure, from pages to bash, zsh and fish. The words are in the script; names of topics and groups
 //! are asked of the cluster on the line.
+//!
+//! Any client chooses its group's name. The scripts therefore pass names as lines of data, never let the shell expand them
+//! (`compgen -W` would), and put them on the command line quoted.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -46,28 +49,32 @@ fn shared(pages: &BTreeMap<String, Page>) -> String {
         let _ = writeln!(out, "    '{key}') echo '{words}' ;;");
     }
     out.push_str(
-        "  esac
+        r#"  esac | tr -s ' ' '\n'
 }
 
 # _ottla_names topics|groups LINE
 _ottla_names() {
   local server
-  server=$(printf '%s\\n' \"$2\" | sed -n 's/.*\\(--bootstrap-server\\|--bootstrap\\|--broker-list\\|-b\\)[= ]\\{1,\\}\\([^ ]*\\).*/\\2/p')
-  ottla completion --names \"$1\" ${server:+-b \"$server\"} 2>/dev/null
+  # Quoted and escaped text is removed first: a name that was completed earlier must not choose the server.
+  server=$(printf '%s\n' "$2" | sed -E -n \
+    -e 's/\\.|'"'[^']*'?"'|"(\\.|[^"\\])*"?/_/g' \
+    -e 's/.* (--bootstrap-server|--bootstrap|--broker-list|-b)[= ]+([^ ]*).*/\2/p')
+  ottla completion --names "$1" ${server:+"--bootstrap=$server"} 2>/dev/null
 }
 
 # _ottla_candidates LINE PREVIOUS WORDS-BEFORE-THE-ONE-THAT-IS-TYPED...
+# Prints one candidate per line.
 _ottla_candidates() {
-  local line=\"$1\" previous=\"$2\" tool=\"${3##*/}\" command='' word
+  local line="$1" previous="$2" tool="${3##*/}" command='' word
   shift 3
-  tool=\"${tool%.sh}\"
-  if [ \"$tool\" = ottla ]; then
+  tool="${tool%.sh}"
+  if [ "$tool" = ottla ]; then
     if [ $# -eq 0 ]; then _ottla_words ottla; return; fi
-    tool=\"${1%.sh}\"
+    tool="${1%.sh}"
     shift
   fi
-  case \"$previous\" in
-",
+  case "$previous" in
+"#,
     );
     let _ = writeln!(out, "    {TOPICS}) _ottla_names topics \"$line\"; return ;;");
     let _ = writeln!(out, "    {GROUPS}) _ottla_names groups \"$line\"; return ;;");
@@ -94,15 +101,29 @@ pub(super) fn bash(pages: &BTreeMap<String, Page>) -> String {
     );
     out.push_str(&shared(pages));
     out.push_str(
-        "
-_ottla() {
-  local typed=\"${COMP_WORDS[COMP_CWORD]}\" previous=\"${COMP_WORDS[COMP_CWORD-1]}\"
-  # bash cuts words at a colon: host:port is three of them.
-  [ \"$typed\" = ':' ] && typed=''
-  local before=(\"${COMP_WORDS[@]:0:COMP_CWORD}\")
-  COMPREPLY=($(compgen -W \"$(_ottla_candidates \"$COMP_LINE\" \"$previous\" \"${before[@]}\")\" -- \"$typed\"))
+        r##"
+# _ottla_quote TYPED: quotes each line for the quotation mark, if any, that the typed word begins with.
+_ottla_quote() {
+  case "$1" in
+    \'*) LC_ALL=C sed "s/'/'\\\\''/g" ;;
+    \"*) LC_ALL=C sed -e 's/[\\"$`]/\\&/g' -e 's/!/"\\!"/g' ;;
+    *) LC_ALL=C sed 's/[][ !"#$&'\''()*;<>?\\^`{|}~]/\\&/g' ;;
+  esac
 }
-",
+
+_ottla() {
+  local typed="${COMP_WORDS[COMP_CWORD]}" previous="${COMP_WORDS[COMP_CWORD-1]}" candidate
+  # bash cuts words at a colon: host:port is three of them.
+  [ "$typed" = ':' ] && typed=''
+  local before=("${COMP_WORDS[@]:0:COMP_CWORD}") prefix="${typed#[\"\']}"
+  COMPREPLY=()
+  # After a closing quotation mark, a candidate would be inserted outside of the quotes that it is written for.
+  case "$typed" in \'*\'* | \"*\"*) return ;; esac
+  while IFS= read -r candidate; do
+    if [[ -n $candidate && $candidate == "$prefix"* ]]; then COMPREPLY+=("$candidate"); fi
+  done <<<"$(_ottla_candidates "$COMP_LINE" "$previous" "${before[@]}" | _ottla_quote "$typed")"
+}
+"##,
     );
     let _ = writeln!(out, "complete -o default -F _ottla ottla {}", callable(pages).join(" "));
     out
@@ -117,7 +138,7 @@ pub(super) fn zsh(pages: &BTreeMap<String, Page>) -> String {
 _ottla() {
   local -a found before
   before=(\"${(@)words[1,CURRENT-1]}\")
-  found=(${=\"$(_ottla_candidates \"${words[*]}\" \"${words[CURRENT-1]}\" \"${before[@]}\")\"})
+  found=(${(f)\"$(_ottla_candidates \"${words[*]}\" \"${words[CURRENT-1]}\" \"${before[@]}\")\"})
   if (( $#found )); then compadd -a found; else _files; fi
 }
 
@@ -137,8 +158,17 @@ pub(super) fn fish(pages: &BTreeMap<String, Page>) -> String {
         "# Completion of ottla and Kafka's tools for fish, made by `ottla completion fish`.
 
 function __ottla_names
-    set -l line (commandline -p)
-    set -l server (string match -rg -- '(?:--bootstrap-server|--bootstrap|--broker-list|-b)[= ]+(\\S+)' $line)
+    # The line is read as tokens: a name that was completed earlier must not choose the server.
+    set -l server
+    set -l previous
+    for word in (commandline -opc)
+        if contains -- \"$previous\" --bootstrap-server --bootstrap --broker-list -b
+            set server $word
+        else if string match -qr -- '^(--bootstrap-server|--bootstrap|--broker-list|-b)=' $word
+            set server (string split -m1 -f2 -- = $word)
+        end
+        set previous $word
+    end
     if test -n \"$server[1]\"
         ottla completion --names $argv[1] -b $server[1] 2>/dev/null
     else

@@ -171,3 +171,43 @@ fn every_script_of_the_release_has_its_words() {
         assert!(KAFKA_TOOLS.contains(&plain), "{name}");
     }
 }
+
+#[test]
+fn names_that_are_not_plain_arguments_are_not_completed() {
+    for name in ["", "--execute", "a\nb", "a\tb", "\x1b[2J", "\u{9b}2J"] {
+        assert!(!super::can_be_completed(name), "{name:?}");
+    }
+    assert!(super::can_be_completed("$(주문) 1"));
+}
+
+/// Runs `commands` in bash after the completion script, with a shell function in place of `ottla`.
+fn in_bash(ottla: &str, commands: &str, arguments: &[&str]) -> String {
+    let script = format!("{}\nottla() {{ {ottla}; }}\n{commands}", shells::bash(&Default::default()));
+    let output =
+        std::process::Command::new("bash").args(["-c", &script, "bash"]).args(arguments).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn bash_offers_names_quoted_and_expands_nothing() {
+    let names =
+        ["$(echo ran >&2)", "`echo ran >&2`", "a b;echo ran >&2", "it's \"x\"", "*", "~", "{a,b}!\\", "주문"];
+    for quote in ["", "'", "\""] {
+        // Each candidate is then read as the shell reads the finished line.
+        let commands = r#"quote=$1; shift; names=("$@")
+            COMP_WORDS=(kafka-consumer-groups --group "$quote"); COMP_CWORD=2; COMP_LINE=${COMP_WORDS[*]}; _ottla
+            for word in "${COMPREPLY[@]}"; do eval "printf '%s\n' $quote$word$quote"; done"#;
+        let read = in_bash(r#"printf '%s\n' "${names[@]}""#, commands, &[&[quote], &names[..]].concat());
+        assert_eq!(read.lines().collect::<Vec<_>>(), names, "after {quote:?}");
+    }
+}
+
+#[test]
+fn a_completed_name_does_not_choose_the_server() {
+    for name in [r"x-b=other:1", r"x\ -b=other:1", "'x -b other:1'", r#""x\" -b other:1""#] {
+        let line = format!("ottla group -b own:1 describe {name} ");
+        let asked = in_bash(r#"echo "$4""#, r#"_ottla_names groups "$1""#, &[&line]);
+        assert_eq!(asked, "--bootstrap=own:1\n", "{name}");
+    }
+}
