@@ -1,5 +1,6 @@
 //! The configuration of client metrics subscriptions (KIP-714): which clients push which metrics how often.
 
+use ottla_pattern::{JavaPattern, PatternError};
 use regex_lite::Regex;
 
 use crate::keys::client_metrics_key;
@@ -58,10 +59,19 @@ pub fn matchers(text: &str) -> Result<Vec<(String, String)>, Refusal> {
     split_list(text).iter().map(|entry| matcher(entry)).collect()
 }
 
+/// Compiles a pattern of `match`, which has the syntax of `java.util.regex`.
+///
+/// # Errors
+/// The pattern is malformed or too large.
+pub fn match_pattern(pattern: &str) -> Result<JavaPattern, PatternError> {
+    JavaPattern::new(pattern)
+}
+
 /// A pattern of `match`, which has to match the whole of a text.
 ///
 /// # Errors
 /// What cannot be read as a regular expression.
+#[deprecated(note = "use `match_pattern`, which accepts Java's syntax")]
 pub fn expression(pattern: &str) -> Result<Regex, regex_lite::Error> {
     Regex::new(&format!("^(?:{pattern})$"))
 }
@@ -74,7 +84,7 @@ fn matcher(entry: &str) -> Result<(String, String), Refusal> {
     if pattern.is_empty() || pattern.contains('=') || !MATCHERS.contains(&name.trim()) {
         return Err(illegal());
     }
-    expression(pattern.trim()).map_err(|_| illegal())?;
+    match_pattern(pattern.trim()).map_err(|_| illegal())?;
     Ok((name.trim().to_owned(), pattern.trim().to_owned()))
 }
 
@@ -108,6 +118,7 @@ mod tests {
                 format!("Illegal client matching pattern: {bad}")
             );
         }
+        assert_eq!(checked(&[("match", r"client_id=(?!test)[\w-.]+\p{Alnum}")]), Ok(()));
         assert!(validate("", &Overrides::new()).is_err());
     }
 }

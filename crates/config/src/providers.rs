@@ -7,7 +7,7 @@ use std::io;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 use thiserror::Error;
 
 use crate::properties::Properties;
@@ -102,7 +102,7 @@ struct Provider {
     /// Where files may lie; anywhere when it is empty.
     paths: Vec<String>,
     /// Which variables may be told.
-    variables: Option<Regex>,
+    variables: Option<JavaPattern>,
 }
 
 /// The providers that a configuration declares in `config.providers`.
@@ -153,8 +153,9 @@ impl Providers {
             let paths = get(&parameter("allowed.paths")).map(split_list).unwrap_or_default();
             let variables = match get(&parameter("allowlist.pattern")) {
                 None => None,
-                Some(pattern) => Some(Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
-                    ProviderError::Pattern { key: parameter("allowlist.pattern"), why: error.to_string() }
+                Some(pattern) => Some(JavaPattern::new(pattern).map_err(|error| ProviderError::Pattern {
+                    key: parameter("allowlist.pattern"),
+                    why: error.to_string(),
                 })?),
             };
             all.push(Provider { name, kind: *kind, paths, variables });
@@ -202,7 +203,8 @@ impl Provider {
         match self.kind {
             Kind::Environment if !path.is_empty() => Err(ProviderError::Path(path.to_owned())),
             Kind::Environment => {
-                let is_allowed = self.variables.as_ref().is_none_or(|pattern| pattern.is_match(key));
+                let is_allowed =
+                    self.variables.as_ref().is_none_or(|pattern| pattern.matches(key) == Ok(true));
                 Ok(outside.variable(key).filter(|_| is_allowed))
             }
             _ if path.is_empty() || !self.allows(path) => Ok(None),

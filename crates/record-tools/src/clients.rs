@@ -89,8 +89,8 @@ impl Signals {
 
 /// Subscribes to every topic whose whole name the pattern means, as Java's `Pattern` does.
 pub fn subscribe_matching(consumer: &mut Consumer, pattern: &str) -> Result<(), Stop> {
-    let regex = regex_lite::Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
-        Stop::error(format!("java.util.regex.PatternSyntaxException: {error} near index 0\n{pattern}"))
+    let regex = ottla_pattern::JavaPattern::new(pattern).map_err(|error| {
+        Stop::error(format!("java.util.regex.PatternSyntaxException: {error}\n{pattern}"))
     })?;
-    Ok(consumer.subscribe_matching(move |topic| regex.is_match(topic), true)?)
+    Ok(consumer.subscribe_matching(move |topic| regex.matches(topic) == Ok(true), true)?)
 }

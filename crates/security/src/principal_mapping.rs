@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: from the name in a certificate to a user's name (Kafka's `SslPrincipalMapper`).
 
-use regex_lite::{Captures, Regex};
+use ottla_pattern::{JavaPattern, PatternError};
 use thiserror::Error;
 
 /// The rules, in their order.
@@ -10,7 +10,7 @@ pub struct PrincipalMapping(Vec<Rule>);
 #[derive(Debug, Clone)]
 enum Rule {
     Default,
-    Replace { pattern: Regex, replacement: String, case: Case },
+    Replace { pattern: Box<JavaPattern>, replacement: String, case: Case },
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -29,7 +29,7 @@ pub enum MappingError {
     )]
     Rule(String),
     /// The pattern is none.
-    #[error("Invalid rule: the pattern `{pattern}` cannot be used: {why} (look-around is not spoken here)")]
+    #[error("Invalid rule: the pattern `{pattern}` cannot be used: {why}")]
     Pattern {
         /// The pattern.
         pattern: String,
@@ -45,7 +45,9 @@ impl PrincipalMapping {
     /// [`MappingError`].
     pub fn parse(text: &str) -> Result<PrincipalMapping, MappingError> {
         let mut rules = Vec::new();
-        let mut rest = text.trim();
+        // Empty rules are ignored.
+        let is_separator = |c: char| c == ',' || c.is_whitespace();
+        let mut rest = text.trim_matches(is_separator);
         while !rest.is_empty() {
             let wrong = || MappingError::Rule(rest.to_owned());
             let (rule, behind) = if let Some(behind) = rest.strip_prefix("DEFAULT") {
@@ -59,14 +61,16 @@ impl PrincipalMapping {
                     Some(b'U') => (Case::Upper, &body[1..]),
                     _ => (Case::Kept, body),
                 };
-                let whole = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| {
-                    MappingError::Pattern { pattern: pattern.clone(), why: error.to_string() }
+                let pattern = JavaPattern::new(pattern).map_err(|error| MappingError::Pattern {
+                    pattern: pattern.to_owned(),
+                    why: error.to_string(),
                 })?;
-                (Rule::Replace { pattern: whole, replacement, case }, behind)
+                let replacement = quote_missing_groups(replacement, pattern.group_count());
+                (Rule::Replace { pattern: Box::new(pattern), replacement, case }, behind)
             };
             let behind = behind.trim_start();
             rest = match behind.strip_prefix(',') {
-                Some(next) => next.trim_start(),
+                Some(next) => next.trim_start_matches(is_separator),
                 None if behind.is_empty() => behind,
                 None => return Err(wrong()),
             };
@@ -75,65 +79,57 @@ impl PrincipalMapping {
         Ok(PrincipalMapping(rules))
     }
 
-    /// The user's name by the first rule that matches all of `name`.
+    /// The user's name by the first rule that matches all of `name`. `None` if there is no such rule, or if
+    /// [`PrincipalMapping::try_name`] fails.
     #[must_use]
     pub fn name(&self, name: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(name.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
-                let replaced = expanded(replacement, &pattern.captures(name)?);
-                Some(match case {
+        self.try_name(name).ok().flatten()
+    }
+
+    /// The user's name by the first rule that matches all of `name`; `None` if there is no such rule.
+    ///
+    /// # Errors
+    /// A rule's replacement is invalid, or matching exceeded its cost limit. Later rules are not tried, because they could
+    /// grant another principal.
+    pub fn try_name(&self, name: &str) -> Result<Option<String>, PatternError> {
+        for rule in &self.0 {
+            let Rule::Replace { pattern, replacement, case } = rule else { return Ok(Some(name.to_owned())) };
+            if pattern.matches(name)? {
+                // Like Apache Kafka, this searches again and replaces every match, which need not be the whole name.
+                let replaced = pattern.replace_all(name, replacement)?;
+                return Ok(Some(match case {
                     Case::Kept => replaced,
                     Case::Lower => replaced.to_lowercase(),
                     Case::Upper => replaced.to_uppercase(),
-                })
+                }));
             }
-        })
-    }
-}
-
-/// What stands before the next slash that has no backslash, and what stands behind it.
-fn until_slash(text: &str) -> Option<(String, &str)> {
-    let mut out = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, c)) = chars.next() {
-        match c {
-            '/' => return Some((out, &text[at + 1..])),
-            '\\' => match chars.next()?.1 {
-                '/' => out.push('/'),
-                other => out.extend(['\\', other]),
-            },
-            _ => out.push(c),
         }
+        Ok(None)
     }
-    None
 }
 
-/// Java's replacement: `$12` is group 12 if there is one, else group 1 and a 2.
-fn expanded(replacement: &str, groups: &Captures<'_>) -> String {
+/// The text before and after the next slash that is not escaped. Patterns and replacements both read `\/` as a slash.
+fn until_slash(text: &str) -> Option<(&str, &str)> {
+    let mut is_escaped = false;
+    text.split_once(|c| {
+        let is_end = c == '/' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_end
+    })
+}
+
+/// Makes `$4` literal text if the pattern has groups but fewer than four, as Apache Kafka does.
+fn quote_missing_groups(replacement: &str, groups: usize) -> String {
     let mut out = String::new();
     let mut chars = replacement.chars().peekable();
     while let Some(c) = chars.next() {
-        match c {
-            '\\' => out.extend(chars.next()),
-            '$' => {
-                let Some(first) = chars.next_if(char::is_ascii_digit) else {
-                    out.push('$');
-                    continue;
-                };
-                let digit = |c: char| c as usize - '0' as usize;
-                let mut group = digit(first);
-                while let Some(next) = chars.peek().copied().filter(char::is_ascii_digit) {
-                    let longer = group * 10 + digit(next);
-                    if longer >= groups.len() {
-                        break;
-                    }
-                    group = longer;
-                    chars.next();
-                }
-                out.push_str(groups.get(group).map_or("", |found| found.as_str()));
-            }
-            _ => out.push(c),
+        let number = chars.peek().and_then(|digit| digit.to_digit(10));
+        if c == '$' && groups > 0 && number.is_some_and(|number| number as usize > groups) {
+            out.push('\\');
+        }
+        out.push(c);
+        if c == '\\' {
+            out.extend(chars.next());
         }
     }
     out
@@ -164,8 +160,33 @@ mod tests {
     }
 
     #[test]
+    fn patterns_and_replacements_have_the_syntax_of_java() {
+        for (rules, user) in [
+            ("RULE:^CN=(?<user>[^,]+),OU=(?<unit>.*)$/${user}@${unit}/", "ann.b-1@ops"),
+            (r"RULE:^CN=([\w-.]+),OU=\p{Alnum}+$/$1/", "ann.b-1"),
+            (r"RULE:^(?!.*OU=ops).*$/other/,RULE:^(?=.*OU=ops)CN=(\w+).*/$1/U", "ANN"),
+            (r"RULE:^CN=(\w+).*$/\$1$1@$4/", "$1ann@$4"),
+            ("RULE:.*/x/", "xx"),
+            ("RULE:CN=(.*?)/$1/", "ann.b-1,OU=ops"),
+            (",RULE:x/y/, ,DEFAULT,", "CN=ann.b-1,OU=ops"),
+        ] {
+            assert_eq!(name(rules, "CN=ann.b-1,OU=ops").as_deref(), Some(user), "{rules}");
+        }
+    }
+
+    #[test]
+    fn a_rule_that_fails_grants_no_principal() {
+        for rule in ["RULE:CN=(?<user>.*)/${name}/", "RULE:CN=(.*)/$user/", "RULE:CN=.*/$1/"] {
+            let mapping = PrincipalMapping::parse(&format!("{rule},DEFAULT")).unwrap();
+            assert!(matches!(mapping.try_name("CN=ann"), Err(PatternError::Replacement(_))), "{rule}");
+            assert_eq!(mapping.name("CN=ann"), None);
+        }
+        assert_eq!(name("RULE:(?!x).*/x/,DEFAULT", &"a".repeat(30_000)), None);
+    }
+
+    #[test]
     fn wrong_rules_are_shown() {
-        for wrong in ["default", "RULE:a/b", "RULE:a/b/x", "DEFAULT,,", "RULE:(a/b/"] {
+        for wrong in ["default", "RULE:a/b", "RULE:a/b/x", "DEFAULT DEFAULT", "RULE:(a/b/"] {
             let error = PrincipalMapping::parse(wrong).unwrap_err().to_string();
             assert!(error.starts_with("Invalid rule"), "{error}");
         }

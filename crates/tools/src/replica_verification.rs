@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ottla_client::{Cluster, Isolation, OffsetSpec, TopicPartition, exception};
+use ottla_pattern::JavaPattern;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_protocol::wire::Records;
 use ottla_records::BatchIter;
-use regex_lite::Regex;
 use time::OffsetDateTime;
 use uuid::Uuid;
 
@@ -99,10 +99,10 @@ fn verify(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// What `--topics-include` means: commas stand for "or".
-fn included(text: &str) -> Result<Regex, Stop> {
+fn included(text: &str) -> Result<JavaPattern, Stop> {
     let pattern = text.trim().replace(',', "|").replace(' ', "");
     let pattern = pattern.trim_matches(['"', '\'']);
-    Regex::new(&format!("^(?:{pattern})$")).map_err(|why| {
+    JavaPattern::new(pattern).map_err(|why| {
         Stop::error(format!("{text} is an invalid regex")).and_err(format!("    cause: {why}"))
     })
 }
@@ -132,12 +132,12 @@ struct Wish {
     max_wait_ms: i32,
 }
 
-async fn partitions(cluster: &Cluster, topics: &Regex) -> Result<Vec<Watched>, Stop> {
+async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<Watched>, Stop> {
     let metadata = cluster.metadata(None).await?;
     let mut partitions = Vec::new();
     for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        if !topics.is_match(name) {
+        if topics.matches(name) != Ok(true) {
             continue;
         }
         partitions.extend(topic.partitions.iter().map(|at| Watched {
@@ -440,7 +440,7 @@ mod tests {
 
     #[test]
     fn topics_are_meant_by_a_list_or_a_pattern() {
-        let matches = |pattern: &str, topic: &str| included(pattern).unwrap().is_match(topic);
+        let matches = |pattern: &str, topic: &str| included(pattern).unwrap().matches(topic) == Ok(true);
         assert!(matches("a, b", "b") && !matches("a,b", "ab") && matches("'x.*'", "xyz"));
         assert_eq!(included("[").expect_err("no pattern").err.lines().next(), Some("[ is an invalid regex"));
     }

@@ -24,17 +24,18 @@ const GROUND: &str = "ottla-base";
 
 const ROOMS: &[Room] = &[
     room(GROUND, 0, Some(&[])),
+    room("ottla-pattern", 0, Some(&[])),
     room("ottla-records", 0, Some(&[])),
     room("ottla-protocol", 0, Some(&[])),
     room("ottla-log", 1, Some(&["ottla-records"])),
     room("ottla-raft", 1, Some(&[])),
     room("ottla-coordinator", 1, Some(&["ottla-protocol", "ottla-records"])),
-    room("ottla-groups", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
+    room("ottla-groups", 2, Some(&["ottla-coordinator", "ottla-pattern", "ottla-protocol", "ottla-records"])),
     room("ottla-transactions", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
     room("ottla-share", 2, Some(&["ottla-coordinator", "ottla-protocol", "ottla-records"])),
     room("ottla-metadata", 1, Some(&["ottla-protocol"])),
-    room("ottla-config", 1, Some(&[])),
-    room("ottla-security", 1, Some(&["ottla-protocol"])),
+    room("ottla-config", 1, Some(&["ottla-pattern"])),
+    room("ottla-security", 1, Some(&["ottla-pattern", "ottla-protocol"])),
     room("ottla-replication", 1, Some(&[])),
     room("ottla-quorum", 2, Some(&["ottla-raft", "ottla-log", "ottla-records"])),
     room(
@@ -60,7 +61,14 @@ const ROOMS: &[Room] = &[
     room(
         "ottla-record-tools",
         3,
-        Some(&["ottla-client", "ottla-config", "ottla-protocol", "ottla-records", "ottla-security"]),
+        Some(&[
+            "ottla-client",
+            "ottla-config",
+            "ottla-pattern",
+            "ottla-protocol",
+            "ottla-records",
+            "ottla-security",
+        ]),
     ),
     room("ottla-tools", 4, None),
     room("ottla-ops", 4, Some(&["ottla-client", "ottla-protocol", "ottla-records"])),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_metadata::Image;
+use ottla_pattern::Re2Pattern;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -18,8 +19,8 @@ use ottla_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, EndTxnRequest, ListTransactionsRequest,
     ListTransactionsResponse,
 };
+use ottla_security::authorizer::{Operation, Resource};
 use ottla_transactions::{Producer, Request, Response, TopicPartition, unknown_states};
-use regex_lite::Regex;
 
 use crate::coordinator::TransactionFuture;
 use crate::metadata::topic_names;
@@ -245,7 +246,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let unknown_state_filters = unknown_states(&request.state_filters);
     let ask = |index| host.ask(index, Request::List(request.clone()));
     let answers: Vec<TransactionFuture> = host.led().into_iter().map(ask).collect();
-    let to = call.reply_to();
+    let (to, access) = (call.reply_to(), call.access());
     Ok(Outcome::Later(Box::pin(async move {
         let mut all = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
         for answer in answers {
@@ -258,19 +259,33 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
             }
         }
         if let Some(pattern) = pattern {
-            all.transaction_states.retain(|state| pattern.is_match(&state.transactional_id));
+            for state in std::mem::take(&mut all.transaction_states) {
+                let id = Resource::TransactionalId(&state.transactional_id);
+                // An id that the client may not describe must not be able to cause an error.
+                if access.as_ref().is_some_and(|access| !access.sees(Operation::Describe, id)) {
+                    continue;
+                }
+                match pattern.matches(&state.transactional_id) {
+                    Ok(true) => all.transaction_states.push(state),
+                    Ok(false) => {}
+                    Err(_) => {
+                        let error_code = ErrorCode::InvalidRegularExpression.code();
+                        return to.with(&ListTransactionsResponse { error_code, ..Default::default() });
+                    }
+                }
+                // One match is bounded, but there may be many ids: other connections of this thread run in between.
+                tokio::task::coop::consume_budget().await;
+            }
         }
         to.with(&all)
     })))
 }
 
 /// A pattern matches whole ids; an empty one is none.
-fn pattern(text: Option<&str>) -> Result<Option<Regex>, ErrorCode> {
+fn pattern(text: Option<&str>) -> Result<Option<Re2Pattern>, ErrorCode> {
     match text.filter(|text| !text.is_empty()) {
         None => Ok(None),
-        Some(text) => {
-            Regex::new(&format!("^(?:{text})$")).map(Some).map_err(|_| ErrorCode::InvalidRegularExpression)
-        }
+        Some(text) => Re2Pattern::new(text).map(Some).map_err(|_| ErrorCode::InvalidRegularExpression),
     }
 }
 
@@ -302,9 +317,10 @@ mod tests {
 
     #[test]
     fn a_pattern_is_for_the_whole_id() {
-        let is_match = |text: &str, id: &str| pattern(Some(text)).unwrap().is_none_or(|p| p.is_match(id));
+        let is_match =
+            |text: &str, id: &str| pattern(Some(text)).unwrap().is_none_or(|p| p.matches(id) == Ok(true));
         assert!(is_match("tx-.*", "tx-1") && !is_match("tx", "tx-1") && !is_match("a|tx", "tx-a"));
-        assert!(is_match("", "anything"));
+        assert!(is_match("", "anything") && is_match(r"[\w-.]+\pL", "tx-1.é"));
         assert_eq!(pattern(Some("(")).unwrap_err(), ErrorCode::InvalidRegularExpression);
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_config::client_metrics::{expression, matchers};
+use ottla_config::client_metrics::{match_pattern, matchers};
 use ottla_config::keys::client_metrics_key;
 use ottla_config::value::Value;
 use ottla_config::{Overrides, Refusal};
+use ottla_pattern::JavaPattern;
 use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
-use regex_lite::Regex;
 use uuid::Uuid;
 
 /// Asks for every metric.
@@ -48,7 +48,7 @@ pub(super) struct Subscription {
     metrics: Vec<String>,
     interval_ms: i32,
     /// All of them have to match; of two for the same thing the last one counts.
-    matchers: BTreeMap<String, Regex>,
+    matchers: BTreeMap<String, JavaPattern>,
 }
 
 impl Subscription {
@@ -63,7 +63,7 @@ impl Subscription {
         };
         let mut read = BTreeMap::new();
         for (what, pattern) in matchers(own.get("match").map(String::as_str).unwrap_or_default())? {
-            let pattern = expression(&pattern).map_err(|error| Refusal::Config(error.to_string()))?;
+            let pattern = match_pattern(&pattern).map_err(|error| Refusal::Config(error.to_string()))?;
             read.insert(what, pattern);
         }
         Ok(Subscription {
@@ -80,9 +80,9 @@ impl Subscription {
     }
 
     fn is_for(&self, client: &[(&str, &str)]) -> bool {
-        self.matchers
-            .iter()
-            .all(|(what, pattern)| client.iter().any(|(name, value)| name == what && pattern.is_match(value)))
+        self.matchers.iter().all(|(what, pattern)| {
+            client.iter().any(|(name, value)| name == what && pattern.matches(value) == Ok(true))
+        })
     }
 }
 

@@ -105,7 +105,7 @@ pub(crate) fn error_line(message: &str) -> String {
 }
 
 fn validate(pattern: &str, out: &mut Out) -> Result<(), Stop> {
-    match regex_lite::Regex::new(pattern) {
+    match ottla_pattern::Re2Pattern::for_topics(pattern) {
         Ok(_) => writeln!(out, "The regular expression `{pattern}` is valid.")?,
         Err(why) => writeln!(out, "The regular expression `{pattern}` is invalid: {why}.")?,
     }

@@ -1,6 +1,6 @@
 //! Which topics a pattern means: Kafka's `IncludeList`.
 
-use regex_lite::Regex;
+use ottla_pattern::JavaPattern;
 
 use crate::runtime::Thrown;
 
@@ -9,21 +9,21 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__tra
 
 /// A pattern, or several separated by commas; a topic must match one as a whole.
 #[derive(Debug, Clone)]
-pub(crate) struct TopicPattern(Regex);
+pub(crate) struct TopicPattern(JavaPattern);
 
 impl TopicPattern {
     /// Reads a pattern as Kafka does: commas are alternatives, blanks and quotes around it do not count.
     pub(crate) fn new(text: &str) -> Result<TopicPattern, Thrown> {
         let pattern = text.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
-        Regex::new(&format!("^(?:{pattern})$"))
+        JavaPattern::new(pattern)
             .map(TopicPattern)
             .map_err(|_| Thrown::new("java.lang.RuntimeException", format!("{pattern} is an invalid regex.")))
     }
 
     /// Whether a topic is meant.
     pub(crate) fn allows(&self, topic: &str, exclude_internal: bool) -> bool {
-        self.0.is_match(topic) && !(exclude_internal && is_internal(topic))
+        self.0.matches(topic) == Ok(true) && !(exclude_internal && is_internal(topic))
     }
 }
 
@@ -73,5 +73,11 @@ mod tests {
         for name in ["", ".", "..", "a b", "토픽명", &"x".repeat(250)] {
             assert!(validate(name).is_err(), "{name}");
         }
+    }
+
+    #[test]
+    fn patterns_have_the_syntax_of_java() {
+        let pattern = TopicPattern::new(r"(?!test)[\w-.]+\p{Digit}").expect("a pattern");
+        assert!(pattern.allows("orders.eu-1", false) && !pattern.allows("test-1", false));
     }
 }
