@@ -211,6 +211,8 @@ pub const MUTANTS: &[Mutant] = &[
     in_transactions("uncommitted-shown", "replica: clients read to the log's end", 200),
     in_transactions("marker-not-awaited", "log: readers see a transaction before its end is replicated", 200),
     in_transactions("aborted-unlisted", "log: readers are not told of aborted transactions", 200),
+    in_cluster("follower-roll-unflushed", "replica: a follower does not flush a segment when it rolls", 200),
+    in_compaction("lost-tail-taken-for-gap", "log: recovery accepts every gap in a compacted log", 400),
     in_compaction("tombstone-too-early", "log: deletions are compacted away before their time", 200),
     in_compaction("marker-by-key", "log: compaction takes the end of a transaction for a key's record", 200),
     in_compaction("aborted-is-newest", "log: a key's older record goes for one that was aborted", 200),

@@ -42,6 +42,10 @@ impl World {
         if self.plan.compacted.is_empty() || !self.random.chance(self.plan.compacts) {
             return;
         }
+        // A compaction begins with a flush, and syncs what it writes.
+        if self.is_fsync_stalled(node) || !self.nodes[node].has_power() {
+            return;
+        }
         let is_ended = self.random.chance(20);
         let (time, syncs) = (self.nodes[node].time(self.now), self.nodes[node].disk.syncs());
         self.nodes[node].disk.set_time(time.wall);
@@ -80,6 +84,9 @@ impl World {
             Ok(turn) => turn,
             Err(error) => return self.failed(node, &error.to_string()),
         };
+        if !self.nodes[node].has_power() {
+            return self.failed(node, "the power failed during a compaction");
+        }
         let Some(process) = &mut self.nodes[node].process else { return };
         let partition = process.partitions.get(&key);
         under.is_changed |= partition.is_some_and(|it| !it.log().segments().eq(before.iter().copied()));

@@ -129,7 +129,9 @@ impl World {
         process.know(image);
         process.life.look(&process.image, id);
         self.configure_seats(node, &delta);
-        let Some(process) = &mut self.nodes[node].process else { return };
+        let super::node::Node { process: Some(process), unflushed, .. } = &mut self.nodes[node] else {
+            return;
+        };
         if !process.serves || process.closed.is_some() || !process.life.is_broker {
             return;
         }
@@ -155,6 +157,9 @@ impl World {
             if !process.partitions.contains_key(&key) {
                 match open(process, &local, &self.plan, time) {
                     Ok(partition) => {
+                        if let Some(before) = unflushed.remove(&key) {
+                            before.are_whole_in(partition.log());
+                        }
                         self.rules.opened(&partition);
                         process.partitions.insert(key, partition);
                     }

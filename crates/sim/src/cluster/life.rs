@@ -121,6 +121,7 @@ impl World {
         self.give_up_errands(node);
         self.tick_seats(node);
         self.tick_shares(node);
+        self.run_flushes(node);
         self.compact(node);
         self.write_checkpoints(node);
     }
@@ -351,7 +352,8 @@ impl World {
     /// Logs are asked at one moment, and what they say is written at the next.
     fn write_checkpoints(&mut self, node: usize) {
         let now = self.now;
-        let flushes = self.random.chance(300);
+        // As `flush.ms` does, now and then.
+        let flushes = self.random.chance(300) && !self.is_fsync_stalled(node);
         let Some(process) = &mut self.nodes[node].process else { return };
         let mut done = Ok(());
         for said in std::mem::take(&mut process.to_checkpoint) {

@@ -35,6 +35,7 @@ mod consumers;
 mod controller;
 mod coordinator;
 mod errands;
+mod flush;
 mod follow;
 mod life;
 mod members;

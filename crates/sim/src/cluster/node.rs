@@ -27,6 +27,7 @@ use super::life::Life;
 use super::outbox::{Outbox, Quorum, Said, Wire};
 use super::partition::{Around, Partition, topic_config};
 use super::plan::Plan;
+use super::rules::recovery::Unflushed;
 use super::seats::Seat;
 use super::shares::Shares;
 use super::world::{CHANGELOG, OFFSETS, OUTPUT, SHARES, STATES, TOPIC};
@@ -81,6 +82,8 @@ pub struct Node {
     pub sync_ms: i64,
     /// How wrong its wall clock is.
     pub skew_ms: i64,
+    /// What each log had not flushed when it was last open, until it is opened again.
+    pub unflushed: BTreeMap<Key, Unflushed>,
     /// The call to its disk that was last planned to fail.
     struck: Option<u64>,
 }
@@ -145,6 +148,7 @@ impl Node {
             held_until: 0,
             sync_ms: 0,
             skew_ms: 0,
+            unflushed: BTreeMap::new(),
             struck: None,
         })
     }
@@ -255,7 +259,9 @@ impl Node {
 
     /// The process is gone from one moment to the next. The machine goes on, unless its power went.
     pub fn kill(&mut self, seed: u64) {
-        self.process = None;
+        for (key, partition) in self.process.take().iter().flat_map(|process| &process.partitions) {
+            self.unflushed.extend(partition.replica.log().map(|log| (*key, Unflushed::of(log))));
+        }
         self.said.lock().clear();
         if self.struck.is_some_and(|planned| planned < self.disk.calls()) {
             self.struck = None;

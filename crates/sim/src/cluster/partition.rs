@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla_config::topic::Cleanup;
 use ottla_config::{TopicConfig, TopicRules};
-use ottla_log::{CheckpointEntry, CheckpointKind, Error, Log, VerificationGuard};
+use ottla_log::{CheckpointEntry, CheckpointKind, Error, FlushWork, Log, VerificationGuard};
 use ottla_protocol::ErrorCode;
 use ottla_replica::{AppendRefusal, Asker, CheckpointFiles, Effects, Host, Moment, Reader, Replica, Tools};
 use ottla_replication::follower::{Failure, Fetch, LeaderOffset, OffsetQuery, State};
@@ -113,6 +113,8 @@ pub struct Partition {
     pub waiting: Vec<Waiting>,
     pub parked: Vec<Parked>,
     pub news: Vec<News>,
+    /// The flush of rolled segments that waits for the node's flusher.
+    pub flush: Option<FlushWork>,
     high_watermark: i64,
     /// Where the log ended when it was opened.
     pub opened_end: i64,
@@ -149,6 +151,7 @@ impl Partition {
             waiting: Vec::new(),
             parked: Vec::new(),
             news: Vec::new(),
+            flush: None,
             high_watermark,
             opened_end,
             is_compared: true,
@@ -194,6 +197,22 @@ impl Partition {
             assert!(fits, "invariant 12 broken: {:?} cannot take what its leader sent", self.key);
         }
         effects
+    }
+
+    /// Queues the flush that the replica asks for, and checks that no rolled segment is left without one.
+    pub fn schedule_flush(&mut self, around: &Around<'_>) {
+        if let Some(work) = self.replica.take_segment_flush(around) {
+            assert!(self.flush.replace(work).is_none(), "invariant 50 broken: two flushes of {:?}", self.key);
+        }
+        let log = self.log();
+        let last = log.segments().last().filter(|_| log.segments().len() > 1);
+        let is_durable = last.is_none_or(|(base, _)| base <= log.recovery_point());
+        assert!(
+            is_durable || self.flush.is_some() || log.dir().offline().is_some(),
+            "invariant 50 broken: {:?} has rolled segments above its recovery point {}, and no flush is scheduled",
+            self.key,
+            log.recovery_point()
+        );
     }
 
     /// Appends what a producer sent.

@@ -175,6 +175,8 @@ pub struct Plan {
     pub map_keys: usize,
     /// How often a node compacts a piece of a log, of a thousand looks at the clock.
     pub compacts: u64,
+    /// Background fsyncs alternately run for this many milliseconds and hang for twice as long; 0 if they never hang.
+    pub stall_ms: i64,
 }
 
 impl Plan {
@@ -216,6 +218,7 @@ impl Plan {
         if plan.members > 0 || plan.shows_topics() {
             plan.vary_coordinators(&mut beside);
         }
+        plan.stall_ms = [0, 0, 500, 3_000][beside.index(4)];
         plan
     }
 
@@ -235,8 +238,6 @@ impl Plan {
     /// Half of these worlds have transactions: what workers read is not compacted, but what they write is, and all that
     /// coordinators know. In the others it is what clients write.
     fn add_compaction(&mut self, random: &mut Random) {
-        // What a power cut takes from the middle of a compacted log is taken for a gap that compaction has left, as by Apache Kafka.
-        self.troubles.retain(|trouble| ![Trouble::PowerCut, Trouble::PowerCutInCall].contains(trouble));
         // Where an election loses records nothing can be said of keys; but logs are cut where they are compacted.
         self.unclean = random.chance(250);
         if !self.unclean {
@@ -390,6 +391,7 @@ impl Plan {
             tombstone_ms: 0,
             map_keys: 0,
             compacts: 0,
+            stall_ms: 0,
         }
     }
 

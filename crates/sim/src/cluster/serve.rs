@@ -207,6 +207,7 @@ impl World {
             rules.look(node, partition, registered && life.serving);
             to_propose.extend(effects.proposal.map(|proposal| (key, proposal)));
             let around = super::node::around(id, time, (brokers, checkpoints), partition, plan);
+            partition.schedule_flush(&around);
             // Who is not woken would find nothing new.
             let wakes = |is_due: bool, what: &str| {
                 assert!(effects.wakes || !is_due, "invariant 45 broken: a {what} of {key:?} sleeps on");

@@ -13,6 +13,7 @@ pub(super) mod ledger;
 mod members;
 mod owners;
 mod records;
+pub(super) mod recovery;
 mod registrations;
 mod rights;
 mod sequences;
