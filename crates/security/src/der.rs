@@ -1,18 +1,26 @@
-//! As much of DER as certificates and key stores need: elements one after the other, borrowed from their bytes.
+//! A cursor over ASN.1 elements, which `asn1-rs` decodes. It reads BER, which PKCS12 allows, and so DER too.
+
+use std::borrow::Cow;
+
+use x509_parser::asn1_rs::{Any, FromBer, Oid};
+
+/// The bit of a tag that marks an element with other elements inside.
+const CONSTRUCTED: u8 = 0x20;
+/// The deepest nesting of the segments of one string. Encoders use one level.
+const MAX_SEGMENT_DEPTH: usize = 8;
 
 /// Tags.
 pub(crate) mod tag {
     pub(crate) const INTEGER: u8 = 0x02;
-    pub(crate) const BIT_STRING: u8 = 0x03;
+    pub(crate) const BOOLEAN: u8 = 0x01;
     pub(crate) const OCTET_STRING: u8 = 0x04;
     pub(crate) const OBJECT_ID: u8 = 0x06;
-    pub(crate) const UTC_TIME: u8 = 0x17;
     pub(crate) const SEQUENCE: u8 = 0x30;
     pub(crate) const SET: u8 = 0x31;
+    /// `[0]` in place of the tag of a string.
+    pub(crate) const IMPLICIT_0: u8 = 0x80;
     /// `[0]` with an element inside.
     pub(crate) const WITHIN_0: u8 = 0xa0;
-    /// `[1]` with an element inside.
-    pub(crate) const WITHIN_1: u8 = 0xa1;
     /// `[3]` with an element inside.
     pub(crate) const WITHIN_3: u8 = 0xa3;
 }
@@ -44,22 +52,10 @@ impl<'a> Der<'a> {
 
     /// The next element; `None` at the end, and for bytes that are none.
     pub(crate) fn next(&mut self) -> Option<Element<'a>> {
-        let (tag, first) = (*self.0.first()?, *self.0.get(1)?);
-        // Tags of several bytes and lengths that are not known stand nowhere here.
-        if tag & 0x1f == 0x1f || first == 0x80 {
-            return None;
-        }
-        let (head, length) = if first < 0x80 {
-            (2, usize::from(first))
-        } else {
-            let count = usize::from(first & 0x7f);
-            let bytes = self.0.get(2..2 + count).filter(|_| count <= 4)?;
-            (2 + count, bytes.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
-        };
-        let end = head.checked_add(length)?;
-        let whole = self.0.get(..end)?;
-        self.0 = &self.0[end..];
-        Some(Element { tag, body: &whole[head..], whole })
+        let (rest, any) = Any::from_ber(self.0).ok()?;
+        let whole = &self.0[..self.0.len() - rest.len()];
+        self.0 = rest;
+        Some(Element { tag: *whole.first()?, body: any.data, whole })
     }
 
     /// The next element, if it has this tag; else nothing is taken.
@@ -77,12 +73,45 @@ impl<'a> Der<'a> {
         self.optional(tag).map(|element| element.body)
     }
 
+    /// The bytes of the next element, an octet string with this tag. BER may split it into segments.
+    pub(crate) fn octets(&mut self, tag: u8) -> Option<Cow<'a, [u8]>> {
+        if let Some(bytes) = self.bytes(tag) {
+            return Some(Cow::Borrowed(bytes));
+        }
+        let mut joined = Vec::new();
+        self.optional(tag | CONSTRUCTED)?.inside().join_segments(&mut joined, MAX_SEGMENT_DEPTH)?;
+        Some(Cow::Owned(joined))
+    }
+
+    fn join_segments(mut self, out: &mut Vec<u8>, depth: usize) -> Option<()> {
+        while !self.is_empty() {
+            match self.bytes(tag::OCTET_STRING) {
+                Some(bytes) => out.extend_from_slice(bytes),
+                None => {
+                    let nested = self.optional(tag::OCTET_STRING | CONSTRUCTED)?;
+                    nested.inside().join_segments(out, depth.checked_sub(1)?)?;
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// The next element, an object identifier, in dotted notation.
+    pub(crate) fn oid(&mut self) -> Option<String> {
+        self.bytes(tag::OBJECT_ID).map(dotted)
+    }
+
     /// A number that is small and not negative.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let bytes = self.bytes(tag::INTEGER)?;
         let bytes = bytes.strip_prefix(&[0]).unwrap_or(bytes);
         (bytes.len() <= 4).then(|| bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
+}
+
+/// An object identifier in dotted notation, such as `1.2.840.113549.1.9.1`.
+pub(crate) fn dotted(id: &[u8]) -> String {
+    Oid::new(Cow::Borrowed(id)).to_id_string()
 }
 
 /// An element around `parts`.
@@ -115,6 +144,22 @@ mod tests {
             assert!(read.is_empty());
         }
         assert_eq!(Der(&[2, 2, 1, 0]).number(), Some(256));
+    }
+
+    #[test]
+    fn indefinite_lengths_and_segments_are_read() {
+        let bytes = [0x30, 0x80, 0x24, 0x80, 4, 1, 7, 0x24, 4, 4, 2, 8, 9, 0, 0, 2, 1, 5, 0, 0];
+        let mut inside = Der(&bytes).sequence().unwrap();
+        assert_eq!(inside.octets(tag::OCTET_STRING).unwrap()[..], [7, 8, 9]);
+        assert_eq!(inside.number(), Some(5));
+        assert!(inside.is_empty());
+    }
+
+    #[test]
+    fn deep_nesting_is_rejected() {
+        assert_eq!(Der(&[0x24, 0x80].repeat(100_000)).octets(tag::OCTET_STRING), None);
+        let nested = (0..100).fold(vec![4, 0], |inner, _| element(0x24, &[&inner]));
+        assert_eq!(Der(&nested).octets(tag::OCTET_STRING), None);
     }
 
     #[test]

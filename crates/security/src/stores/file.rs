@@ -1,24 +1,21 @@
 //! The stores that `ssl.keystore.*` and `ssl.truststore.*` name, read and checked with the sentences of Kafka's
-//! `DefaultSslEngineFactory`. The only place here that opens files.
+//! `DefaultSslEngineFactory`.
 
+use std::fs::File;
+use std::io::Read;
 use std::time::SystemTime;
 
 use thiserror::Error;
 
-use super::pkcs8::{self, Locked};
-use super::{Contents, Key, jks, pem, pkcs12};
-use crate::certificate::Certificate;
+use super::{Contents, Identity, ReadError, StoredKey, default_trust, encryption, jks, pem, pkcs12};
+use crate::certificate::{Certificate, Role};
+use crate::der::Der;
+
+/// No store is larger: all public authorities together take a quarter of a MiB.
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// The value of a key as it counts for one listener or client, its default included.
 pub type Settings<'a> = &'a dyn Fn(&str) -> Option<String>;
-
-/// Where systems keep the authorities that they trust.
-const SYSTEM: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// A store that cannot be used: which key is wrong, and why. No value of a password is in it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -32,7 +29,7 @@ pub struct StoreError {
 
 impl StoreError {
     /// The same of what stands in a file.
-    fn of_file(self, path: &str) -> StoreError {
+    pub(super) fn of_file(self, path: &str) -> StoreError {
         StoreError { why: format!("{path}: {}", self.why), ..self }
     }
 }
@@ -41,11 +38,12 @@ fn wrong<T>(key: &'static str, why: impl Into<String>) -> Result<T, StoreError> 
     Err(StoreError { key, why: why.into() })
 }
 
-/// A private key and the certificates that go with it, its own first.
+/// The private keys of a store, each with its certificate chain. Every key has been checked against its certificate.
 pub struct KeyStore {
-    /// PKCS#8.
-    pub(crate) key: Vec<u8>,
-    pub(crate) chain: Vec<Vec<u8>>,
+    /// Never empty; in the order of preference.
+    pub(crate) identities: Vec<Identity>,
+    /// For each entry that cannot be used, its alias and the reason.
+    pub(crate) skipped: Vec<String>,
 }
 
 /// Certificates that are trusted.
@@ -60,18 +58,19 @@ impl Written {
     /// Looks at the files that the settings name. What cannot be looked at counts as not there.
     #[must_use]
     pub fn of(get: Settings<'_>) -> Written {
-        Written([KEY.location, TRUST.location].map(|key| {
-            let file = std::fs::metadata(get(key).filter(|place| !place.is_empty())?).ok()?;
+        let place = |key| get(key).filter(|place| !place.is_empty());
+        Written([place(KEY.location), place(TRUST.location).or_else(default_trust::location)].map(|place| {
+            let file = std::fs::metadata(place?).ok()?;
             Some((file.modified().ok()?, file.len()))
         }))
     }
 }
 
 /// Which of the two stores: its keys.
-struct Keys {
-    kind: &'static str,
-    location: &'static str,
-    password: &'static str,
+pub(super) struct Keys {
+    pub(super) kind: &'static str,
+    pub(super) location: &'static str,
+    pub(super) password: &'static str,
 }
 
 const KEY: Keys =
@@ -82,22 +81,30 @@ const TRUST: Keys = Keys {
     password: "ssl.truststore.password",
 };
 
-/// What the settings say of a store.
-struct Said {
+/// The settings of a store. An empty value counts as unset.
+struct Options {
     is_pem: bool,
     kind: String,
     location: Option<String>,
     password: Option<String>,
 }
 
-impl Said {
-    fn of(keys: &Keys, get: Settings<'_>) -> Result<Said, StoreError> {
+impl Options {
+    fn of(keys: &Keys, get: Settings<'_>) -> Result<Options, StoreError> {
         let text = |key: &str| get(key).filter(|value| !value.is_empty());
         let kind = text(keys.kind).unwrap_or_else(|| "JKS".to_owned()).to_uppercase();
-        if !["JKS", "PKCS12", "PEM"].contains(&kind.as_str()) {
-            return wrong(keys.kind, format!("{kind} is not read here: JKS, PKCS12 and PEM are"));
+        if !["JKS", "JCEKS", "PKCS12", "PEM"].contains(&kind.as_str()) {
+            return wrong(
+                keys.kind,
+                format!("{kind} is not supported: convert the store to PKCS12, JKS, JCEKS or PEM"),
+            );
         }
-        Ok(Said { is_pem: kind == "PEM", kind, location: text(keys.location), password: text(keys.password) })
+        Ok(Options {
+            is_pem: kind == "PEM",
+            kind,
+            location: text(keys.location),
+            password: text(keys.password),
+        })
     }
 }
 
@@ -107,28 +114,28 @@ impl KeyStore {
     /// # Errors
     /// [`StoreError`].
     pub fn load(get: Settings<'_>) -> Result<Option<KeyStore>, StoreError> {
-        let said = Said::of(&KEY, get)?;
+        let options = Options::of(&KEY, get)?;
         let text = |key: &str| get(key).filter(|value| !value.is_empty());
-        let key_password = text("ssl.key.password");
+        let key_password = get("ssl.key.password");
         let no_password =
             "SSL key store password cannot be specified with PEM format, only key password may be specified.";
         let (key, chain) = (text("ssl.keystore.key"), text("ssl.keystore.certificate.chain"));
         match (key, chain) {
-            (Some(_), _) if !said.is_pem => wrong(
+            (Some(_), _) if !options.is_pem => wrong(
                 KEY.kind,
                 format!(
                     "SSL private key can be specified only for PEM, but key store type is {}.",
-                    said.kind
+                    options.kind
                 ),
             ),
             (Some(_), None) => wrong(
                 "ssl.keystore.key",
                 "SSL private key is specified, but certificate chain is not specified.",
             ),
-            (Some(_), Some(_)) if said.location.is_some() => {
+            (Some(_), Some(_)) if options.location.is_some() => {
                 wrong(KEY.location, "Both SSL key store location and separate private key are specified.")
             }
-            (Some(_), Some(_)) if said.password.is_some() => wrong(KEY.password, no_password),
+            (Some(_), Some(_)) if options.password.is_some() => wrong(KEY.password, no_password),
             (Some(key), Some(chain)) => {
                 of_pem("ssl.keystore.key", &[&key, &chain], key_password.as_deref()).map(Some)
             }
@@ -136,31 +143,33 @@ impl KeyStore {
                 "ssl.keystore.certificate.chain",
                 "SSL certificate chain is specified, but private key is not specified",
             ),
-            (None, None) => match (&said.location, &said.password) {
+            (None, None) => match (&options.location, &options.password) {
                 (None, None) => Ok(None),
                 (None, Some(_)) => wrong(
                     KEY.password,
                     "SSL key store is not specified, but key store password is specified.",
                 ),
-                (Some(_), Some(_)) if said.is_pem => wrong(KEY.password, no_password),
-                (Some(path), None) if said.is_pem => {
+                (Some(_), Some(_)) if options.is_pem => wrong(KEY.password, no_password),
+                (Some(path), None) if options.is_pem => {
                     let text = String::from_utf8_lossy(&bytes(KEY.location, path)?).into_owned();
                     let store = of_pem(KEY.location, &[&text], key_password.as_deref());
                     store.map(Some).map_err(|error| error.of_file(path))
                 }
-                (Some(_), None) => wrong(
-                    KEY.location,
-                    "SSL key store is specified, but key store password is not specified.",
-                ),
-                (Some(path), Some(password)) => {
-                    let key_password = key_password.as_deref().unwrap_or(password);
-                    let contents = binary(&KEY, path, Some(password), key_password)?;
-                    match contents.keys.into_iter().next() {
-                        Some(Key { key, chain }) if !chain.is_empty() => {
-                            completed(KEY.location, &key, chain).map(Some)
-                        }
-                        _ => wrong(KEY.location, format!("{path} has no private key with a certificate")),
-                    }
+                (Some(path), _) => {
+                    // The empty password is a password.
+                    let Some(password) = get(KEY.password) else {
+                        return wrong(
+                            KEY.location,
+                            "SSL key store is specified, but key store password is not specified.",
+                        );
+                    };
+                    let contents = binary(&KEY, path, &bytes(KEY.location, path)?, Some(&password))?;
+                    let passwords = match key_password.as_deref() {
+                        None => vec![&*password],
+                        Some("") => vec![&*password, ""],
+                        Some(own) => vec![own],
+                    };
+                    of_entries(contents, &passwords).map(Some).map_err(|error| error.of_file(path))
                 }
             },
         }
@@ -169,19 +178,20 @@ impl KeyStore {
     /// Its certificates in PEM: what somebody needs to trust it who knows nobody above it.
     #[must_use]
     pub fn certificates(&self) -> String {
-        self.chain.iter().map(|certificate| pem::certificate(certificate)).collect()
+        let all = self.identities.iter().flat_map(|identity| &identity.key.cert);
+        all.map(|certificate| pem::certificate(certificate)).collect()
     }
 
     /// The seconds since 1970 from and until which its own certificate counts.
     #[must_use]
     pub fn valid(&self) -> Option<(i64, i64)> {
-        Certificate::parse(&self.chain[0]).map(|own| own.valid)
+        self.identities.first().map(|identity| identity.valid)
     }
 
     /// The name in its certificate, as Java writes it.
     #[must_use]
     pub fn name(&self) -> Option<String> {
-        Certificate::parse(&self.chain[0])?.distinguished_name()
+        self.identities.first().map(|identity| identity.name.clone())
     }
 }
 
@@ -190,91 +200,148 @@ impl TrustStore {
     #[must_use]
     pub fn ends(&self) -> Vec<(String, i64)> {
         let read = self.0.iter().filter_map(|bytes| Certificate::parse(bytes));
-        read.map(|known| (known.distinguished_name().unwrap_or_default(), known.valid.1)).collect()
+        read.map(|known| (known.subject.rfc2253(), known.valid.1)).collect()
     }
 
-    /// The store that the settings name; without one, the authorities that this machine trusts.
+    /// The store that the settings name; without one, that of [`use_jvm_trust_store`](super::use_jvm_trust_store), or
+    /// else the authorities that this machine trusts.
     ///
     /// # Errors
     /// [`StoreError`].
     pub fn load(get: Settings<'_>) -> Result<TrustStore, StoreError> {
-        let said = Said::of(&TRUST, get)?;
+        let options = Options::of(&TRUST, get)?;
         let no_password = "SSL trust store password cannot be specified for PEM format.";
         if let Some(text) = get("ssl.truststore.certificates").filter(|text| !text.is_empty()) {
             const CERTIFICATES: &str = "ssl.truststore.certificates";
-            return match said {
-                Said { is_pem: false, kind, .. } => wrong(
+            return match options {
+                Options { is_pem: false, kind, .. } => wrong(
                     TRUST.kind,
                     format!(
                         "SSL trust store certs can be specified only for PEM, but trust store type is {kind}."
                     ),
                 ),
-                Said { location: Some(_), .. } => wrong(
+                Options { location: Some(_), .. } => wrong(
                     TRUST.location,
                     "Both SSL trust store location and separate trust certificates are specified.",
                 ),
-                Said { password: Some(_), .. } => wrong(TRUST.password, no_password),
+                Options { password: Some(_), .. } => wrong(TRUST.password, no_password),
                 _ => trusted_pem(CERTIFICATES, &text),
             };
         }
-        let Some(path) = said.location else {
-            if said.password.is_some() {
+        let Some(path) = options.location else {
+            if options.password.is_some() {
                 return wrong(
                     TRUST.password,
                     "SSL trust store is not specified, but trust store password is specified.",
                 );
             }
-            return Ok(system());
+            return default_trust::load();
         };
-        if said.is_pem {
-            if said.password.is_some() {
+        if options.is_pem {
+            if options.password.is_some() {
                 return wrong(TRUST.password, no_password);
             }
             let text = String::from_utf8_lossy(&bytes(TRUST.location, &path)?).into_owned();
             return trusted_pem(TRUST.location, &text).map_err(|error| error.of_file(&path));
         }
-        let password = said.password.as_deref();
-        let mut contents = binary(&TRUST, &path, password, password.unwrap_or_default())?;
-        // Of a key only its own certificate is trusted, not who signed it.
-        let own = contents.keys.into_iter().filter_map(|key| key.chain.into_iter().next());
-        contents.trusted.extend(own);
-        if contents.trusted.is_empty() {
-            return wrong(
-                TRUST.location,
-                format!("{path} has no certificate: the trustAnchors parameter must be non-empty"),
-            );
-        }
-        Ok(TrustStore(contents.trusted))
+        trusted_binary(&TRUST, &path, &bytes(TRUST.location, &path)?, options.password.as_deref())
     }
 }
 
-fn bytes(key: &'static str, path: &str) -> Result<Vec<u8>, StoreError> {
-    std::fs::read(path).or_else(|error| wrong(key, format!("cannot read {path}: {error}")))
+pub(super) fn bytes(key: &'static str, path: &str) -> Result<Vec<u8>, StoreError> {
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
+        Ok(length) if length as u64 > MAX_FILE_BYTES => wrong(
+            key,
+            format!("{path} is larger than {} MiB: check that it is the store", MAX_FILE_BYTES >> 20),
+        ),
+        Ok(_) => Ok(bytes),
+        Err(error) => wrong(key, format!("cannot read {path}: {error}")),
+    }
 }
 
-fn binary(
+fn binary(keys: &Keys, path: &str, bytes: &[u8], password: Option<&str>) -> Result<Contents, StoreError> {
+    // Java reads either format whatever the type says, and its keytool writes PKCS12 by default.
+    let read =
+        if jks::is_java_store(bytes) { jks::read(bytes, password) } else { pkcs12::read(bytes, password) };
+    read.or_else(|error| match error {
+        ReadError::Password if password.is_none() => {
+            wrong(keys.password, format!("{path}: its certificates are encrypted, and no password is given"))
+        }
+        ReadError::Password => {
+            wrong(keys.password, format!("{path}: keystore was tampered with, or password was incorrect"))
+        }
+        ReadError::Malformed => wrong(
+            keys.location,
+            format!("{path} is not a valid JKS or PKCS12 store; for a file in PEM set {}=PEM", keys.kind),
+        ),
+        ReadError::Unsupported(why) => wrong(keys.location, format!("{path}: {why}")),
+    })
+}
+
+/// Reads a trust store. No private key in it is decrypted.
+pub(super) fn trusted_binary(
     keys: &Keys,
     path: &str,
+    bytes: &[u8],
     password: Option<&str>,
-    key_password: &str,
-) -> Result<Contents, StoreError> {
-    let bytes = bytes(keys.location, path)?;
-    // Java reads either format whatever the type says, and its keytool writes PKCS12 unless it is told otherwise.
-    let read = if bytes.starts_with(&jks::MAGIC) {
-        jks::read(&bytes, password, key_password)
-    } else {
-        pkcs12::read(&bytes, password.unwrap_or_default(), key_password)
-    };
-    read.or_else(|locked| match locked {
-        Locked::Password => wrong(
-            keys.password,
-            format!("{path}: keystore was tampered with, or password was incorrect (the key may have another one: ssl.key.password)"),
-        ),
-        Locked::Unknown => wrong(
+) -> Result<TrustStore, StoreError> {
+    let mut contents = binary(keys, path, bytes, password)?;
+    // Of a key entry only its own certificate is trusted, not its issuers.
+    contents.trusted.extend(contents.keys.into_iter().filter_map(|key| key.chain.into_iter().next()));
+    if contents.trusted.is_empty() {
+        return wrong(
             keys.location,
-            format!("{path} is no JKS or PKCS12 key store that can be read here; for a file in PEM set {}=PEM", keys.kind),
-        ),
-    })
+            format!("{path} has no certificate: the trustAnchors parameter must be non-empty"),
+        );
+    }
+    Ok(TrustStore(contents.trusted))
+}
+
+/// Decrypts a private key with the first of `passwords` that fits. `key` is the setting that holds or names it.
+fn decrypted(key: &'static str, encrypted: &[u8], passwords: &[&str]) -> Result<Vec<u8>, StoreError> {
+    for password in passwords {
+        match encryption::private_key(encrypted, password) {
+            Ok(private) => return Ok(private),
+            Err(ReadError::Password) => {}
+            Err(ReadError::Malformed) => return wrong(key, "the encrypted private key is malformed"),
+            Err(ReadError::Unsupported(why)) => {
+                return wrong(key, format!("cannot decrypt the private key: {why}"));
+            }
+        }
+    }
+    wrong("ssl.key.password", "the password was incorrect: it does not open the private key")
+}
+
+/// Keeps the usable entries of a store. It is an error only if there is none.
+fn of_entries(contents: Contents, passwords: &[&str]) -> Result<KeyStore, StoreError> {
+    let (mut identities, mut errors) = (Vec::new(), Vec::new());
+    for entry in contents.keys {
+        let private = match entry.key {
+            StoredKey::Plain(private) => Ok(private),
+            StoredKey::Encrypted(bytes) => decrypted(KEY.location, &bytes, passwords),
+        };
+        match private
+            .and_then(|private| Identity::new(private, entry.chain).or_else(|why| wrong(KEY.location, why)))
+        {
+            Ok(identity) => identities.push(identity),
+            Err(error) => errors.push((error.key, format!("alias '{}': {}", entry.alias, error.why))),
+        }
+    }
+    let first_key = errors.first().map(|(key, _)| *key);
+    let skipped: Vec<String> = errors.into_iter().map(|(_, why)| why).collect();
+    if identities.is_empty() {
+        return match first_key {
+            Some(key) => wrong(key, skipped.join("; ")),
+            None => wrong(KEY.location, "the store has no private key with a certificate"),
+        };
+    }
+    // The first entry gives a node its principal, so it should be current and able to authenticate a client.
+    let rank =
+        |own: &Identity| (identities.iter().any(|other| other.supersedes(own)), !own.allows(Role::Client));
+    let mut ranked = identities.clone();
+    ranked.sort_by_cached_key(rank);
+    Ok(KeyStore { identities: ranked, skipped })
 }
 
 fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<KeyStore, StoreError> {
@@ -285,7 +352,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
         };
         for block in blocks {
             match block.label {
-                "CERTIFICATE" => chain.push(block.bytes),
+                "CERTIFICATE" | "X509 CERTIFICATE" => chain.push(block.bytes),
                 "PRIVATE KEY" => keys.push(block.bytes),
                 "ENCRYPTED PRIVATE KEY" => {
                     let Some(password) = password else {
@@ -294,14 +361,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
                             "the private key is encrypted, and no password is given",
                         );
                     };
-                    keys.push(pkcs8::private_key(&block.bytes, password).or_else(|locked| match locked {
-                        Locked::Password => {
-                            wrong("ssl.key.password", "the password does not open the private key")
-                        }
-                        Locked::Unknown => {
-                            wrong(key, "the private key is encrypted in a way that is not known here")
-                        }
-                    })?);
+                    keys.push(decrypted(key, &block.bytes, &[password])?);
                 }
                 label if label.ends_with("PRIVATE KEY") => {
                     return wrong(
@@ -316,34 +376,25 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
         }
     }
     match (keys.len(), chain.is_empty()) {
-        (1, false) => completed(key, &keys[0], chain),
+        (1, false) => match Identity::new(keys.remove(0), chain) {
+            Ok(identity) => Ok(KeyStore { identities: vec![identity], skipped: Vec::new() }),
+            Err(why) => wrong(key, why),
+        },
         (0, _) => wrong(key, "there is no private key"),
         (1, true) => wrong(key, "there is a private key, and no certificate"),
         (_, _) => wrong(key, "Expected one private key, but found more"),
     }
 }
 
-fn completed(key: &'static str, private: &[u8], chain: Vec<Vec<u8>>) -> Result<KeyStore, StoreError> {
-    match pkcs8::completed(private, &chain[0]) {
-        Some(private) => Ok(KeyStore { key: private, chain }),
-        None => wrong(key, "the private key or its certificate cannot be read"),
-    }
-}
-
-fn trusted_pem(key: &'static str, text: &str) -> Result<TrustStore, StoreError> {
+pub(super) fn trusted_pem(key: &'static str, text: &str) -> Result<TrustStore, StoreError> {
     let Some(blocks) = pem::blocks(text) else {
         return wrong(key, "a PEM block is cut off, or is no base64");
     };
     let certificates: Vec<Vec<u8>> = blocks
         .into_iter()
         .filter(|block| block.label.ends_with("CERTIFICATE"))
-        .map(|block| block.bytes)
+        // OpenSSL's TRUSTED CERTIFICATE has more fields after the certificate.
+        .map(|block| Der(&block.bytes).next().map_or(&block.bytes[..], |first| first.whole).to_vec())
         .collect();
     if certificates.is_empty() { wrong(key, "there is no certificate") } else { Ok(TrustStore(certificates)) }
-}
-
-fn system() -> TrustStore {
-    let read = |path: &&str| std::fs::read_to_string(path).ok();
-    let text = SYSTEM.iter().find_map(read).unwrap_or_default();
-    TrustStore(pem::blocks(&text).unwrap_or_default().into_iter().map(|block| block.bytes).collect())
 }

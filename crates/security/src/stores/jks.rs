@@ -1,12 +1,14 @@
-//! Java's own key store: a list of entries, sealed and encrypted with SHA-1.
+//! Java's own key stores, JKS and JCEKS: a list of entries, followed by a SHA-1 digest that is keyed with the password.
 
 use aws_lc_rs::digest;
 
-use super::pkcs8::{Locked, is_private_key};
-use super::{Contents, Key};
-use crate::der::{Der, tag};
+use super::{Contents, KeyEntry, ReadError, StoredKey};
 
-pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const MAGIC_JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+const MAGIC_JCEKS: [u8; 4] = [0xce; 4];
+const PRIVATE_KEY: usize = 1;
+const CERTIFICATE: usize = 2;
+const SECRET_KEY: usize = 3;
 const SALT_BYTES: usize = 20;
 const HASH_BYTES: usize = 20;
 const WHITENER: &[u8] = b"Mighty Aphrodite";
@@ -21,17 +23,20 @@ fn wide(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// Without a password the seal is not checked, as Java does with trust stores.
-pub(super) fn read(bytes: &[u8], password: Option<&str>, key_password: &str) -> Result<Contents, Locked> {
-    let (body, seal) = bytes.split_last_chunk::<HASH_BYTES>().ok_or(Locked::Unknown)?;
+/// Whether the bytes begin like one of the two formats.
+pub(super) fn is_java_store(bytes: &[u8]) -> bool {
+    bytes.starts_with(&MAGIC_JKS) || bytes.starts_with(&MAGIC_JCEKS)
+}
+
+/// Without a password the digest is not checked, as in Java.
+pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Contents, ReadError> {
+    let (body, seal) = bytes.split_last_chunk::<HASH_BYTES>().ok_or(ReadError::Malformed)?;
     if let Some(password) = password
         && sha1(&[&wide(password), WHITENER, body]).as_ref() != seal
     {
-        return Err(Locked::Password);
+        return Err(ReadError::Password);
     }
-    let mut input = Input(body);
-    let contents = input.contents(key_password)?;
-    contents.ok_or(Locked::Unknown)
+    Input(body).contents().ok_or(ReadError::Malformed)?
 }
 
 struct Input<'a>(&'a [u8]);
@@ -64,41 +69,38 @@ impl<'a> Input<'a> {
         self.sized().map(<[u8]>::to_vec)
     }
 
-    /// `None` inside for what is no key store.
-    fn contents(&mut self, password: &str) -> Result<Option<Contents>, Locked> {
+    /// `None` for bytes that are malformed.
+    fn contents(&mut self) -> Option<Result<Contents, ReadError>> {
         let mut out = Contents::default();
-        let (Some(_), Some(version), Some(count)) = (self.take(MAGIC.len()), self.number(), self.number())
-        else {
-            return Ok(None);
-        };
+        let (_magic, version, count) = (self.number()?, self.number()?, self.number()?);
         for _ in 0..count {
-            let (Some(kind), Some(_), Some(_)) = (self.number(), self.text(), self.take(8)) else {
-                return Ok(None);
-            };
-            if kind == 2 {
-                let Some(certificate) = self.certificate(version) else { return Ok(None) };
-                out.trusted.push(certificate);
-                continue;
+            let (kind, alias, _created) = (self.number()?, self.text()?, self.take(8)?);
+            let alias = String::from_utf8_lossy(alias).into_owned();
+            match kind {
+                CERTIFICATE => out.trusted.push(self.certificate(version)?),
+                PRIVATE_KEY => {
+                    let key = StoredKey::Encrypted(self.sized()?.to_vec());
+                    let chain =
+                        (0..self.number()?).map(|_| self.certificate(version)).collect::<Option<_>>()?;
+                    out.keys.push(KeyEntry { alias, key, chain });
+                }
+                // A serialized Java object without a length, so the next entry cannot be found.
+                SECRET_KEY => {
+                    return Some(Err(ReadError::Unsupported(format!(
+                        "the alias '{alias}' is a secret key, which cannot be read in JCEKS: convert the store with keytool -importkeystore -deststoretype PKCS12"
+                    ))));
+                }
+                _ => return None,
             }
-            let (Some(secret), Some(length)) = (self.sized(), self.number()) else { return Ok(None) };
-            let mut chain = Vec::new();
-            for _ in 0..length {
-                let Some(certificate) = self.certificate(version) else { return Ok(None) };
-                chain.push(certificate);
-            }
-            out.keys.push(Key { key: opened(secret, password)?, chain });
         }
-        Ok(Some(out))
+        Some(Ok(out))
     }
 }
 
-/// Java's protection of a key: xor with a chain of hashes that begins at the salt.
-fn opened(info: &[u8], password: &str) -> Result<Vec<u8>, Locked> {
-    let mut info = Der(info).sequence().ok_or(Locked::Unknown)?;
-    info.next().ok_or(Locked::Unknown)?;
-    let secret = info.bytes(tag::OCTET_STRING).ok_or(Locked::Unknown)?;
-    let (salt, rest) = secret.split_first_chunk::<SALT_BYTES>().ok_or(Locked::Unknown)?;
-    let (hidden, check) = rest.split_last_chunk::<HASH_BYTES>().ok_or(Locked::Unknown)?;
+/// Decrypts a key of JKS, which is XORed with a chain of hashes that begins at the salt.
+pub(super) fn decrypt_key(secret: &[u8], password: &str) -> Result<Vec<u8>, ReadError> {
+    let (salt, rest) = secret.split_first_chunk::<SALT_BYTES>().ok_or(ReadError::Malformed)?;
+    let (hidden, check) = rest.split_last_chunk::<HASH_BYTES>().ok_or(ReadError::Malformed)?;
     let password = wide(password);
     let mut sum = sha1(&[&password, salt]);
     let mut key = Vec::with_capacity(hidden.len());
@@ -106,9 +108,5 @@ fn opened(info: &[u8], password: &str) -> Result<Vec<u8>, Locked> {
         key.extend(part.iter().zip(sum.as_ref()).map(|(a, b)| a ^ b));
         sum = sha1(&[&password, sum.as_ref()]);
     }
-    if sha1(&[&password, &key]).as_ref() == check && is_private_key(&key) {
-        Ok(key)
-    } else {
-        Err(Locked::Password)
-    }
+    if sha1(&[&password, &key]).as_ref() == check { Ok(key) } else { Err(ReadError::Password) }
 }

@@ -1,46 +1,53 @@
-//! Key stores and trust stores: PEM, PKCS12 and JKS, as their makers write them.
+//! Key stores and trust stores: PEM, PKCS12, JKS and JCEKS, as keytool, OpenSSL and Bouncy Castle write them.
 
+mod default_trust;
+mod encryption;
 mod file;
+mod identity;
 mod jks;
 mod pem;
 mod pkcs12;
-mod pkcs8;
 
+pub(crate) use default_trust::is_system as trusts_system;
+pub use default_trust::use_jvm_trust_store;
 pub use file::{KeyStore, Settings, StoreError, TrustStore, Written};
+pub(crate) use identity::Identity;
 
-use crate::certificate::Certificate;
-
-/// What lies in a store.
+/// The entries of a store.
 #[derive(Default)]
 struct Contents {
-    keys: Vec<Key>,
-    /// Certificates that stand alone: what a trust store is made of.
+    keys: Vec<KeyEntry>,
+    /// Certificates that are entries of their own.
     trusted: Vec<Vec<u8>>,
 }
 
-/// A private key with its certificates, its own first.
-struct Key {
-    /// PKCS#8, not encrypted.
-    key: Vec<u8>,
+/// A private key entry. Its key is decrypted only when the store is used as a key store.
+struct KeyEntry {
+    alias: String,
+    key: StoredKey,
+    /// The entry's own certificate first.
     chain: Vec<Vec<u8>>,
 }
 
-/// Puts the certificates that lead from `leaf` upwards in order, out of `all`.
-fn chain(leaf: Vec<u8>, all: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    let mut chain = vec![leaf];
-    while chain.len() <= all.len() {
-        let last = chain.last().and_then(|last| Certificate::parse(last));
-        let Some(last) = last.filter(|last| !last.is_self_signed()) else { break };
-        let is_next = |other: &&Vec<u8>| {
-            !chain.contains(*other)
-                && Certificate::parse(other).is_some_and(|other| last.is_issued_by(&other))
-        };
-        let Some(next) = all.iter().find(is_next).cloned() else { break };
-        chain.push(next);
-    }
-    chain
+/// A private key in PKCS#8.
+enum StoredKey {
+    Plain(Vec<u8>),
+    Encrypted(Vec<u8>),
 }
 
+/// Why a store or a key cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum ReadError {
+    /// The password is wrong, or the protected bytes are damaged.
+    Password,
+    /// The bytes do not have the expected format.
+    Malformed,
+    /// An algorithm or a type of entry is not supported: the cause and the fix.
+    Unsupported(String),
+}
+
+#[cfg(test)]
+pub(crate) mod fixtures;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

@@ -1,20 +1,29 @@
 //! TLS configurations of listeners and of clients, from Kafka's `ssl.*` keys.
 
+mod check;
+mod host;
+mod name_constraints;
+mod own;
+mod path;
+mod policies;
 mod verifier;
-mod version_1;
 
 use std::sync::Arc;
 
 use rustls::crypto::aws_lc_rs::{default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
-use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, NamedGroup, RootCertStore, ServerConfig, SupportedProtocolVersion, version};
+use rustls::server::{ClientHello, WebPkiClientVerifier};
+use rustls::{ClientConfig, NamedGroup, ServerConfig, SupportedProtocolVersion, version};
 
 use crate::certificate::Certificate;
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore};
+pub use check::{Peers, Report, check_listener, check_validity, handshake_with_itself};
+use own::OwnKeys;
+
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+/// Versions that Java knows and has disabled. They may be listed, and are never negotiated.
+const OBSOLETE_PROTOCOLS: [&str; 4] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
 
 /// `ssl.client.auth`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,6 +37,22 @@ pub enum ClientAuth {
 }
 
 impl ClientAuth {
+    /// The value of `ssl.client.auth` that applies to a listener. `own` is the value with the listener's prefix and `general`
+    /// the one without, which does not apply to listeners with SASL.
+    ///
+    /// # Errors
+    /// [`StoreError`] for an unknown value.
+    pub fn of_listener(
+        own: Option<&str>,
+        general: Option<&str>,
+        uses_sasl: bool,
+    ) -> Result<ClientAuth, StoreError> {
+        let name = own.or(general.filter(|_| !uses_sasl)).map_or("none", str::trim);
+        ClientAuth::of_name(name).ok_or_else(|| {
+            wrong("ssl.client.auth", format!("{name} is none of required, requested and none"))
+        })
+    }
+
     /// The value of that name.
     #[must_use]
     pub fn of_name(name: &str) -> Option<ClientAuth> {
@@ -50,15 +75,26 @@ fn entries(get: Settings<'_>, key: &str) -> Vec<String> {
 }
 
 fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>, StoreError> {
-    const KEY: &str = "ssl.enabled.protocols";
-    let names = entries(get, KEY);
+    let names = entries(get, PROTOCOLS);
     let mut out = Vec::new();
     for name in &names {
         match name.as_str() {
             "TLSv1.3" => out.push(&version::TLS13),
             "TLSv1.2" => out.push(&version::TLS12),
-            other => return Err(wrong(KEY, format!("{other} is not spoken here: TLSv1.3 and TLSv1.2 are"))),
+            old if OBSOLETE_PROTOCOLS.contains(&old) => {}
+            other => {
+                return Err(wrong(
+                    PROTOCOLS,
+                    format!("{other} is not a TLS version: use TLSv1.3 or TLSv1.2"),
+                ));
+            }
         }
+    }
+    if out.is_empty() && !names.is_empty() {
+        return Err(wrong(
+            PROTOCOLS,
+            format!("only unsafe versions are listed ({}): add TLSv1.3 or TLSv1.2", names.join(", ")),
+        ));
     }
     Ok(if out.is_empty() { vec![&version::TLS13, &version::TLS12] } else { out })
 }
@@ -85,45 +121,16 @@ fn provider(get: Settings<'_>) -> Result<Arc<CryptoProvider>, StoreError> {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         provider.cipher_suites.retain(|suite| wanted.contains(&name(suite)));
         if provider.cipher_suites.is_empty() {
-            return Err(wrong(KEY, format!("none of them is spoken here; there are {}", known.join(", "))));
+            return Err(wrong(
+                KEY,
+                format!(
+                    "none of the listed suites is supported (those with RC4, 3DES, CBC or without ECDHE are not): add one of {}",
+                    known.join(", ")
+                ),
+            ));
         }
     }
     Ok(Arc::new(provider))
-}
-
-fn certified(store: KeyStore, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, StoreError> {
-    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(store.key));
-    let key =
-        provider.key_provider.load_private_key(key).map_err(|error| wrong("ssl.keystore.location", error))?;
-    Ok(Arc::new(CertifiedKey::new(store.chain.into_iter().map(CertificateDer::from).collect(), key)))
-}
-
-/// One key for everybody. It is not compared with its certificate again: that refuses certificates of version 1, which
-/// clients may well take.
-#[derive(Debug)]
-struct Own(Arc<CertifiedKey>);
-
-impl ResolvesServerCert for Own {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.clone())
-    }
-}
-
-impl rustls::client::ResolvesClientCert for Own {
-    fn resolve(&self, _: &[&[u8]], _: &[rustls::SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.clone())
-    }
-
-    fn has_certs(&self) -> bool {
-        true
-    }
-}
-
-/// The certificates of authorities; those that cannot be read are of no use to anybody.
-fn roots(trust: &TrustStore) -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trust.0.iter().map(|bytes| CertificateDer::from(bytes.as_slice())));
-    roots
 }
 
 /// The configurations of a listener: which one counts is for its client to say.
@@ -147,16 +154,20 @@ impl Server {
         let store = KeyStore::load(get)?.ok_or_else(|| {
             wrong("ssl.keystore.location", "a listener with TLS needs a key store with its certificate")
         })?;
-        let key = certified(store, &provider)?;
+        let keys = Arc::new(OwnKeys(store.identities));
         let versions = versions(get)?;
         let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
             ClientAuth::None => WebPkiClientVerifier::no_client_auth(),
             asked => {
                 let trust = TrustStore::load(get)?;
                 let is_required = asked == ClientAuth::Required;
-                let verifier = verifier::Clients::new(&trust, is_required, &provider)
-                    .map_err(|error| wrong("ssl.truststore.location", error))?;
-                Arc::new(verifier)
+                if trust.0.is_empty() {
+                    return Err(wrong(
+                        "ssl.truststore.location",
+                        "ssl.client.auth needs a trust store, and this machine has no default one",
+                    ));
+                }
+                Arc::new(verifier::Clients::new(&trust, is_required, &provider))
             }
         };
         let with = |provider: Arc<CryptoProvider>| -> Result<ServerConfig, StoreError> {
@@ -164,7 +175,7 @@ impl Server {
                 .with_protocol_versions(&versions)
                 .map_err(|error| wrong("ssl.cipher.suites", error))?;
             let builder = builder.with_client_cert_verifier(verifier.clone());
-            let mut config = builder.with_cert_resolver(Arc::new(Own(key.clone())));
+            let mut config = builder.with_cert_resolver(keys.clone());
             // As Java's: who comes again uses it up, and gets the next one.
             config.send_tls13_tickets = 1;
             Ok(config)
@@ -218,7 +229,7 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier::Servers::new(&trust, names, &provider)));
     Ok(Arc::new(match KeyStore::load(get)? {
-        Some(store) => builder.with_client_cert_resolver(Arc::new(Own(certified(store, &provider)?))),
+        Some(store) => builder.with_client_cert_resolver(Arc::new(OwnKeys(store.identities))),
         None => builder.with_no_client_auth(),
     }))
 }
@@ -226,8 +237,10 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
 /// The name in a peer's certificate, as Java writes it; `None` for one that cannot be read.
 #[must_use]
 pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
-    Certificate::parse(certificate)?.distinguished_name()
+    Certificate::parse(certificate).map(|parsed| parsed.subject.rfc2253())
 }
 
+#[cfg(test)]
+mod chain_tests;
 #[cfg(test)]
 mod tests;

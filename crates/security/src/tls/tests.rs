@@ -1,7 +1,7 @@
 //! Handshakes in memory, with stores as people have them.
 
 use rustls::client::danger::ServerCertVerifier;
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::Acceptor;
 use rustls::{CertificateError, ClientConnection, Error, HandshakeKind, ServerConnection};
 
@@ -125,16 +125,23 @@ fn certificates_of_version_1_count_at_both_ends() {
 
 #[test]
 fn no_byte_of_a_certificate_of_version_1_can_be_changed_and_it_has_its_time() {
-    let chain = KeyStore::load(&settings(OLD)).unwrap().unwrap().chain;
+    let store = KeyStore::load(&settings(OLD)).unwrap().unwrap();
+    let chain: Vec<Vec<u8>> = store.identities[0].key.cert.iter().map(|der| der.to_vec()).collect();
     let trust = TrustStore::load(&settings(OLD_TRUST)).unwrap();
-    let verifier = verifier::Clients::new(&trust, true, &Arc::new(whole_provider())).unwrap();
+    let verifier = verifier::Clients::new(&trust, true, &whole_provider());
     let at = |own: &[u8], seconds| {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
         verifier.verify_client_cert(&own.into(), &[chain[1].as_slice().into()], now).map(drop)
     };
     assert_eq!(at(&chain[0], 2_000_000_000), Ok(()));
-    assert_eq!(at(&chain[0], 1_000_000_000), Err(CertificateError::NotValidYet.into()));
-    assert_eq!(at(&chain[0], 9_000_000_000), Err(CertificateError::Expired.into()));
+    assert!(matches!(
+        at(&chain[0], 1_000_000_000),
+        Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }))
+    ));
+    assert!(matches!(
+        at(&chain[0], 9_000_000_000),
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { .. }))
+    ));
     for place in 0..chain[0].len() {
         let mut forged = chain[0].clone();
         forged[place] ^= 1;
@@ -162,8 +169,14 @@ fn a_certificate_has_its_time() {
     };
     assert!(at(2_000_000_000).is_ok());
     let refused = |seconds| at(seconds).unwrap_err();
-    assert_eq!(refused(1_000_000_000), CertificateError::NotValidYet.into());
-    assert_eq!(refused(9_000_000_000), CertificateError::Expired.into());
+    assert!(matches!(
+        refused(1_000_000_000),
+        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })
+    ));
+    assert!(matches!(
+        refused(9_000_000_000),
+        Error::InvalidCertificate(CertificateError::ExpiredContext { .. })
+    ));
 }
 
 #[test]
@@ -227,7 +240,34 @@ fn lists_of_protocols_and_ciphers_count() {
     assert_eq!(server(&settings(&none), ClientAuth::None).unwrap_err().key, "ssl.cipher.suites");
     let error =
         server(&settings(&format!("{JAVA} enabled.protocols=TLSv1.1")), ClientAuth::None).unwrap_err();
-    assert!(error.to_string().contains("TLSv1.1 is not spoken here"), "{error}");
+    assert!(error.to_string().contains("only unsafe versions are listed"), "{error}");
     let error = server(&settings(""), ClientAuth::None).unwrap_err();
     assert_eq!(error.key, "ssl.keystore.location");
+}
+
+#[test]
+fn obsolete_protocols_are_ignored_with_a_warning() {
+    let lines = format!("{JAVA} {TRUST} enabled.protocols=TLSv1.2,TLSv1.1,TLSv1");
+    let get = settings(&lines);
+    let listener = Server::load(&get, ClientAuth::None).unwrap();
+    let server = meet(&listener, &client(&get).unwrap(), "localhost").unwrap();
+    assert_eq!(server.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_2));
+    let report = check_listener(&get, ClientAuth::None, Peers::Brokers);
+    assert!(
+        report.error.is_none() && report.warnings[0].why.contains("ignoring TLSv1.1, TLSv1"),
+        "{report:?}"
+    );
+    assert!(client(&settings("enabled.protocols=TLSv1.2,TLS1.3")).is_err());
+}
+
+#[test]
+fn the_entry_that_the_client_can_verify_is_presented() {
+    let lines = "keystore.location=$variants/aliases.p12 keystore.password=secret enabled.protocols=TLSv1.2";
+    let listener = Server::load(&settings(lines), ClientAuth::None).unwrap();
+    for suite in ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"] {
+        let lines = format!(
+            "truststore.location=$variants/aliases.p12 truststore.password=secret cipher.suites={suite}"
+        );
+        meet(&listener, &client(&settings(&lines)).unwrap(), "localhost").expect(suite);
+    }
 }

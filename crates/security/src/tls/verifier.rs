@@ -1,62 +1,34 @@
-//! Whether a peer's certificate is trusted: by an authority of the trust store, or because it lies there itself. Java
-//! takes both, and a certificate that signed itself is how most people begin.
-
-use std::sync::Arc;
+//! The certificate verifiers that rustls calls, for servers' and for clients' certificates.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
-};
-use webpki::KeyUsage;
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::roots;
-use super::version_1::{Version1, readable};
-use crate::certificate::Certificate;
+use super::host;
+use super::path::{Trust, skeleton};
+use crate::certificate::Role;
 use crate::stores::TrustStore;
 
-/// Certificates that are trusted because they are known.
-#[derive(Debug)]
-struct Known(Vec<Vec<u8>>);
-
-impl Known {
-    /// Whether this very certificate lies in the trust store; its time counts all the same.
-    fn has(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Result<bool, Error> {
-        if !self.0.iter().any(|known| **known == **certificate) {
-            return Ok(false);
-        }
-        let parsed = Certificate::parse(certificate).ok_or(CertificateError::BadEncoding)?;
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        if now < parsed.valid.0 {
-            return Err(CertificateError::NotValidYet.into());
-        }
-        if now > parsed.valid.1 {
-            return Err(CertificateError::Expired.into());
-        }
-        Ok(true)
-    }
-}
-
-/// What a client asks of a server's certificate.
+/// Verifies the certificates of servers.
 #[derive(Debug)]
 pub(super) struct Servers {
-    known: Known,
-    roots: RootCertStore,
-    /// Whether the certificate has to be for the host that was asked for.
-    names: bool,
+    trust: Trust,
+    /// Whether the certificate must be for the host that was dialed.
+    checks_host: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Servers {
-    pub(super) fn new(trust: &TrustStore, names: bool, provider: &CryptoProvider) -> Servers {
-        let algorithms = provider.signature_verification_algorithms;
-        Servers { known: Known(trust.0.clone()), roots: roots(trust), names, algorithms }
+    pub(super) fn new(trust: &TrustStore, checks_host: bool, provider: &CryptoProvider) -> Servers {
+        Servers {
+            trust: Trust::new(trust),
+            checks_host,
+            algorithms: provider.signature_verification_algorithms,
+        }
     }
 }
 
@@ -69,16 +41,9 @@ impl ServerCertVerifier for Servers {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (roots, algorithms) = (&self.roots, self.algorithms.all);
-        match Version1::of(own) {
-            _ if self.known.has(own, now)? => {}
-            Some(old) => old.verify((roots, others), now, KeyUsage::server_auth(), algorithms)?,
-            None => {
-                verify_server_cert_signed_by_trust_anchor(&own.try_into()?, roots, others, now, algorithms)?
-            }
-        }
-        if self.names {
-            is_for(&readable(own), name)?;
+        let certificate = self.trust.verify((own, others), Role::Server, now, self.algorithms.all)?;
+        if self.checks_host {
+            host::check(&certificate, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -89,7 +54,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, &readable(certificate), signed, &self.algorithms)
+        verify_tls12_signature(message, &skeleton(certificate)?, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -98,7 +63,7 @@ impl ServerCertVerifier for Servers {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, &readable(certificate), signed, &self.algorithms)
+        verify_tls13_signature(message, &skeleton(certificate)?, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -106,53 +71,31 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-/// Whether the certificate is for that host: by its alternative names or, as Java has it, by its common name where it has
-/// none of those.
-fn is_for(own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-    let by_names = ParsedCertificate::try_from(own).and_then(|parsed| verify_server_name(&parsed, name));
-    let Err(refused) = by_names else { return Ok(()) };
-    let common =
-        Certificate::parse(own).filter(|own| !own.has_alternative_names()).and_then(|own| own.common_name());
-    match common {
-        Some(common) if common.eq_ignore_ascii_case(&name.to_str()) => Ok(()),
-        _ => Err(refused),
-    }
-}
-
-/// What a listener asks of a client's certificate.
+/// Verifies the certificates of clients.
 #[derive(Debug)]
 pub(super) struct Clients {
-    known: Known,
-    authorities: Arc<dyn ClientCertVerifier>,
-    /// What those have, for certificates that they cannot read.
-    roots: Arc<RootCertStore>,
+    trust: Trust,
+    is_required: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Clients {
-    pub(super) fn new(
-        trust: &TrustStore,
-        is_required: bool,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Clients, VerifierBuilderError> {
-        let (roots, algorithms) = (Arc::new(roots(trust)), provider.signature_verification_algorithms);
-        let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        Ok(Clients { known: Known(trust.0.clone()), authorities: builder.build()?, roots, algorithms })
+    pub(super) fn new(trust: &TrustStore, is_required: bool, provider: &CryptoProvider) -> Clients {
+        Clients {
+            trust: Trust::new(trust),
+            is_required,
+            algorithms: provider.signature_verification_algorithms,
+        }
     }
 }
 
 impl ClientCertVerifier for Clients {
-    fn offer_client_auth(&self) -> bool {
-        self.authorities.offer_client_auth()
-    }
-
     fn client_auth_mandatory(&self) -> bool {
-        self.authorities.client_auth_mandatory()
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.authorities.root_hint_subjects()
+        &self.trust.subjects
     }
 
     fn verify_client_cert(
@@ -161,13 +104,7 @@ impl ClientCertVerifier for Clients {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if self.known.has(own, now)? {
-            return Ok(ClientCertVerified::assertion());
-        }
-        let Some(old) = Version1::of(own) else {
-            return self.authorities.verify_client_cert(own, others, now);
-        };
-        old.verify((&self.roots, others), now, KeyUsage::client_auth(), self.algorithms.all)?;
+        self.trust.verify((own, others), Role::Client, now, self.algorithms.all)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -177,7 +114,7 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls12_signature(message, &readable(certificate), signed)
+        verify_tls12_signature(message, &skeleton(certificate)?, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -186,10 +123,10 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls13_signature(message, &readable(certificate), signed)
+        verify_tls13_signature(message, &skeleton(certificate)?, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
