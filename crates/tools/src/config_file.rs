@@ -23,6 +23,7 @@ pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, Strin
 
 /// The same with the problems one by one; the outer error is that of a file that cannot be read at all.
 pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, String> {
+    elsewhere::use_jvm_trust_store();
     let shown = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| {
         let next = if error.kind() == std::io::ErrorKind::NotFound {

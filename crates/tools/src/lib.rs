@@ -53,7 +53,10 @@ use std::process::ExitCode;
 pub type Tool = fn(&[OsString]) -> ExitCode;
 
 /// The tool of this name (`kafka-storage`, `kafka-storage.sh`, `storage`), if it is served.
+///
+/// As in a JVM, `-Djavax.net.ssl.trustStore` in `KAFKA_OPTS` becomes the default trust store of the process.
 pub fn find(name: &str) -> Option<Tool> {
+    runtime::elsewhere::use_jvm_trust_store();
     let name = name.strip_suffix(".sh").unwrap_or(name);
     Some(match name.strip_prefix("kafka-").unwrap_or(name) {
         "dump-log" => dump_log::run,

@@ -42,20 +42,25 @@ impl Ways {
         })
     }
 
-    /// Reads the key stores anew, for connections that are made from now on.
-    pub(crate) fn renew(&self, config: &NodeConfig) {
+    /// Reloads the key stores for new connections. Returns whether all of them were accepted.
+    pub(crate) fn renew(&self, config: &NodeConfig) -> bool {
+        let mut is_renewed = true;
         for (security, listener) in
             [&self.to_brokers, &self.to_controllers].into_iter().zip(listeners(config))
         {
             if let Err(error) = renewed(security, config, listener) {
-                warn!("{error}: other nodes are reached as before");
+                warn!(
+                    "failed to reload the stores for connections to other nodes: {error}; using the same stores as before"
+                );
+                is_renewed = false;
             }
         }
+        is_renewed
     }
 }
 
 /// Where brokers and controllers are reached: at listeners like this node's own.
-fn listeners(config: &NodeConfig) -> [(&str, SecurityProtocol); 2] {
+pub(super) fn listeners(config: &NodeConfig) -> [(&str, SecurityProtocol); 2] {
     let all = &config.listeners;
     [
         (all.inter_broker_name.as_str(), all.inter_broker_protocol),

@@ -1,5 +1,5 @@
-//! Key stores while a node runs: what `kafka-configs` names, and files that somebody writes anew, count for connections that are
-//! made from then on.
+//! Reloads key stores while a node runs, after a dynamic reconfiguration or a change to their files. New connections use the
+//! new stores. A store that fails validation is not used, and the previous one stays.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,35 +8,46 @@ use ottla_config::NodeConfig;
 use ottla_security::stores::Written;
 use tracing::info;
 
+use super::connections;
 use super::dynamic::DynamicConfig;
-use crate::security::ListenerSecurity;
+use crate::security::{ListenerSecurity, key_stores};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const PERIOD: Duration = Duration::from_secs(5);
+/// After this many periods a failed reload is tried again: a certificate may have become valid, or a file readable.
+const RETRY_PERIODS: u32 = 12;
 
 type Listeners = [Arc<ListenerSecurity>];
 
-/// Has listeners, and connections to other nodes, take their stores as they are now.
-pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners) {
+/// Reloads the stores of the listeners and of connections to other nodes. Returns whether all of them were accepted.
+pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners) -> bool {
     let now = config.current();
-    secured.iter().for_each(|listener| listener.renew(&now));
-    config.ways().renew(&now);
+    let failures = secured.iter().filter(|listener| !listener.renew(&now)).count();
+    config.ways().renew(&now) && failures == 0
 }
 
 fn written(config: &NodeConfig, secured: &Listeners) -> Vec<Written> {
-    secured.iter().filter_map(|listener| listener.written(config)).collect()
+    let own = secured.iter().map(|security| (security.listener.name.as_str(), security.listener.protocol));
+    own.chain(connections::listeners(config))
+        .filter_map(|listener| key_stores::written(config, listener))
+        .collect()
 }
 
-/// Renews stores whose files have changed, once they are left alone.
+/// Reloads the stores once their files have changed and then stayed the same for one period.
 pub(crate) async fn watch(config: Arc<DynamicConfig>, secured: Vec<Arc<ListenerSecurity>>) {
     let mut used = written(&config.current(), &secured);
     let mut seen = used.clone();
+    let mut retry_in = None;
     while !used.is_empty() {
         tokio::time::sleep(PERIOD).await;
         let now = written(&config.current(), &secured);
-        if now != used && now == seen {
-            info!("key stores have changed and are read anew");
-            renew(&config, &secured);
+        retry_in = retry_in.map(|periods: u32| periods.saturating_sub(1));
+        if now == seen && (now != used || retry_in == Some(0)) {
+            let is_renewed = renew(&config, &secured);
+            if is_renewed {
+                info!("key stores have changed and were reloaded");
+            }
+            retry_in = (!is_renewed).then_some(RETRY_PERIODS);
             used.clone_from(&now);
         }
         seen = now;

@@ -4,6 +4,7 @@
 pub(crate) mod authorizer;
 pub(crate) mod issuer;
 mod jwks;
+pub(crate) mod key_stores;
 pub(crate) mod principal;
 pub(crate) mod tokens;
 
@@ -16,7 +17,7 @@ use ottla_client::Security;
 use ottla_config::{Listener, NodeConfig, SecurityProtocol};
 use ottla_security::jaas::{Entry, OAUTHBEARER_MODULE, PLAIN_MODULE, SCRAM_MODULE};
 use ottla_security::sasl::Mechanism;
-use ottla_security::stores::{KeyStore, Written};
+use ottla_security::stores::KeyStore;
 use ottla_security::tls::{self, ClientAuth};
 use ottla_security::{Principal, PrincipalMapping};
 use tokio_rustls::rustls::ServerConfig;
@@ -111,6 +112,7 @@ pub(crate) fn renewed(
     (listener, protocol): (&str, SecurityProtocol),
 ) -> Result<(), StartError> {
     let keys = Keys { config, listener, protocol };
+    keys.check_replacement()?;
     security.renew(&|key| keys.text(key)).map_err(|error| keys.wrong("ssl.keystore.location", error))
 }
 
@@ -131,7 +133,11 @@ pub(crate) fn own_certificate(
 /// The key of the mechanism by which controllers are reached.
 const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
-impl Keys<'_> {
+impl<'a> Keys<'a> {
+    fn of(config: &'a NodeConfig, listener: &'a Listener) -> Keys<'a> {
+        Keys { config, listener: &listener.name, protocol: listener.protocol }
+    }
+
     fn text(&self, key: &str) -> Option<String> {
         let value = self.config.settings().value_for_listener(self.listener, key).ok().flatten()?;
         Some(value.to_java())
@@ -169,6 +175,7 @@ impl ListenerSecurity {
             return Ok(None);
         }
         let rules = Rules::of(config, listener)?.started(None)?;
+        Keys::of(config, listener).check_stores()?;
         if matches!(rules.sasl, Some(Sasl { bearer: Some(Bearer::Unsigned(_)), .. })) {
             warn!(
                 "the listener {} takes tokens of OAUTHBEARER that nobody has signed, which is for tests alone: set sasl.oauthbearer.jwks.endpoint.url",
@@ -181,22 +188,22 @@ impl ListenerSecurity {
 
     /// Whether it could be open with this configuration.
     pub(crate) fn check(&self, config: &NodeConfig) -> Result<(), StartError> {
-        Rules::of(config, &self.listener).map(drop)
+        self.replacement(config).map(drop)
     }
 
-    /// When its key stores were written, and how long they are; nothing where there is no TLS.
-    pub(crate) fn written(&self, config: &NodeConfig) -> Option<Written> {
-        let Listener { name, protocol, .. } = &self.listener;
-        let keys = Keys { config, listener: name, protocol: *protocol };
-        protocol.uses_tls().then(|| Written::of(&|key| keys.text(key)))
+    fn replacement(&self, config: &NodeConfig) -> Result<Rules, StartError> {
+        Keys::of(config, &self.listener).check_replacement()?;
+        Rules::of(config, &self.listener)
     }
 
-    /// Reads its key stores and the rest anew, for those who come from now on.
-    pub(crate) fn renew(&self, config: &NodeConfig) {
-        match Rules::of(config, &self.listener).and_then(|rules| rules.started(Some(&self.now.load_full()))) {
-            Ok(rules) => self.now.store(Arc::new(rules)),
-            Err(error) => warn!("{error}: clients come in as before"),
+    /// Reloads its key stores and other settings for new connections. Returns whether they were accepted.
+    pub(crate) fn renew(&self, config: &NodeConfig) -> bool {
+        let renewed = self.replacement(config).and_then(|rules| rules.started(Some(&self.now.load_full())));
+        let stored = renewed.map(|rules| self.now.store(Arc::new(rules)));
+        if let Err(error) = &stored {
+            warn!("failed to reload the security configuration: {error}; using the same one as before");
         }
+        stored.is_ok()
     }
 }
 
@@ -215,7 +222,7 @@ impl Rules {
     }
 
     fn of(config: &NodeConfig, listener: &Listener) -> Result<Rules, StartError> {
-        let keys = Keys { config, listener: &listener.name, protocol: listener.protocol };
+        let keys = Keys::of(config, listener);
         let mapping = keys.mapping()?;
         let tls = if listener.protocol.uses_tls() { Some(keys.tls()?) } else { None };
         let sasl = if listener.protocol.uses_sasl() { Some(keys.sasl()?) } else { None };
@@ -252,17 +259,7 @@ impl Keys<'_> {
     }
 
     fn tls(&self) -> Result<tls::Server, StartError> {
-        const CLIENT_AUTH: &str = "ssl.client.auth";
-        // Who logs in by a password needs no certificate, unless this very listener asks for one.
-        let asked = match self.own(CLIENT_AUTH) {
-            None if self.protocol.uses_sasl() => None,
-            _ => self.text(CLIENT_AUTH),
-        };
-        let asked = asked.unwrap_or_else(|| "none".to_owned());
-        let client_auth = ClientAuth::of_name(&asked).ok_or_else(|| {
-            self.wrong(CLIENT_AUTH, format!("{asked} is none of required, requested and none"))
-        })?;
-        tls::Server::load(&|key| self.text(key), client_auth)
+        tls::Server::load(&|key| self.text(key), self.client_auth()?)
             .map_err(|error| self.wrong(error.key, error.why))
     }
 

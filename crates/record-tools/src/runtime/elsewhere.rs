@@ -34,6 +34,12 @@ pub fn system_properties() -> SystemProperties {
     SystemProperties::read(&|name| std::env::var(name).ok())
 }
 
+/// Makes the store that `-Djavax.net.ssl.trustStore` names the default trust store of this process.
+pub fn use_jvm_trust_store() {
+    let properties = system_properties();
+    ottla_security::stores::use_jvm_trust_store(&|name| properties.get(name).map(str::to_owned));
+}
+
 /// A system property: one that `-D` sets, else one that every JVM has.
 fn property(properties: &SystemProperties, name: &str) -> Option<String> {
     if let Some(value) = properties.get(name) {

@@ -275,6 +275,13 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
         }
     };
     let next = services.config.levels().validate(&after, !name.is_empty()).map_err(refusal)?;
+    // A broken file on disk or an expired certificate must not block changes that have nothing to do with it.
+    let is_security = |key: &str| {
+        ["ssl.", "sasl.", "listener.", "config.providers"].iter().any(|prefix| key.starts_with(prefix))
+    };
+    if matches!(wanted, Values::Change(changes) if !changes.iter().any(|(key, ..)| is_security(key))) {
+        return Ok(());
+    }
     // A key store that cannot be read must not wait for the next start to be noticed.
     let broken = services.secured.iter().find_map(|listener| listener.check(&next).err());
     broken.map_or(Ok(()), |error| {

@@ -6,7 +6,7 @@ use ottla_config::Problem;
 use serde::Serialize;
 
 use super::super::Form;
-use super::Check;
+use super::{Check, tls_check};
 use crate::{answer, config_file};
 
 #[derive(Serialize)]
@@ -38,6 +38,10 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
         })
         .collect::<Result<Vec<_>, _>>()?;
     let (errors, warnings) = match config_file::read(&wanted.file, &overrides)? {
+        Ok(loaded) if loaded.unserved.is_empty() => {
+            let stores = tls_check::problems(&loaded.config);
+            (stores.errors, [loaded.warnings, stores.warnings].concat())
+        }
         Ok(loaded) => (loaded.unserved, loaded.warnings),
         Err(problems) => (problems.errors, problems.warnings),
     };

@@ -4,6 +4,7 @@ mod check;
 mod explain;
 mod init;
 mod migrate;
+pub(super) mod tls_check;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -11,6 +11,7 @@ use ottla_config::{Listener, NodeConfig, SecurityProtocol};
 use ottla_security::jaas::Entry;
 use ottla_security::stores::{KeyStore, TrustStore};
 
+use super::super::config::tls_check;
 use super::Findings;
 use crate::config_file;
 
@@ -54,11 +55,17 @@ fn all(findings: &mut Findings, config: &NodeConfig, now: i64) {
         let before = findings.all.len();
         doors(findings, settings, listener);
         if listener.protocol.uses_tls() {
-            certificates(findings, settings, listener, now);
+            let (error, warnings) = tls_check::of_listener(config, listener);
+            error.iter().for_each(|error| findings.stop(format_args!("{listener}: {error}")));
+            warnings.iter().for_each(|warning| findings.know(format_args!("{listener}: {warning}")));
+            certificates(findings, settings, listener, now, error.is_none());
         }
         if findings.all.len() == before {
             findings.good(format_args!("{listener} ({})", listener.protocol.name()));
         }
+    }
+    if let Some((listener, error)) = tls_check::to_controllers(config) {
+        findings.stop(format_args!("{listener}: {error}"));
     }
     rights(findings, config);
     guessable(findings, settings);
@@ -73,8 +80,7 @@ fn is_local(host: Option<&str>) -> bool {
 
 /// A value as it counts for one listener.
 fn value(settings: &Settings, listener: &str, key: &str) -> String {
-    let value = settings.value_for_listener(listener, key).ok().flatten();
-    value.map(|value| value.to_java()).unwrap_or_default()
+    tls_check::value(settings, listener, key).unwrap_or_default()
 }
 
 fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
@@ -113,8 +119,15 @@ fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
     }
 }
 
-fn certificates(findings: &mut Findings, settings: &Settings, listener: &Listener, now: i64) {
-    let get = |key: &str| Some(value(settings, &listener.name, key)).filter(|value| !value.is_empty());
+/// Reports certificates that have expired or will soon. Unless `is_loaded`, the listener's error has been reported already.
+fn certificates(
+    findings: &mut Findings,
+    settings: &Settings,
+    listener: &Listener,
+    now: i64,
+    is_loaded: bool,
+) {
+    let get = |key: &str| tls_check::value(settings, &listener.name, key);
     let mut judge = |whose: &str, end: i64| match (end - now).div_euclid(DAY) {
         ..0 => {
             findings.stop(format_args!("{listener}: EXPIRED: {whose} ended {} days ago", (now - end) / DAY))
@@ -129,16 +142,20 @@ fn certificates(findings: &mut Findings, settings: &Settings, listener: &Listene
             }
         }
         Ok(None) => {}
-        Err(error) => return findings.stop(format_args!("{listener}: {error}")),
+        Err(_) => return,
     }
-    if get("ssl.truststore.location").is_none() && get("ssl.truststore.certificates").is_none() {
+    if ["ssl.truststore.location", "ssl.truststore.certificates"]
+        .iter()
+        .all(|key| get(key).is_none_or(|value| value.is_empty()))
+    {
         return;
     }
     match TrustStore::load(&get) {
         Ok(store) => {
             store.ends().iter().for_each(|(name, end)| judge(&format!("the authority {name}"), *end))
         }
-        Err(error) => findings.stop(format_args!("{listener}: {error}")),
+        Err(error) if is_loaded => findings.stop(format_args!("{listener}: {error}")),
+        Err(_) => {}
     }
 }
 
