@@ -216,8 +216,7 @@ impl<'a> Certificate<'a> {
                 let mut digits = rsa.modulus.iter().skip_while(|byte| **byte == 0);
                 let top = digits.next().map_or(0, |byte| 8 - byte.leading_zeros() as usize);
                 match top + 8 * digits.count() {
-                    // The TLS library measures the modulus in whole bytes.
-                    bits if bits.next_multiple_of(8) < MIN_RSA_BITS => {
+                    bits if bits < MIN_RSA_BITS => {
                         format!("its RSA key has {bits} bits, which is unsafe")
                     }
                     bits if bits > MAX_RSA_BITS => {
