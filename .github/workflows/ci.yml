@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, members, packages, promise, deny]
+        stage: [tidy, lint, unit, sim, it, chaos, wire, config, clients, disk, mixed, docs, fuzz, members, packages, promise, deny]
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
@@ -37,6 +37,11 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: "20"
+      - uses: actions/setup-go@v5
+        if: matrix.stage == 'chaos'
+        with:
+          go-version-file: crates/system-tests/judges/chaos/go.mod
+          cache: false
       - uses: actions/cache@v4
         with:
           path: |
@@ -55,7 +60,7 @@ jobs:
         with:
           tool: cargo-semver-checks
       # A disk that fills up takes the right to mount one; hosts of their own, the right to make namespaces.
-      - run: ${{ (matrix.stage == 'it' || matrix.stage == 'docs') && 'sudo -E env "PATH=$PATH"' || '' }} cargo xtask ci ${{ matrix.stage }}
+      - run: ${{ (matrix.stage == 'it' || matrix.stage == 'chaos' || matrix.stage == 'docs') && 'sudo -E env "PATH=$PATH"' || '' }} cargo xtask ci ${{ matrix.stage }}
 
   # Apache Kafka's own cases for rights, logins and quotas, and the console's login in a browser.
   security:

@@ -9,7 +9,7 @@ use ottla_system_tests::compat::{self, clients, disk};
 use ottla_system_tests::machine::{self, Need};
 use ottla_system_tests::server::System;
 use ottla_system_tests::tally::Tally;
-use ottla_system_tests::{docs, it, process};
+use ottla_system_tests::{chaos, docs, it, process};
 
 use crate::{codegen, fuzz, packages, promise, sim, tidy};
 
@@ -53,6 +53,7 @@ pub const STAGES: &[Stage] = &[
         turn: Turn::Judge,
         run: || it::run(None, None),
     },
+    Stage { name: "chaos", needs: chaos::NEEDS, some_will_do: false, turn: Turn::Judge, run: chaos::stage },
     Stage { name: "wire", needs: JAVA, some_will_do: false, turn: Turn::Judge, run: compat::wire::run },
     Stage { name: "config", needs: JAVA, some_will_do: false, turn: Turn::Judge, run: compat::config::run },
     Stage {

@@ -16,14 +16,14 @@ mod tidy;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use ottla_system_tests::{bench, compat, docs, it, order, peers};
+use ottla_system_tests::{bench, chaos, compat, docs, it, order, peers};
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   test [--all]             everything this machine can test; with --all a missing program is a failure
-  ci STAGE                 one stage of it: tidy, lint, unit, sim, it, wire, config, clients, disk, mixed, docs, fuzz, members,
-                           packages, promise, deny
+  ci STAGE                 one stage of it: tidy, lint, unit, sim, it, chaos, wire, config, clients, disk, mixed, docs, fuzz,
+                           members, packages, promise, deny
   tidy                     the project's rules: arrows, file heads, lengths, no stubs, no leaks
   codegen [--check]        the protocol crate's messages from its schema
   compat JUDGE             wire, clients, disk, config, librdkafka, mixed, tools: judges that nobody here wrote, beside Apache Kafka
@@ -31,6 +31,8 @@ usage: cargo xtask COMMAND
                            libFuzzer on every family of bytes from outside
   sim [--seeds N] [--seed S] [--minutes M] [--twice] [--mutants]
                            a simulated cluster in trouble, from seeds
+  chaos [--seed N] [--minutes M] [--faults N] [--program FILE] [--acks 1] [--unclean] [--self-test]
+                           real nodes under kills, partitions, power loss and disk faults; checks histories and replicas
   it [GROUP [WORD]]        the program as a user meets it; --prove-on-apache runs its judges against Apache Kafka
   bench [--quick] [--only PART]
                            what a node costs and gives, beside a warm Apache Kafka in the same run
@@ -68,6 +70,7 @@ fn run(words: &[&str]) -> Result<()> {
         ["bench", rest @ ..] => bench::run(rest),
         ["fuzz", rest @ ..] => fuzz::run(rest),
         ["sim", rest @ ..] => sim::run(rest),
+        ["chaos", rest @ ..] => chaos::run(rest),
         ["it"] => it::run(None, None),
         ["it", "--prove-on-apache"] => it::prove_on_apache(None, None),
         ["it", "--prove-on-apache", group] => it::prove_on_apache(Some(group), None),

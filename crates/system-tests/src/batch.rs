@@ -98,7 +98,8 @@ pub fn take<'a>(rest: &mut &'a [u8], length: i64) -> Result<&'a [u8]> {
     Ok(taken)
 }
 
-fn crc32c(bytes: &[u8]) -> u32 {
+/// The checksum of record batches.
+pub fn crc32c(bytes: &[u8]) -> u32 {
     crc(bytes, 0x82f6_3b78)
 }
 

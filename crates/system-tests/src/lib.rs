@@ -5,6 +5,7 @@
 pub mod batch;
 pub mod bench;
 pub mod certificates;
+pub mod chaos;
 pub mod clients;
 pub mod cluster;
 pub mod compat;

@@ -23,6 +23,8 @@ pub enum Need {
     Node,
     /// Go of 1.23 or newer.
     Go,
+    /// Go of 1.26 or newer, for the newest franz-go.
+    NewerGo,
     Kcat,
     Valgrind,
     /// Chromium or Chrome.
@@ -33,6 +35,12 @@ pub enum Need {
     Mount,
     /// The right to make network namespaces and a bridge between them, for hosts that are cut off.
     Namespaces,
+    /// The right to create PID and mount namespaces and to mount loop devices.
+    Sandbox,
+    /// `mkfs.xfs`, `xfs_io` and a kernel that mounts XFS.
+    Xfs,
+    Nftables,
+    Strace,
 }
 
 impl Need {
@@ -48,6 +56,14 @@ impl Need {
             Need::Python => "Python 3.10 or newer with venv (apt-get install python3-venv)",
             Need::Node => "Node.js 18 or newer with npm (apt-get install nodejs npm)",
             Need::Go => "Go 1.23 or newer (https://go.dev/dl)",
+            Need::NewerGo => "Go 1.26 or newer (https://go.dev/dl)",
+            Need::Sandbox => {
+                "unshare and nsenter (apt-get install util-linux), loop devices and the right to create PID and mount \
+                 namespaces (run as root; in a container with --privileged)"
+            }
+            Need::Xfs => "xfsprogs (apt-get install xfsprogs) and a kernel with XFS (modprobe xfs)",
+            Need::Nftables => "nft (apt-get install nftables)",
+            Need::Strace => "strace (apt-get install strace)",
             Need::Kcat => "kcat (apt-get install kcat)",
             Need::Valgrind => "Valgrind (apt-get install valgrind)",
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
@@ -60,7 +76,7 @@ impl Need {
         }
     }
 
-    /// Where it is, if it is there. kcat and Valgrind are installed on the way when this process may do so.
+    /// Where it is, if it is there. Small Debian packages are installed on the way when this process may do so.
     pub fn find(self) -> Option<PathBuf> {
         match self {
             Need::Jdk => jdk().map(|home| home.join("bin/java")),
@@ -69,7 +85,14 @@ impl Need {
             Need::OlderPython => python(|minor| (8..=11).contains(&minor)),
             Need::Python => python(|minor| minor >= 10),
             Need::Node => on_path("npm").and_then(|_| node()),
-            Need::Go => on_path("go").filter(|go| is_recent(go)),
+            Need::Go => on_path("go").filter(|go| is_at_least(go, 23)),
+            Need::NewerGo => on_path("go").filter(|go| is_at_least(go, 26)),
+            Need::Sandbox => creates_sandbox(),
+            Need::Xfs => {
+                on_path("mkfs.xfs").or_else(|| install_from("xfsprogs", "mkfs.xfs")).filter(|_| has_xfs())
+            }
+            Need::Nftables => on_path("nft").or_else(|| install_from("nftables", "nft")),
+            Need::Strace => on_path("strace").or_else(|| install("strace")),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
             Need::Valgrind => on_path("valgrind").or_else(|| install("valgrind")),
             Need::Chromium => ["chromium", "google-chrome", "chromium-browser"].into_iter().find_map(on_path),
@@ -150,11 +173,11 @@ fn node() -> Option<PathBuf> {
 }
 
 /// `go version go1.26.8 linux/amd64`
-fn is_recent(go: &Path) -> bool {
+fn is_at_least(go: &Path, least: u32) -> bool {
     let output = process::capture(Command::new(go).arg("version"), SHORT);
     let text = output.map(|output| output.stdout).unwrap_or_default();
     let minor = text.split("go1.").nth(1).and_then(|rest| rest.split(['.', ' ']).next()?.parse::<u32>().ok());
-    minor.is_some_and(|minor| minor >= 23)
+    minor.is_some_and(|minor| minor >= least)
 }
 
 /// `mount`, when it may mount a tmpfs: root of a container may not, everywhere.
@@ -174,7 +197,7 @@ fn mounts_tmpfs() -> Option<PathBuf> {
 
 /// `ip`, when it may make a namespace with a cable to a bridge and run a program inside.
 fn makes_namespaces() -> Option<PathBuf> {
-    let ip = on_path("ip")?;
+    let ip = on_path("ip").or_else(|| install_from("iproute2", "ip"))?;
     let pid = std::process::id() % 10_000;
     let (space, bridge, cable) = (format!("try{pid}"), format!("tb{pid}"), format!("tc{pid}"));
     let run = |words: &[&str]| process::checked(Command::new(&ip).args(words), SHORT).is_ok();
@@ -189,8 +212,26 @@ fn makes_namespaces() -> Option<PathBuf> {
     made.then_some(ip)
 }
 
+/// `unshare`, if it may create the namespaces of a sandbox and a loop device is available there.
+fn creates_sandbox() -> Option<PathBuf> {
+    let unshare = on_path("nsenter").and(on_path("unshare"))?;
+    let mut command = Command::new(&unshare);
+    command.args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "losetup", "--find"]);
+    process::checked(&mut command, SHORT).ok().map(|_| unshare)
+}
+
+fn has_xfs() -> bool {
+    let listed = std::fs::read_to_string("/proc/filesystems").is_ok_and(|all| all.contains("\txfs"));
+    listed || process::checked(Command::new("modprobe").args(["--dry-run", "xfs"]), SHORT).is_ok()
+}
+
 /// A program whose package of Debian's has its name.
 fn install(name: &str) -> Option<PathBuf> {
+    install_from(name, name)
+}
+
+/// Installs a Debian package and returns its program `name`.
+fn install_from(package: &str, name: &str) -> Option<PathBuf> {
     let root = process::checked(Command::new("id").arg("-u"), SHORT).is_ok_and(|id| id.trim() == "0");
     if !root {
         return None;
@@ -198,10 +239,10 @@ fn install(name: &str) -> Option<PathBuf> {
     let apt = on_path("apt-get")?;
     let install = || {
         let mut command = Command::new(&apt);
-        command.args(["install", "-y", "-q", name]).env("DEBIAN_FRONTEND", "noninteractive");
+        command.args(["install", "-y", "-q", package]).env("DEBIAN_FRONTEND", "noninteractive");
         process::checked(&mut command, Duration::from_secs(300))
     };
-    eprintln!("installing {name}");
+    eprintln!("installing {package}");
     if install().is_err() {
         let _ = process::checked(Command::new(&apt).args(["update", "-q"]), Duration::from_secs(300));
         install().ok()?;

@@ -160,6 +160,7 @@ const SYSTEM_TESTS: &[Module] = &[
     ("clients", &["machine", "peers", "process"]),
     ("fixtures", &["clients", "machine", "process"]),
     ("bench", GROUND),
+    ("chaos", GROUND),
     ("compat", GROUND),
     ("docs", GROUND),
     ("it", GROUND),

@@ -15,6 +15,7 @@ use ottla_local_cluster::Process;
 
 use super::history::{PARTITIONS, PROCESSES, Places, TOPIC, Workload, judge};
 use super::wire;
+use crate::cluster::bridge::{Bridge, ip};
 use crate::machine::Need;
 use crate::peers::{self, HEAP_OF_SERVER};
 use crate::process;
@@ -35,43 +36,24 @@ pub fn run(tally: &mut Tally, system: System) {
     );
 }
 
-fn ip(words: &[&str]) -> Result<String> {
-    process::checked(Command::new("ip").args(words), Duration::from_secs(10))
-}
-
 /// Hosts 1 to 3 on one bridge; gone when this is dropped.
 struct Hosts {
     system: System,
-    bridge: String,
-    /// The first three numbers of all addresses.
-    net: String,
+    bridge: Bridge,
     dir: PathBuf,
     nodes: BTreeMap<i32, Process>,
 }
 
 impl Hosts {
     fn make(system: System) -> Result<Hosts> {
-        let pid = std::process::id() % 10_000;
         let dir = super::super::scratch("cluster-networks")?;
-        let net = format!("10.{}.{}", 200 + pid % 50, pid % 250);
-        let hosts = Hosts { system, bridge: format!("ob{pid}"), net, dir, nodes: BTreeMap::new() };
-        let bridge = hosts.bridge.clone();
-        ip(&["link", "add", &bridge, "type", "bridge"])?;
-        ip(&["addr", "add", &format!("{}.254/24", hosts.net), "dev", &bridge])?;
-        ip(&["link", "set", &bridge, "up"])?;
-        let names: String =
-            (1..=3).map(|id| format!("{}.{id} kafka{id}.mydomain.com kafka{id}\n", hosts.net)).collect();
+        let hosts = Hosts { system, bridge: Bridge::create(3)?, dir, nodes: BTreeMap::new() };
+        let names: String = (1..=3)
+            .map(|id| format!("{} kafka{id}.mydomain.com kafka{id}\n", hosts.bridge.address(id)))
+            .collect();
         for id in 1..=3 {
-            let (space, outside) = (hosts.space(id), format!("{bridge}-{id}"));
-            ip(&["netns", "add", &space])?;
-            ip(&["link", "add", &outside, "type", "veth", "peer", "name", "eth0", "netns", &space])?;
-            ip(&["link", "set", &outside, "master", &bridge])?;
-            ip(&["link", "set", &outside, "up"])?;
-            ip(&["-n", &space, "addr", "add", &format!("{}.{id}/24", hosts.net), "dev", "eth0"])?;
-            ip(&["-n", &space, "link", "set", "eth0", "up"])?;
-            ip(&["-n", &space, "link", "set", "lo", "up"])?;
             // `ip netns exec` puts what lies here over /etc.
-            let etc = Path::new("/etc/netns").join(&space);
+            let etc = Path::new("/etc/netns").join(hosts.bridge.namespace(id));
             fs::create_dir_all(&etc)?;
             fs::write(etc.join("hosts"), format!("127.0.0.1 localhost\n{names}"))?;
             hosts.configure(id)?;
@@ -79,24 +61,19 @@ impl Hosts {
         Ok(hosts)
     }
 
-    fn space(&self, id: i32) -> String {
-        format!("{}n{id}", self.bridge)
-    }
-
-    fn address(&self, id: i32) -> String {
-        format!("{}.{id}", self.net)
-    }
-
     fn places(&self) -> Result<Places> {
         let at = |id: i32| -> Result<(i32, SocketAddr)> {
-            Ok((id, format!("{}:9092", self.address(id)).parse()?))
+            Ok((id, format!("{}:9092", self.bridge.address(id)).parse()?))
         };
         (1..=3).map(at).collect()
     }
 
     fn inside(&self, id: i32, command: &Command) -> Command {
         let mut within = Command::new("ip");
-        within.args(["netns", "exec", &self.space(id)]).arg(command.get_program()).args(command.get_args());
+        within
+            .args(["netns", "exec", &self.bridge.namespace(id)])
+            .arg(command.get_program())
+            .args(command.get_args());
         within
     }
 
@@ -158,7 +135,7 @@ impl Hosts {
 
     /// What `from` sends to `to` arrives nowhere, or arrives again.
     fn cut(&self, from: i32, to: i32, cut: bool) -> Result<()> {
-        let (space, address) = (self.space(from), self.address(to));
+        let (space, address) = (self.bridge.namespace(from), self.bridge.address(to));
         let neighbour = ["dev", "eth0"];
         let words = match cut {
             true => [
@@ -213,10 +190,8 @@ impl Drop for Hosts {
         // They are killed.
         self.nodes.clear();
         for id in 1..=3 {
-            let _ = ip(&["netns", "del", &self.space(id)]);
-            let _ = fs::remove_dir_all(Path::new("/etc/netns").join(self.space(id)));
+            let _ = fs::remove_dir_all(Path::new("/etc/netns").join(self.bridge.namespace(id)));
         }
-        let _ = ip(&["link", "del", &self.bridge]);
     }
 }
 

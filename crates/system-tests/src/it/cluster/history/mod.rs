@@ -1,7 +1,6 @@
 //! `cluster-history`: Jepsen's list for Kafka (without transactions) over real processes that are killed, paused, stopped
 //! and started again.
 
-mod checker;
 mod workload;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,10 +11,9 @@ use anyhow::{Result, ensure};
 
 use super::nodes::{Nodes, Shape, Voters};
 use super::wire;
+use crate::cluster::checker::{Operation, Outcome, What, anomalies};
 use crate::server::System;
 use crate::tally::Tally;
-pub use checker::anomalies;
-use checker::{Operation, Outcome, What};
 pub use workload::{Places, Workload};
 
 pub const TOPIC: &str = "history";

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::super::super::batch::{self, Batch, read_signed, take};
 use super::super::wire;
-use super::checker::{Operation, Outcome, What};
+use crate::cluster::checker::{Operation, Outcome, What};
 use crate::frame::{self, Bytes};
 
 const ANSWER: Duration = Duration::from_secs(3);

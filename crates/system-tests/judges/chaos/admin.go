@@ -1,0 +1,183 @@
+// Admin requests: topics, reassignments, elections, the quorum and end offsets.
+
+package main
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const metadataTopic = "__cluster_metadata"
+
+// The workloads' topics and their partition counts.
+var topics = map[string]int32{"log": 4, "source": 2, "middle": 2, "sink": 2, "table": 2, "queue": 2}
+
+type admin struct{ client *kgo.Client }
+
+func (a admin) createTopics() error {
+	create := kmsg.NewPtrCreateTopicsRequest()
+	for name, partitions := range topics {
+		topic := kmsg.NewCreateTopicsRequestTopic()
+		topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, partitions, 3
+		set := func(key, value string) {
+			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+		}
+		if name == "table" {
+			set("cleanup.policy", "compact")
+			set("segment.ms", "500")
+			set("min.cleanable.dirty.ratio", "0.2")
+		}
+		if name == "log" && *unclean {
+			set("unclean.leader.election.enable", "true")
+		}
+		create.Topics = append(create.Topics, topic)
+	}
+	alter := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	alter.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: shareGroup,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")},
+			// Deliveries that are lost on the network count too.
+			{Name: "share.delivery.count.limit", Value: kmsg.StringPtr("25")},
+		},
+	}}
+	return retry(func(ctx context.Context) error {
+		// The group's configuration goes first: a broker that knows the topics then knows it too.
+		altered, err := alter.RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(altered.Resources[0].ErrorCode); err != nil {
+			return err
+		}
+		created, err := create.RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		for _, topic := range created.Topics {
+			if topic.ErrorCode != kerr.TopicAlreadyExists.Code {
+				err = errors.Join(err, kerr.ErrorForCode(topic.ErrorCode))
+			}
+		}
+		return err
+	})
+}
+
+func (a admin) quorum() (*kmsg.DescribeQuorumResponseTopicPartition, error) {
+	ctx, cancel := context.WithTimeout(background, 3*time.Second)
+	defer cancel()
+	request := kmsg.NewPtrDescribeQuorumRequest()
+	request.Topics = []kmsg.DescribeQuorumRequestTopic{
+		{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}},
+	}
+	response, err := request.RequestWith(ctx, a.client)
+	if err != nil {
+		return nil, err
+	}
+	if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+		return nil, err
+	}
+	partition := &response.Topics[0].Partitions[0]
+	return partition, kerr.ErrorForCode(partition.ErrorCode)
+}
+
+func (a admin) voters() (string, error) {
+	quorum, err := a.quorum()
+	if err != nil {
+		return "", err
+	}
+	text := ""
+	for _, voter := range quorum.CurrentVoters {
+		text += fmt.Sprintf("%d=%s ", voter.ReplicaID, base64.RawURLEncoding.EncodeToString(voter.ReplicaDirectoryID[:]))
+	}
+	return text, nil
+}
+
+// reassign takes the partition and then its new replicas.
+func (a admin) reassign(topic string, words []string) error {
+	var numbers []int32
+	for _, word := range words {
+		number, err := strconv.ParseInt(word, 10, 32)
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, int32(number))
+	}
+	request := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	request.TimeoutMillis = 2000
+	request.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: numbers[0], Replicas: numbers[1:]}},
+	}}
+	return retry(func(ctx context.Context) error {
+		response, err := request.RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
+	})
+}
+
+// electPreferred ignores the partitions' results: a preferred replica may be out of sync.
+func (a admin) electPreferred() error {
+	request := kmsg.NewPtrElectLeadersRequest()
+	request.TimeoutMillis = 2000
+	return retry(func(ctx context.Context) error {
+		_, err := request.RequestWith(ctx, a.client)
+		return err
+	})
+}
+
+// highWatermarks covers every partition, including those of the internal topics and the metadata log.
+func (a admin) highWatermarks() (ends map[string]map[int32]int64, err error) {
+	err = retry(func(ctx context.Context) error {
+		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		request := kmsg.NewPtrListOffsetsRequest()
+		for _, topic := range metadata.Topics {
+			wanted := kmsg.ListOffsetsRequestTopic{Topic: *topic.Topic}
+			for _, partition := range topic.Partitions {
+				latest := kmsg.NewListOffsetsRequestTopicPartition()
+				latest.Partition, latest.Timestamp, latest.CurrentLeaderEpoch = partition.Partition, -1, partition.LeaderEpoch
+				wanted.Partitions = append(wanted.Partitions, latest)
+			}
+			request.Topics = append(request.Topics, wanted)
+		}
+		response, err := request.RequestWith(ctx, a.client)
+		if err != nil {
+			return err
+		}
+		quorum, err := a.quorum()
+		if err != nil {
+			return err
+		}
+		ends = map[string]map[int32]int64{metadataTopic: {0: quorum.HighWatermark}}
+		for _, topic := range response.Topics {
+			if ends[topic.Topic] == nil {
+				ends[topic.Topic] = map[int32]int64{}
+			}
+			for _, partition := range topic.Partitions {
+				if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
+					return fmt.Errorf("ListOffsets of %s-%d: %w", topic.Topic, partition.Partition, err)
+				}
+				ends[topic.Topic][partition.Partition] = partition.Offset
+			}
+		}
+		return nil
+	})
+	return ends, err
+}

@@ -1,0 +1,292 @@
+//! The fault schedule of a round, a function of its seed alone.
+//!
+//! A schedule is a list of episodes. Each starts on a healthy cluster, in which every ISR is complete, and consists of
+//! overlapping faults. Every episode stays within the guarantees of replication factor 3, `min.insync.replicas=2` and
+//! eligible leader replicas, so any loss of an acknowledged record is a bug:
+//!
+//! * Faults that destroy no data combine freely.
+//! * Beside a node that loses data, no other node crashes. A crashed broker leaves the eligible leader replicas even if
+//!   its log is complete, and the last known leader, which is then elected, could be the one that lost data.
+//! * Two nodes lose power together only in an episode of their own; see `faults::double_power_loss`.
+//! * In a round that flushes every record, power loss destroys no acknowledged data and counts as a crash.
+
+use std::time::Duration;
+
+/// All nodes are brokers. The fourth gives reassignments a destination.
+pub const NODES: [i32; 4] = [1, 2, 3, 4];
+/// The nodes that are also controllers.
+pub const VOTERS: [i32; 3] = [1, 2, 3];
+
+/// SplitMix64.
+pub struct Random(u64);
+
+impl Random {
+    pub fn new(seed: u64) -> Random {
+        Random(seed)
+    }
+
+    pub fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        mixed ^ (mixed >> 31)
+    }
+
+    pub fn below(&mut self, bound: usize) -> usize {
+        (self.next() % bound as u64) as usize
+    }
+
+    fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    fn millis(&mut self, from: usize, to: usize) -> Duration {
+        Duration::from_millis((from + self.below(to - from)) as u64)
+    }
+
+    pub fn shuffled<const N: usize>(&mut self, mut items: [i32; N]) -> [i32; N] {
+        (1..N).for_each(|last| items.swap(last, self.below(last + 1)));
+        items
+    }
+}
+
+/// The traffic that a partition blocks, seen from the partitioned node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Traffic {
+    All,
+    /// Packets to the node.
+    PacketsIn,
+    /// Packets from the node.
+    PacketsOut,
+    /// Connections that the peers open; the node's own connections work.
+    ConnectionsIn,
+    /// Connections that the node opens.
+    ConnectionsOut,
+    /// The node's connections to other brokers. Its replicas fall behind while it stays registered.
+    Replication,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fault {
+    Kill(i32),
+    KillAll,
+    Pause(i32),
+    /// A controlled shutdown. A power loss after it must lose nothing.
+    Stop {
+        node: i32,
+        power_loss: bool,
+    },
+    /// With `reset`, blocked packets are answered with a TCP reset instead of being dropped.
+    Partition {
+        node: i32,
+        peers: Vec<i32>,
+        clients: bool,
+        traffic: Traffic,
+        reset: bool,
+    },
+    /// Fsync stalls for `stall` first. With `keep_names`, files survive without their unsynced contents.
+    PowerLoss {
+        node: i32,
+        stall: Duration,
+        keep_names: bool,
+    },
+    DoublePowerLoss {
+        nodes: [i32; 2],
+        keep_names: bool,
+    },
+    StallFsync(i32),
+    FullDisk(i32),
+    Wipe(i32),
+    RollingRestart([i32; 4]),
+    /// Moves a few partitions, chosen by `seed`, and elects the preferred leaders.
+    Reassign {
+        seed: u64,
+    },
+}
+
+impl Fault {
+    /// The name under which a run counts this fault.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Fault::Kill(_) | Fault::KillAll => "kill",
+            Fault::Pause(_) => "pause",
+            Fault::Stop { .. } => "controlled shutdown",
+            Fault::Partition { traffic: Traffic::All, reset: false, .. } => "dropping partition",
+            Fault::Partition { traffic: Traffic::All, reset: true, .. } => "resetting partition",
+            Fault::Partition { .. } => "one-way partition",
+            Fault::PowerLoss { .. } => "power loss",
+            Fault::DoublePowerLoss { .. } => "double power loss",
+            Fault::StallFsync(_) => "stalled fsync",
+            Fault::FullDisk(_) => "full disk",
+            Fault::Wipe(_) => "disk wipe",
+            Fault::RollingRestart(_) => "rolling restart",
+            Fault::Reassign { .. } => "reassignment",
+        }
+    }
+
+    /// The nodes whose process or disk this fault controls. No other fault of the episode may control them.
+    fn nodes(&self) -> Vec<i32> {
+        match *self {
+            Fault::Kill(node)
+            | Fault::Pause(node)
+            | Fault::Stop { node, .. }
+            | Fault::PowerLoss { node, .. }
+            | Fault::StallFsync(node)
+            | Fault::FullDisk(node)
+            | Fault::Wipe(node) => vec![node],
+            Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
+            Fault::KillAll | Fault::RollingRestart(_) => NODES.to_vec(),
+            Fault::Partition { .. } | Fault::Reassign { .. } => Vec::new(),
+        }
+    }
+}
+
+/// A fault that begins `delay` after the start of its episode and is healed `duration` later.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Step {
+    pub delay: Duration,
+    pub duration: Duration,
+    pub fault: Fault,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Schedule {
+    /// Whether the brokers flush every record before they acknowledge it.
+    pub flush: bool,
+    pub episodes: Vec<Vec<Step>>,
+}
+
+impl Schedule {
+    /// A schedule of exactly `faults` faults. A shorter schedule of the same seed is a prefix of a longer one.
+    pub fn new(seed: u64, mut faults: usize) -> Schedule {
+        let random = &mut Random::new(seed);
+        let mut schedule = Schedule { flush: random.one_in(5), episodes: Vec::new() };
+        while faults > 0 {
+            let mut episode = episode(random, schedule.flush);
+            episode.truncate(faults);
+            faults -= episode.len();
+            schedule.episodes.push(episode);
+        }
+        schedule
+    }
+}
+
+fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
+    let nodes = random.shuffled(NODES);
+    let (first, crashes) = match random.below(20) {
+        0..2 => return stale_replica(random),
+        2..4 => {
+            let fault = Fault::DoublePowerLoss { nodes: [nodes[0], nodes[1]], keep_names: random.one_in(2) };
+            return vec![step(random, fault)];
+        }
+        4 => (Fault::KillAll, true),
+        5 => (Fault::RollingRestart(nodes), true),
+        6..8 => (Fault::Wipe(nodes[0]), false),
+        8..14 => (power_loss(random, nodes[0]), flush),
+        _ => (Fault::Kill(nodes[0]), true),
+    };
+    let wanted = if first.nodes().len() == NODES.len() { 3 } else { 4 + random.below(3) };
+    let mut steps = vec![step(random, first)];
+    while steps.len() < wanted {
+        let node = NODES[random.below(NODES.len())];
+        let fault = match random.below(16) {
+            0..2 if crashes => Fault::Kill(node),
+            2..5 if crashes && flush => power_loss(random, node),
+            0..5 => continue,
+            5..7 => Fault::Pause(node),
+            7 => Fault::Stop { node, power_loss: crashes && random.one_in(2) },
+            8 => Fault::StallFsync(node),
+            9 => Fault::FullDisk(node),
+            10..12 => Fault::Reassign { seed: random.next() >> 32 },
+            _ => partition(random, node),
+        };
+        if !steps.iter().any(|step| step.fault.nodes().iter().any(|node| fault.nodes().contains(node))) {
+            steps.push(step(random, fault));
+        }
+    }
+    steps
+}
+
+/// Durations lie on both sides of the session timeout and the replica lag time.
+fn step(random: &mut Random, fault: Fault) -> Step {
+    let longest = if random.one_in(2) { 1200 } else { 3500 };
+    Step { delay: random.millis(0, 2000), duration: random.millis(50, longest), fault }
+}
+
+fn power_loss(random: &mut Random, node: i32) -> Fault {
+    let stall = if random.one_in(2) { random.millis(800, 2500) } else { Duration::ZERO };
+    Fault::PowerLoss { node, stall, keep_names: !random.one_in(3) }
+}
+
+fn partition(random: &mut Random, node: i32) -> Fault {
+    let mut peers: Vec<i32> = random.shuffled(NODES).into_iter().filter(|peer| *peer != node).collect();
+    if random.one_in(3) {
+        peers.truncate(1 + random.below(2));
+    }
+    let (traffic, reset) = match random.below(8) {
+        0 => (Traffic::PacketsIn, false),
+        1 => (Traffic::PacketsOut, false),
+        2 => (Traffic::ConnectionsIn, random.one_in(2)),
+        3 => (Traffic::ConnectionsOut, random.one_in(2)),
+        _ => (Traffic::All, random.one_in(2)),
+    };
+    Fault::Partition { node, peers, clients: random.one_in(4), traffic, reset }
+}
+
+/// One broker falls out of the ISR, and then two others die while the quorum survives. A partition on these three must
+/// stay offline, because its only live replica lacks acknowledged records.
+fn stale_replica(random: &mut Random) -> Vec<Step> {
+    let [node, victim, _] = random.shuffled(VOTERS);
+    let peers = NODES.into_iter().filter(|peer| *peer != node).collect();
+    let lag = Fault::Partition { node, peers, clients: false, traffic: Traffic::Replication, reset: true };
+    let timed = |delay, duration, fault| Step {
+        delay: Duration::from_millis(delay),
+        duration: Duration::from_millis(duration),
+        fault,
+    };
+    vec![timed(0, 5000, lag), timed(4500, 4000, Fault::Kill(victim)), timed(4500, 4000, Fault::Kill(4))]
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn seed_determines_the_schedule() {
+        assert_eq!(Schedule::new(3, 50), Schedule::new(3, 50));
+        assert_ne!(Schedule::new(3, 50), Schedule::new(4, 50));
+        assert_eq!(Schedule::new(3, 17).episodes.concat(), Schedule::new(3, 50).episodes.concat()[..17]);
+    }
+
+    #[test]
+    fn every_kind_of_fault_is_scheduled() {
+        let steps = Schedule::new(1, 500).episodes.concat();
+        assert_eq!(steps.iter().map(|step| step.fault.kind()).collect::<BTreeSet<_>>().len(), 13);
+    }
+
+    #[test]
+    fn episodes_stay_within_the_guarantees() {
+        for schedule in (0..500).map(|seed| Schedule::new(seed, 50)) {
+            for episode in &schedule.episodes {
+                let count = |test: &dyn Fn(&Fault) -> bool| episode.iter().filter(|s| test(&s.fault)).count();
+                let lossy = count(&|fault| match fault {
+                    Fault::PowerLoss { .. } => !schedule.flush,
+                    other => matches!(other, Fault::Wipe(_)),
+                });
+                let crashes = count(&|fault| {
+                    matches!(
+                        fault,
+                        Fault::Kill(_) | Fault::KillAll | Fault::PowerLoss { .. } | Fault::Wipe(_)
+                    )
+                });
+                assert!(lossy == 0 || crashes == 1, "{episode:?}");
+                let double = count(&|fault| matches!(fault, Fault::DoublePowerLoss { .. }));
+                assert!(double == 0 || episode.len() == 1, "{episode:?}");
+                let nodes: Vec<i32> = episode.iter().flat_map(|step| step.fault.nodes()).collect();
+                assert_eq!(nodes.len(), nodes.iter().collect::<BTreeSet<_>>().len(), "{episode:?}");
+            }
+        }
+    }
+}
