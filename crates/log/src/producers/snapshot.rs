@@ -1,8 +1,13 @@
 //! `%020d.snapshot`: the producers as they are just before an offset.
 //!
-//! `i16 version = 1, u32 CRC-32C of all that follows, i32 count`, then per producer 46 bytes: id i64, epoch i16,
+//! `i16 version = 1, u32 CRC-32C of all that follows, i32 count`, then rows of 46 bytes: producer id i64, epoch i16,
 //! last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first offset of
-//! the open transaction i64 (−1). Only the last batch of each producer is kept. Big-endian.
+//! the open transaction i64 (−1). Big-endian.
+//!
+//! A producer has one row for each remembered batch, oldest first. Apache Kafka writes only the last one, and keeps the
+//! last row of a producer when it reads. The earlier rows let a restarted broker recognize the retry of any in-flight
+//! batch. Without them it would respond with OUT_OF_ORDER_SEQUENCE_NUMBER, and the client would bump its epoch and
+//! write the records a second time.
 
 use ottla_records::crc::crc32c;
 use ottla_records::ids::{NO_SEQUENCE, ProducerId};
@@ -12,31 +17,32 @@ use super::entry::{AppendedBatch, ProducerEntry};
 const VERSION: i16 = 1;
 const HEAD: usize = 10;
 const ENTRY: usize = 46;
+/// The row of a producer without a batch in its current epoch.
+const NO_BATCH: AppendedBatch =
+    AppendedBatch { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: 0 };
 
 /// The bytes of a snapshot.
 pub(crate) fn encode<'a>(entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>) -> Vec<u8> {
     let mut entries: Vec<_> = entries.collect();
     entries.sort_unstable_by_key(|(id, _)| *id);
-    let mut out = Vec::with_capacity(HEAD + entries.len() * ENTRY);
+    let rows: usize = entries.iter().map(|(_, entry)| entry.batches().len().max(1)).sum();
+    let mut out = Vec::with_capacity(HEAD + rows * ENTRY);
     out.extend_from_slice(&VERSION.to_be_bytes());
     out.extend_from_slice(&[0; 4]);
-    out.extend_from_slice(&(entries.len() as i32).to_be_bytes());
+    out.extend_from_slice(&(rows as i32).to_be_bytes());
     for (id, entry) in entries {
-        let last = entry.batches().last().copied();
-        let last = last.unwrap_or(AppendedBatch {
-            last_sequence: NO_SEQUENCE,
-            last_offset: -1,
-            offset_delta: 0,
-            timestamp: 0,
-        });
-        out.extend_from_slice(&id.to_be_bytes());
-        out.extend_from_slice(&entry.epoch.to_be_bytes());
-        out.extend_from_slice(&last.last_sequence.to_be_bytes());
-        out.extend_from_slice(&last.last_offset.to_be_bytes());
-        out.extend_from_slice(&last.offset_delta.to_be_bytes());
-        out.extend_from_slice(&entry.last_timestamp.to_be_bytes());
-        out.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
-        out.extend_from_slice(&entry.transaction_start.to_be_bytes());
+        let batches = if entry.batches().is_empty() { &[NO_BATCH][..] } else { entry.batches() };
+        for batch in batches {
+            out.extend_from_slice(&id.to_be_bytes());
+            out.extend_from_slice(&entry.epoch.to_be_bytes());
+            out.extend_from_slice(&batch.last_sequence.to_be_bytes());
+            out.extend_from_slice(&batch.last_offset.to_be_bytes());
+            out.extend_from_slice(&batch.offset_delta.to_be_bytes());
+            // The same in all rows: Apache Kafka expires each row by it, and must not keep only an earlier one.
+            out.extend_from_slice(&entry.last_timestamp.to_be_bytes());
+            out.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
+            out.extend_from_slice(&entry.transaction_start.to_be_bytes());
+        }
     }
     let crc = crc32c(&out[6..]);
     out[2..6].copy_from_slice(&crc.to_be_bytes());
@@ -60,16 +66,22 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, S
     if usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY)) != Some(body.len()) {
         return Err(format!("snapshot of {count} producers has {} bytes", bytes.len()));
     }
-    Ok(body.chunks_exact(ENTRY).map(decode_entry).collect())
+    let mut producers = Vec::new();
+    for row in body.chunks_exact(ENTRY) {
+        add_row(&mut producers, row);
+    }
+    Ok(producers)
 }
 
-fn decode_entry(bytes: &[u8]) -> (ProducerId, ProducerEntry) {
+/// Adds a producer, or another batch of the previous row's producer.
+fn add_row(producers: &mut Vec<(ProducerId, ProducerEntry)>, bytes: &[u8]) {
     let long = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("LOG-1: 8 bytes"));
     let int = |at: usize| i32::from_be_bytes(bytes[at..at + 4].try_into().expect("LOG-2: 4 bytes"));
     let epoch = i16::from_be_bytes([bytes[8], bytes[9]]);
     let (timestamp, last_offset) = (long(26), long(14));
-    let mut entry = ProducerEntry::unknown();
-    entry.epoch = epoch;
+    let previous = producers.pop_if(|(id, _)| *id == long(0));
+    let mut entry = previous.map_or_else(ProducerEntry::unknown, |(_, entry)| entry);
+    entry.set_epoch(epoch);
     entry.last_timestamp = timestamp;
     if last_offset >= 0 {
         let batch = AppendedBatch { last_sequence: int(10), last_offset, offset_delta: int(22), timestamp };
@@ -77,7 +89,7 @@ fn decode_entry(bytes: &[u8]) -> (ProducerId, ProducerEntry) {
     }
     entry.coordinator_epoch = int(34);
     entry.transaction_start = long(38).max(-1);
-    (long(0), entry)
+    producers.push((long(0), entry));
 }
 
 #[cfg(test)]

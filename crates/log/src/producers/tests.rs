@@ -83,6 +83,22 @@ fn what_replication_brings_is_never_refused() {
 }
 
 #[test]
+fn every_in_flight_batch_is_a_duplicate_after_loading_a_snapshot() {
+    let mut producers = Producers::default();
+    let batches: Vec<_> = (0..5).map(|n| (i64::from(2 * n), data(1, 0, 2 * n, false))).collect();
+    take(&mut producers, &batches);
+    let mut loaded = Producers::default();
+    loaded.load(10, snapshot::decode(&producers.encode()).unwrap(), NOW, 1000);
+    for (offset, bytes) in &batches {
+        let retry = Incoming { batch: Batch::parse(bytes).unwrap(), base_offset: 10, max_timestamp: NOW };
+        match loaded.check(Origin::Client, Transaction::default(), &[retry]) {
+            Ok(Checked::Duplicate(known)) => assert_eq!(known.first_offset(), *offset),
+            other => panic!("the retry of offset {offset}: {other:?}"),
+        }
+    }
+}
+
+#[test]
 fn snapshots_bring_producers_and_transactions_back() {
     let mut producers = Producers::default();
     take(&mut producers, &[(0, data(1, 0, 0, false)), (2, data(2, 4, 0, true)), (4, data(1, 0, 2, false))]);
@@ -90,7 +106,7 @@ fn snapshots_bring_producers_and_transactions_back() {
     let mut loaded = Producers::default();
     loaded.load(6, entries.clone(), NOW + 100, 1000);
     assert_eq!((loaded.end_offset, loaded.snapshot_offset), (6, 6));
-    assert_eq!(loaded.get(1).unwrap().batches(), &producers.get(1).unwrap().batches()[1..], "the last batch");
+    assert_eq!(loaded.get(1).unwrap().batches(), producers.get(1).unwrap().batches());
     assert_eq!(loaded.first_unstable_offset(), Some(2));
     // Who has been silent is forgotten, but not with an open transaction.
     loaded.load(6, entries, NOW + 1001, 1000);

@@ -167,8 +167,23 @@ fn what_is_made_anew_is_what_kafka_has_made() {
         assert_eq!(bench.file(name), *bytes, "{name}");
     }
     for (name, bytes) in FILES.iter().filter(|(name, _)| name.ends_with(".snapshot")) {
-        let made = snapshot::decode(&bench.file(name)).unwrap();
-        assert_eq!(made, snapshot::decode(bytes).unwrap(), "{name}");
+        // Apache Kafka keeps only the last batch of each producer.
+        let last_rows = |bytes: &[u8]| -> Vec<_> {
+            let producers = snapshot::decode(bytes).unwrap();
+            let row = |(id, entry): &(i64, crate::producers::ProducerEntry)| {
+                let batch = entry.batches().last().copied();
+                (
+                    *id,
+                    entry.epoch,
+                    entry.coordinator_epoch,
+                    entry.last_timestamp,
+                    entry.transaction_start,
+                    batch,
+                )
+            };
+            producers.iter().map(row).collect()
+        };
+        assert_eq!(last_rows(&bench.file(name)), last_rows(bytes), "{name}");
     }
 }
 
