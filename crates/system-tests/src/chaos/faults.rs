@@ -51,10 +51,16 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             hold();
             nft(cluster.node(node), &format!("delete {table}\n"))
         }
-        Fault::PowerLoss { node, stall, keep_names } => {
-            power_loss(cluster.node(node), stall, keep_names)?;
+        Fault::PowerLoss { node, stall, keep_names, again } => {
+            let node = cluster.node(node);
+            power_loss(node, stall, keep_names)?;
             hold();
-            cluster.node(node).start()
+            if let Some(uptime) = again {
+                node.start()?;
+                sleep(uptime);
+                power_loss(node, Duration::ZERO, keep_names)?;
+            }
+            node.start()
         }
         Fault::DoublePowerLoss { nodes, keep_names } => {
             double_power_loss(cluster, nodes, keep_names, step.duration)
@@ -64,10 +70,16 @@ pub fn run(cluster: &Cluster, index: usize, step: &Step) -> Result<()> {
             hold();
             Ok(())
         }
-        Fault::FullDisk(id) => {
-            let path = cluster.node(id).disk().join("filler");
+        Fault::FullDisk { node, kill } => {
+            let node = cluster.node(node);
+            let path = node.disk().join("filler");
             fill(&File::create(&path)?)?;
             hold();
+            if kill {
+                node.kill()?;
+                node.start()?;
+                hold();
+            }
             Ok(fs::remove_file(path)?)
         }
         Fault::Wipe(id) => {

@@ -318,8 +318,8 @@ mod tests {
     /// The names of the anomalies. Events are separated by semicolons, and records get their times here.
     fn names(events: &str) -> Vec<String> {
         let line = |(time, event): (usize, &str)| match event.split_whitespace().count() {
-            7 => format!("{event} {0}0 {0}5\n", time + 1),
-            _ => format!("{event}\n"),
+            7 => format!("{} {1}0 {1}5\n", event.trim(), time + 1),
+            _ => format!("{}\n", event.trim()),
         };
         let history = History::parse(&events.split(';').enumerate().map(line).collect::<String>()).unwrap();
         history.check().iter().map(|finding| finding.split(':').next().unwrap().to_owned()).collect()

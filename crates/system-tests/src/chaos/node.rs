@@ -50,7 +50,6 @@ replica.socket.timeout.ms=2000
 replica.high.watermark.checkpoint.interval.ms=2000
 leader.imbalance.check.interval.seconds=5
 log.roll.ms=4000
-log.initial.task.delay.ms=500
 log.flush.offset.checkpoint.interval.ms=2000
 log.segment.delete.delay.ms=1000
 log.cleaner.backoff.ms=2000

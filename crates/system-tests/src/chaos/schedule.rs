@@ -85,17 +85,23 @@ pub enum Fault {
         reset: bool,
     },
     /// Fsync stalls for `stall` first. With `keep_names`, files survive without their unsynced contents.
+    /// With `again`, the power fails a second time that long after the restart, during recovery or catch-up.
     PowerLoss {
         node: i32,
         stall: Duration,
         keep_names: bool,
+        again: Option<Duration>,
     },
     DoublePowerLoss {
         nodes: [i32; 2],
         keep_names: bool,
     },
     StallFsync(i32),
-    FullDisk(i32),
+    /// With `kill`, the node also has to restart on the full disk.
+    FullDisk {
+        node: i32,
+        kill: bool,
+    },
     Wipe(i32),
     RollingRestart([i32; 4]),
     /// Moves a few partitions, chosen by `seed`, and elects the preferred leaders.
@@ -117,7 +123,7 @@ impl Fault {
             Fault::PowerLoss { .. } => "power loss",
             Fault::DoublePowerLoss { .. } => "double power loss",
             Fault::StallFsync(_) => "stalled fsync",
-            Fault::FullDisk(_) => "full disk",
+            Fault::FullDisk { .. } => "full disk",
             Fault::Wipe(_) => "disk wipe",
             Fault::RollingRestart(_) => "rolling restart",
             Fault::Reassign { .. } => "reassignment",
@@ -132,7 +138,7 @@ impl Fault {
             | Fault::Stop { node, .. }
             | Fault::PowerLoss { node, .. }
             | Fault::StallFsync(node)
-            | Fault::FullDisk(node)
+            | Fault::FullDisk { node, .. }
             | Fault::Wipe(node) => vec![node],
             Fault::DoublePowerLoss { nodes, .. } => nodes.to_vec(),
             Fault::KillAll | Fault::RollingRestart(_) => NODES.to_vec(),
@@ -196,7 +202,7 @@ fn episode(random: &mut Random, flush: bool) -> Vec<Step> {
             5..7 => Fault::Pause(node),
             7 => Fault::Stop { node, power_loss: crashes && random.one_in(2) },
             8 => Fault::StallFsync(node),
-            9 => Fault::FullDisk(node),
+            9 => Fault::FullDisk { node, kill: crashes && random.one_in(2) },
             10..12 => Fault::Reassign { seed: random.next() >> 32 },
             _ => partition(random, node),
         };
@@ -215,7 +221,8 @@ fn step(random: &mut Random, fault: Fault) -> Step {
 
 fn power_loss(random: &mut Random, node: i32) -> Fault {
     let stall = if random.one_in(2) { random.millis(800, 2500) } else { Duration::ZERO };
-    Fault::PowerLoss { node, stall, keep_names: !random.one_in(3) }
+    let again = random.one_in(3).then(|| random.millis(10, 900));
+    Fault::PowerLoss { node, stall, keep_names: !random.one_in(3), again }
 }
 
 fn partition(random: &mut Random, node: i32) -> Fault {
@@ -278,7 +285,11 @@ mod tests {
                 let crashes = count(&|fault| {
                     matches!(
                         fault,
-                        Fault::Kill(_) | Fault::KillAll | Fault::PowerLoss { .. } | Fault::Wipe(_)
+                        Fault::Kill(_)
+                            | Fault::KillAll
+                            | Fault::PowerLoss { .. }
+                            | Fault::Wipe(_)
+                            | Fault::FullDisk { kill: true, .. }
                     )
                 });
                 assert!(lossy == 0 || crashes == 1, "{episode:?}");
