@@ -12,8 +12,8 @@ use ottla_raft::SnapshotId;
 use parking_lot::{Condvar, Mutex};
 use tracing::{error, info};
 
-use super::assignments;
 use super::channel::Channel;
+use super::{ControllerHost, assignments};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
@@ -44,6 +44,23 @@ impl Shown {
         }
         true
     }
+}
+
+impl ControllerHost {
+    /// Whether `image` completes the initial load: it has everything that was committed when this node first took part in the
+    /// quorum. An earlier image may lack ACLs.
+    pub(crate) fn is_initial_load_complete(&self, image: &Image) -> bool {
+        let status = self.quorum.status();
+        let led_epoch = (status.role == "Leader").then_some(status.epoch);
+        is_complete(image, led_epoch, self.peers.first_high_watermark())
+    }
+}
+
+/// A leader's image is complete once it has a record of the leader's own epoch. A follower goes by the leader's high watermark,
+/// because its own ends where its log does.
+fn is_complete(image: &Image, led_epoch: Option<i32>, leaders_high_watermark: Option<i64>) -> bool {
+    led_epoch.is_some_and(|epoch| image.provenance.epoch >= epoch)
+        || leaders_high_watermark.is_some_and(|end| image.provenance.offset + 1 >= end)
 }
 
 /// The image, and who is told of it.
@@ -192,5 +209,14 @@ mod tests {
         shown.set(8);
         assert!(waiter.join().unwrap());
         assert!(shown.wait(8, Duration::ZERO));
+    }
+
+    #[test]
+    fn the_initial_load_is_complete_when_the_image_has_caught_up_with_the_leader() {
+        let mut image = Image::default();
+        (image.provenance.offset, image.provenance.epoch) = (9, 3);
+        assert!(!is_complete(&image, None, None), "a local snapshot may be out of date");
+        assert!(!is_complete(&image, None, Some(11)) && is_complete(&image, None, Some(10)));
+        assert!(!is_complete(&image, Some(4), None) && is_complete(&image, Some(3), None));
     }
 }

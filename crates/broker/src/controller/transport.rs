@@ -93,16 +93,17 @@ impl Sender {
 
     async fn run(mut self, quorum: Handle) {
         let news = self.news;
+        let states = news.peers();
         let way = (self.options, self.security);
         let peers = Peers::secured(way, PAUSE, || 0, move |peer, event| news.tell(peer, event));
         let (peers, quorum) = (Arc::new(peers), Arc::new(quorum));
         while let Some(outbound) = self.inbox.recv().await {
-            tokio::spawn(deliver(peers.clone(), quorum.clone(), outbound));
+            tokio::spawn(deliver(peers.clone(), quorum.clone(), states.clone(), outbound));
         }
     }
 }
 
-async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, outbound: Outbound) {
+async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, states: PeerStates, outbound: Outbound) {
     let Outbound { to, correlation, request } = outbound;
     let peer = Peer { id: to.id, host: to.at.host, port: to.at.port };
     let connection = match peers.connection(&peer).await {
@@ -116,7 +117,15 @@ async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, outbound: Outbound) {
         }
     };
     match exchange(&connection, request).await {
-        Ok(response) => quorum.response(correlation, response),
+        Ok(response) => {
+            if let Some(Response::Fetch(fetch)) = &response
+                && fetch.error.is_none()
+                && fetch.high_watermark > 0
+            {
+                states.note_high_watermark(fetch.high_watermark);
+            }
+            quorum.response(correlation, response);
+        }
         Err(error) => {
             debug!("no answer from controller {} at {}:{}: {error}", peer.id, peer.host, peer.port);
             quorum.response(correlation, None);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_metadata::Image;
-use ottla_protocol::ApiKey;
+use ottla_protocol::messages::{BrokerRegistrationResponse, EnvelopeResponse};
+use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_security::guard::{self, Asked, Complete, Topics, Verdict};
 use uuid::Uuid;
 
@@ -38,6 +39,14 @@ pub(crate) fn run(
 ) -> Result<Outcome, Refusal> {
     let services = call.services();
     let Some(authorization) = &services.authorization else { return handler(call) };
+    if !authorization.is_loaded() {
+        let image = services.metadata.image();
+        if services.controller.get().is_some_and(|host| host.is_initial_load_complete(&image)) {
+            authorization.complete_initial_load(&image);
+        } else if let Some(retry) = retry_later(call) {
+            return retry;
+        }
+    }
     let is_produce = call.api() == ApiKey::Produce;
     let permits = &call.context.permits;
     let acls = || authorization.acls(&services.metadata.image());
@@ -85,6 +94,19 @@ pub(crate) fn run(
         }
         Verdict::Denied(body) => to.with_body(&body).map(Outcome::Reply),
         Verdict::Closed => Err(Refusal::Told("not authorized, and there is no answer that could say so")),
+    }
+}
+
+/// NOT_CONTROLLER for the requests whose denial would be final although their ACLs may only be waiting to be loaded: a denial
+/// would end a broker's start, or reach the client of a forwarded request. Brokers retry both.
+fn retry_later(call: &Call<'_>) -> Option<Result<Outcome, Refusal>> {
+    let error_code = ErrorCode::NotController.code();
+    match call.api() {
+        ApiKey::BrokerRegistration => {
+            Some(call.reply(&BrokerRegistrationResponse { error_code, ..Default::default() }))
+        }
+        ApiKey::Envelope => Some(call.reply(&EnvelopeResponse { error_code, response_data: None })),
+        _ => None,
     }
 }
 

@@ -107,7 +107,9 @@ async fn pass(
         None => Principal::anonymous(),
         Some(certificate) => {
             let name = distinguished_name(certificate).unwrap_or_default();
-            let user = rules.mapping.name(&name).filter(|user| !user.is_empty());
+            let failed =
+                |error| Denied::Because(format!("ssl.principal.mapping.rules failed for {name}: {error}"));
+            let user = rules.mapping.try_name(&name).map_err(failed)?.filter(|user| !user.is_empty());
             Principal::user(&user.ok_or_else(|| Denied::Because(format!("No rules apply to {name}")))?)
         }
     };

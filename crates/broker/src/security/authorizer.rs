@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use ottla_config::NodeConfig;
 use ottla_metadata::Image;
 use ottla_security::SuperUsers;
 use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
-use tracing::{Level, debug, enabled, info};
+use tracing::{Level, debug, enabled, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
 use crate::metrics::line_budget::{LineBudget, tame};
@@ -24,6 +25,8 @@ const LINES: (u32, i64) = (200, 1_000);
 pub(crate) struct Authorization {
     pub(crate) authorizer: Arc<Authorizer>,
     entries: ArcSwap<Entries>,
+    /// The offset of the image that completed the initial load; `i64::MAX` until there is one.
+    loaded_at: AtomicI64,
 }
 
 /// The entries of one image, in order.
@@ -50,6 +53,16 @@ impl Authorization {
         }
         let super_users = SuperUsers::parse(settings.raw("super.users").unwrap_or_default())
             .map_err(|error| wrong("super.users", error.to_string()))?;
+        let has_peers = config.quorum.voters.len().max(config.quorum.bootstrap_servers.len()) > 1;
+        if config.roles.controller
+            && has_peers
+            && settings.raw("super.users").is_none_or(|users| users.trim().is_empty())
+        {
+            warn!(
+                "super.users is empty, so the controllers cannot form a quorum: until the ACLs are loaded, only super users are \
+                 authorized. Add the principals that the nodes have on the controller listener (User:ANONYMOUS on PLAINTEXT)"
+            );
+        }
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
         let lines = LineBudget::new(LINES.0, LINES.1);
         // Who asks for these wants all of them.
@@ -64,11 +77,28 @@ impl Authorization {
             }),
             audit_allowed: enabled!(target: LOGGER, Level::DEBUG).then_some(allowed),
         };
-        Ok(Some(Authorization { authorizer: Arc::new(authorizer), entries: ArcSwap::default() }))
+        Ok(Some(Authorization {
+            authorizer: Arc::new(authorizer),
+            entries: ArcSwap::default(),
+            loaded_at: AtomicI64::new(i64::MAX),
+        }))
+    }
+
+    /// Whether the metadata has been loaded. Until then only super users are authorized (KIP-801).
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.loaded_at.load(Ordering::Acquire) != i64::MAX
+    }
+
+    /// Uses the ACLs of this image and of later ones from now on.
+    pub(crate) fn complete_initial_load(&self, image: &Image) {
+        self.loaded_at.fetch_min(image.provenance.offset, Ordering::AcqRel);
     }
 
     /// The entries as they are now. They are put in order anew when one has changed.
     pub(crate) fn acls(&self, image: &Arc<Image>) -> Arc<Acls> {
+        if image.provenance.offset < self.loaded_at.load(Ordering::Acquire) {
+            return Arc::new(Acls::unknown());
+        }
         let known = self.entries.load();
         if Arc::ptr_eq(&known.image, image) || known.image.acls.is_same(&image.acls) {
             return known.acls.clone();

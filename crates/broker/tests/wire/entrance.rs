@@ -243,3 +243,46 @@ fn what_no_acl_names_is_everybodys_only_where_the_node_is_told_so() {
         assert_eq!(ann.produce("free", 0, batch(&["a"])).error_code, unnamed, "{setting}");
     }
 }
+
+#[test]
+fn a_controller_without_a_quorum_authorizes_only_super_users() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::{Arc, mpsc};
+
+    use ottla_protocol::messages::{BeginQuorumEpochRequest, DescribeAclsRequest};
+
+    // The other voters accept connections and never respond.
+    let absent = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let [two, three] = absent.each_ref().map(|socket| socket.local_addr().unwrap());
+    for (super_user, is_denied) in [("User:node", true), ("User:ANONYMOUS", false)] {
+        let dir = tempfile::tempdir().unwrap();
+        crate::support::format(dir.path(), ottla_metadata::MetadataVersion::LATEST);
+        let text = format!(
+            "process.roles=controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093,2@{two},3@{three}\n\
+             controller.listener.names=CONTROLLER\nlisteners=CONTROLLER://127.0.0.1:0\nlog.dirs={}\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             allow.everyone.if.no.acl.found=true\nsuper.users={super_user}\n",
+            dir.path().display()
+        );
+        let config = ottla_config::NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
+        let (interrupt, (report, bound)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
+        let interrupted = interrupt.clone();
+        let starting = std::thread::spawn(move || {
+            let report = |node: &Arc<ottla_broker::Node>| report.send(node.bound()[0].1).unwrap();
+            ottla_broker::Node::start_unless(config, interrupted, report).is_ok()
+        });
+        let mut client = Client::connect(bound.recv().unwrap());
+        let all = DescribeAclsRequest {
+            resource_type_filter: 1,
+            pattern_type_filter: 1,
+            operation: 1,
+            permission_type: 1,
+            ..Default::default()
+        };
+        let codes =
+            [client.ask(0, &BeginQuorumEpochRequest::default()).error_code, client.ask(2, &all).error_code];
+        interrupt.store(true, Ordering::SeqCst);
+        assert!(!starting.join().unwrap());
+        assert_eq!(codes.map(|found| found == code(ErrorCode::ClusterAuthorizationFailed)), [is_denied; 2]);
+    }
+}

@@ -138,7 +138,7 @@ impl Drop for Server {
     }
 }
 
-fn format(dir: &Path, version: MetadataVersion) {
+pub(crate) fn format(dir: &Path, version: MetadataVersion) {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let bootstrap = Bootstrap::formatted(version);
     let records: Vec<Bytes> =

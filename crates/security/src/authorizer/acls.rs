@@ -135,7 +135,9 @@ impl Acls {
         Acls { by_kind: HashMap::new(), are_unknown: true }
     }
 
-    pub(super) fn are_unknown(&self) -> bool {
+    /// Whether these are [`Acls::unknown`].
+    #[must_use]
+    pub fn are_unknown(&self) -> bool {
         self.are_unknown
     }
 

@@ -1,7 +1,7 @@
 //! What the log says of other controllers: one line per change, never a flood. And how they were found last.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use ottla_client::{ConnectError, Peer, PeerEvent};
@@ -9,9 +9,12 @@ use ottla_config::NodeConfig;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-/// How the other controllers were found last.
+/// How the other controllers were found last, and how far the leader was when this node first reached it.
 #[derive(Debug, Clone, Default)]
-pub(in super::super) struct PeerStates(Arc<Mutex<HashMap<Peer, (State, Instant)>>>);
+pub(in super::super) struct PeerStates {
+    states: Arc<Mutex<HashMap<Peer, (State, Instant)>>>,
+    first_high_watermark: Arc<OnceLock<i64>>,
+}
 
 /// How a controller was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,14 +48,23 @@ impl State {
 impl PeerStates {
     /// How the controller at this address was found, and since when; under whichever id it was tried last.
     pub(in super::super) fn of(&self, host: &str, port: u16) -> Option<(State, Instant)> {
-        let states = self.0.lock();
+        let states = self.states.lock();
         let here = states.iter().filter(|(peer, _)| peer.host == host && peer.port == port);
         here.map(|(_, state)| *state).max_by_key(|(_, since)| *since)
     }
 
+    /// The first high watermark that a leader has reported to this node.
+    pub(in super::super) fn first_high_watermark(&self) -> Option<i64> {
+        self.first_high_watermark.get().copied()
+    }
+
+    pub(super) fn note_high_watermark(&self, high_watermark: i64) {
+        let _ = self.first_high_watermark.set(high_watermark);
+    }
+
     /// Notes the state; true when it is another than before.
     fn note(&self, peer: &Peer, state: State) -> bool {
-        let mut states = self.0.lock();
+        let mut states = self.states.lock();
         match states.get(peer) {
             Some((before, _)) if *before == state => false,
             _ => {
