@@ -7,6 +7,7 @@ use ottla_records::{Batch, TimestampType, mutant};
 use ottla_replication::leader::Admission;
 use tracing::{error, info};
 
+use crate::flush::watermark_limit;
 use crate::role::Role;
 use crate::{Host, ProduceRules, Replica};
 
@@ -25,7 +26,7 @@ pub struct Appended {
     pub leader_epoch: i32,
     /// Whether all in-sync replicas have it already.
     pub committed: bool,
-    /// Whether the topic asks for a flush before the answer.
+    /// Whether the topic asks for a flush before the answer. The high watermark then waits for [`Replica::flushed`].
     pub flush_due: bool,
     /// Whether a segment was completed, which should be flushed soon.
     pub rolled: bool,
@@ -180,6 +181,9 @@ impl Replica {
         } else {
             // Alone, a leader needs no clock.
             let now_ms = if leader.remotes().is_empty() { 0 } else { host.now_ms() };
+            if flush_due {
+                leader.limit_watermark(watermark_limit(log));
+            }
             let progress = leader.appended(log.log_end(), host, now_ms);
             self.advance(progress);
         }

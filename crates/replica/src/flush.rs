@@ -1,9 +1,10 @@
-//! Scheduling the background flush of rolled segments, for leaders and followers alike.
+//! Scheduling the background flush of rolled segments, for leaders and followers alike, and taking the results of flushes.
 
-use ottla_log::{FlushWork, Flushed};
+use ottla_log::{FlushWork, Flushed, Log};
 use ottla_records::mutant;
 use tracing::error;
 
+use crate::role::Role;
 use crate::{Host, Replica};
 
 /// The state of the background flush. There is at most one per replica, so a stalled disk does not pile them up.
@@ -21,7 +22,28 @@ pub(crate) enum SegmentFlush {
 
 const RETRY_MS: i64 = 10_000;
 
+/// The highest offset that a leader may commit under `flush.messages`.
+///
+/// The leader flushes in the background while its followers already fetch. If their copies alone committed a record,
+/// consumers and coordinators would rely on it, and a leader that lost it in a power loss could be elected again.
+pub(crate) fn watermark_limit(log: &Log) -> i64 {
+    match log.config().flush_messages {
+        messages if log.unflushed() >= messages => log.recovery_point() + messages - 1,
+        _ => i64::MAX,
+    }
+}
+
 impl Replica {
+    /// Takes the result of the log's [`Log::flush_work`]. On a leader, the high watermark may advance.
+    pub fn flushed(&mut self, flushed: &Flushed, host: &impl Host) {
+        let Some(log) = &mut self.log else { return };
+        log.flushed(flushed, host.wall_ms());
+        if let Role::Leads(leader) = &mut self.role {
+            let progress = leader.raise_watermark_limit(watermark_limit(log), host, host.now_ms());
+            self.advance(progress);
+        }
+    }
+
     /// Returns the work that makes the rolled segments durable and moves the recovery point past them, if any is due.
     ///
     /// Call this whenever you call [`Replica::take_effects`]. Run the work without the replica's lock and pass the result to

@@ -10,7 +10,6 @@ use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
 use super::{AppendRefusal, Partition, State, Tools, TransactionCheck};
-use crate::lifecycle::clock::wall_ms;
 
 /// What an append has done.
 pub(crate) struct Appended {
@@ -122,10 +121,8 @@ impl Partition {
         });
     }
 
-    pub(super) fn note_flushed(&self, flushed: &Flushed) {
-        if let Some(log) = self.state.lock().replica.log_mut() {
-            log.flushed(flushed, wall_ms());
-        }
+    pub(super) fn note_flushed(self: &Arc<Self>, flushed: &Flushed) {
+        self.act(|replica, around| replica.flushed(flushed, around));
     }
 
     /// Hands the log's unflushed files to the directory's flusher; one round of fsyncs serves many partitions.

@@ -37,6 +37,28 @@ fn leaders_and_followers_flush_rolled_segments_one_flush_at_a_time() {
     }
 }
 
+#[test]
+fn with_flush_messages_a_record_is_committed_only_after_the_leaders_flush() {
+    let [mut leader, mut follower, _] = three();
+    leader.lead(1, &[1, 2]);
+    follower.follow(1, 1);
+    let log = leader.replica.log_mut().unwrap();
+    log.set_config(LogConfig { flush_messages: 1, ..log.config().clone() }.into());
+    let flushes = ["a", "b"].map(|value| {
+        leader.append(1, value);
+        leader.replica.log_mut().unwrap().flush_work().unwrap().unwrap()
+    });
+    while follower.end() < 2 {
+        follower.fetch(&mut leader).unwrap();
+    }
+    follower.fetch(&mut leader).unwrap();
+    for (flushed, work) in (0..).zip(flushes) {
+        assert_eq!(leader.high_watermark(), flushed);
+        leader.replica.flushed(&work.run().unwrap(), &leader.node);
+    }
+    assert_eq!(leader.high_watermark(), 2);
+}
+
 /// Loses the middle segment's record in a log without boundary files, as Apache Kafka writes it.
 fn recover_with_a_hole(member: &mut Member) {
     let log = member.replica.end().unwrap();

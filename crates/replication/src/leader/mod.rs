@@ -75,6 +75,8 @@ pub struct Leader {
     log_start: Offset,
     log_end: Offset,
     high_watermark: Offset,
+    /// See [`Leader::limit_watermark`].
+    watermark_limit: Offset,
     remotes: Vec<Remote>,
     pending: Option<Pending>,
     proposals: u64,
@@ -117,6 +119,7 @@ impl Leader {
             log_start: log.start,
             log_end: log.end,
             high_watermark,
+            watermark_limit: Offset::MAX,
             remotes,
             pending: None,
             proposals: 0,

@@ -18,7 +18,7 @@ impl Leader {
             return;
         }
         let (end, lag) = (self.log_end, self.settings.replica_lag_time_max_ms);
-        let mut to = end;
+        let mut to = end.min(self.watermark_limit);
         for remote in &self.remotes {
             let reached = remote.log_end.unwrap_or(-1);
             let reached = if mutant::is("watermark-one-ahead") { reached + 1 } else { reached };
@@ -42,6 +42,22 @@ impl Leader {
             self.high_watermark = to;
             progress.high_watermark = Some(to);
         }
+    }
+
+    /// Keeps the high watermark from passing `limit`, because the leader's own records after it are not durable yet.
+    /// Call this before [`Leader::appended`], and [`Leader::raise_watermark_limit`] after the flush.
+    pub fn limit_watermark(&mut self, limit: Offset) {
+        self.watermark_limit = limit;
+    }
+
+    /// Raises the limit of [`Leader::limit_watermark`]; `Offset::MAX` removes it. A lower value changes nothing.
+    pub fn raise_watermark_limit(&mut self, limit: Offset, brokers: &impl Brokers, now_ms: i64) -> Progress {
+        let mut progress = Progress::default();
+        if limit > self.watermark_limit {
+            self.watermark_limit = limit;
+            self.advance_watermark(brokers, now_ms, &mut progress);
+        }
+        progress
     }
 
     /// Whether `id` is in the ISR, or is proposed for it.
