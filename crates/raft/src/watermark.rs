@@ -1,7 +1,6 @@
 //! How far every replica is, and what follows from it: the high watermark.
 
 use ottla_base::ids::Offset;
-use uuid::Uuid;
 
 use crate::{Endpoints, Millis, ReplicaKey};
 
@@ -21,8 +20,6 @@ pub struct Progress {
     pub last_caught_up: Option<Millis>,
     /// The leader's log end at that fetch.
     leader_end_at_fetch: Option<Offset>,
-    /// The directory it last fetched for: static voters are known by their ids alone.
-    pub(crate) directory: Option<Uuid>,
 }
 
 impl Progress {
@@ -35,7 +32,6 @@ impl Progress {
             last_fetch: None,
             last_caught_up: None,
             leader_end_at_fetch: None,
-            directory: None,
         }
     }
 

@@ -4,7 +4,7 @@ use crate::message::{DescribeResponse, ReplicaInfo};
 use crate::node::Node;
 use crate::role::Role;
 use crate::watermark::Progress;
-use crate::{Fault, Millis, ReplicaKey, RequestId, Response};
+use crate::{Fault, Millis, RequestId, Response};
 
 impl Node {
     pub(super) fn serve_describe(&mut self, now: Millis, request: RequestId, listener: &str) {
@@ -26,9 +26,9 @@ impl Node {
         role.forget_silent_observers(now, local);
         let info = |progress: &Progress| {
             let own = progress.key.covers(&local);
-            let directory = progress.key.directory.or(progress.directory);
             ReplicaInfo {
-                key: if own { local } else { ReplicaKey { directory, ..progress.key } },
+                // Static voters have no directory id, the leader included: tools recognize a static quorum by that.
+                key: progress.key,
                 end_offset: if own { end } else { progress.end_offset.unwrap_or(-1) },
                 last_fetch: if own { Some(now) } else { progress.last_fetch },
                 last_caught_up: if own { Some(now) } else { progress.last_caught_up },

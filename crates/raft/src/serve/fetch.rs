@@ -77,9 +77,7 @@ impl Node {
         }
         let (end, local, timeout) = (self.log.end(), self.config.node_id, self.check_quorum_timeout());
         let Role::Leader(role) = &mut self.role else { return };
-        let progress = role.progress(fetch.replica);
-        progress.fetched(now, fetch.offset, end);
-        progress.directory = fetch.replica.directory;
+        role.progress(fetch.replica).fetched(now, fetch.offset, end);
         role.heard_from(&fetch.replica, local, now, timeout);
         if role.is_voter(&fetch.replica) {
             self.advance_watermark(now);

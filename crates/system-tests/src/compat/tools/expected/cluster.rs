@@ -165,17 +165,6 @@ pub const ENTRIES: &[Expected] = &[
         What::Lines(&["+err| localhost:{number}: connection refused *", "+err| next: *"]),
         "each address that does not answer is named with its own cause",
     ),
-    server(
-        "kafka-metadata-quorum",
-        "*",
-        What::Lines(&[
-            "-out| CurrentVoters: *",
-            "+out| CurrentVoters: *",
-            "-out| *AAAAAAAAAAAAAAAAAAAAAA *",
-            "+out| *{uuid} *",
-        ]),
-        "a static voter's directory is known and told",
-    ),
     tool(
         "kafka-metadata-quorum",
         "--bootstrap-controller {b} *",
