@@ -78,8 +78,10 @@ impl SharePartition {
                     continue;
                 }
                 Some((_, run)) => {
-                    let most = most_together(run.delivery_count, run.last - at + 1, settings);
-                    (run.last.min(back.last), run.delivery_count, most)
+                    let (first, last) = run.batch.unwrap_or((at, run.last));
+                    let most = most_together(run.delivery_count, last - first + 1, settings);
+                    let last = if most.is_some() { self.window.last_alike(run) } else { run.last };
+                    (last.min(back.last), run.delivery_count, most)
                 }
                 // What is new has room as long as the window is not too wide.
                 None => (back.last, 0, None),
@@ -94,10 +96,8 @@ impl SharePartition {
             if count <= 0 {
                 break;
             }
-            let last = match most {
-                Some(most) => last.min(at + most.min(left) - 1),
-                None => cut(batches, at, last, count, wanted.mode),
-            };
+            let last = most.map_or(last, |most| last.min(at + most - 1));
+            let last = cut(batches, at, last, count, wanted.mode);
             let delivery_count = delivery_count.saturating_add(1);
             let state = State::Acquired { member: member.clone(), until_ms, settles: None };
             if is_new {
@@ -124,7 +124,14 @@ impl SharePartition {
         }
         let got = self.without_aborted(got, batches);
         self.window.advance();
-        got.into_iter().flat_map(|range| divided(range, batches, wanted.batch_size)).collect()
+        let got: Vec<Acquired> =
+            got.into_iter().flat_map(|range| divided(range, batches, wanted.batch_size)).collect();
+        for range in &got {
+            for (_, run) in self.window.range_mut(range.first, range.last) {
+                run.batch.get_or_insert((range.first, range.last));
+            }
+        }
+        got
     }
 
     /// There are no records between these offsets any more: the log was compacted.
@@ -171,8 +178,8 @@ impl SharePartition {
     }
 }
 
-/// How many of `count` records that were handed out so often are handed out together: from half of the tries on always fewer,
-/// so that one that nobody can process is found. `None` for all.
+/// The most records of a batch of `count` that are redelivered together; `None` for no limit. From half of the delivery limit
+/// on, each delivery halves the number, and the last one has a single record, which isolates a record that cannot be processed.
 fn most_together(delivery_count: i16, count: i64, settings: &Settings) -> Option<i64> {
     let limit = settings.delivery_limit;
     let from = (limit + 1) / 2;

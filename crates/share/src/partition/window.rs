@@ -66,6 +66,9 @@ pub(super) struct Run {
     pub(super) last: i64,
     pub(super) state: State,
     pub(super) delivery_count: i16,
+    /// The offsets of the batch in which these records were first acquired, or read from the stored state. Redeliveries are
+    /// throttled to a fraction of its size.
+    pub(super) batch: Option<(i64, i64)>,
 }
 
 impl Run {
@@ -125,6 +128,15 @@ impl Window {
         self.runs.range_mut(first..last + 1).map(|(first, run)| (*first, run))
     }
 
+    /// The last offset of the records from `run` on that have its state, delivery count and batch.
+    pub(super) fn last_alike(&self, run: &Run) -> i64 {
+        let is_alike = |next: &&Run| {
+            next.state == run.state && next.delivery_count == run.delivery_count && next.batch == run.batch
+        };
+        let following = self.runs.range(run.last + 1..).map(|(_, next)| next);
+        following.take_while(is_alike).last().map_or(run.last, |next| next.last)
+    }
+
     /// Has a run begin at `offset`.
     fn split(&mut self, offset: i64) {
         if let Some((_, run)) = self.runs.range_mut(..offset).next_back()
@@ -139,7 +151,8 @@ impl Window {
     /// The window reaches to `last` from now on.
     pub(super) fn push(&mut self, last: i64, state: State, delivery_count: i16) {
         assert!(last >= self.end, "SHARE-2 the window ends at {} and grows to {last}", self.end);
-        self.runs.insert(self.end, Run { last, state, delivery_count });
+        let batch = (delivery_count > 0 && state == State::Available).then_some((self.end, last));
+        self.runs.insert(self.end, Run { last, state, delivery_count, batch });
         self.end = last + 1;
     }
 
