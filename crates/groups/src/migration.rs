@@ -16,11 +16,16 @@ use crate::modern::{Held, Partitions, TargetEpoch, Topics};
 use crate::settings::CoordinatorMetadataImage;
 use crate::{record, subscription};
 
+/// Why an upgrade is rejected, in the words of Apache Kafka's error messages.
+const MALFORMED: &str = "the embedded consumer protocol is malformed.";
+const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
+                               default assignor before re-attempting the upgrade.";
+
 /// The consumer group that a classic one becomes, and what the log has to hold for it. The generation is the epoch of the group,
 /// of its targets and of its members.
 ///
 /// # Errors
-/// What members said cannot be read, or the group's assignor told them more than partitions: that would be lost.
+/// A subscription or an assignment is malformed, or an assignment has user data, which the upgrade would lose.
 pub(crate) fn upgrade(group: &Classic, topics: &dyn Topics) -> Result<(ConsumerGroup, Vec<Record>), String> {
     let protocol = match &group.protocol_name {
         Some(name) => name.clone(),
@@ -30,12 +35,12 @@ pub(crate) fn upgrade(group: &Classic, topics: &dyn Topics) -> Result<(ConsumerG
     let epoch = group.generation;
     let (mut members, mut targets, mut currents) = (Vec::new(), Vec::new(), Vec::new());
     for member in group.members() {
-        let unreadable = |error| format!("what member {} says cannot be read: {error}", member.id);
+        let unreadable = |_| MALFORMED.to_owned();
         let metadata = member.metadata(&protocol).cloned().unwrap_or_default();
         let said = subscription::subscription(&metadata).map_err(unreadable)?;
         let assigned = subscription::assignment(&member.assignment).map_err(unreadable)?;
         if assigned.user_data.is_some_and(|data| !data.is_empty()) {
-            return Err("its assignor tells members more than their partitions".to_owned());
+            return Err(CUSTOM_ASSIGNOR.to_owned());
         }
         let (mut held, mut target) = (Held::new(), Partitions::new());
         for topic in assigned.assigned_partitions.into_iter().filter(|topic| !topic.partitions.is_empty()) {

@@ -36,10 +36,9 @@ impl Shard {
         fresh: Uuid,
     ) {
         let parked = Parked { token, api_version: client.api_version };
-        let said_id = request.member_id.clone();
         if let Err((member, error)) = self.try_join_consumer_group(client, parked, request, fresh) {
-            let member = member.unwrap_or(said_id);
-            self.context.refuse_join(parked, &member, error);
+            // As in Apache Kafka, only MEMBER_ID_REQUIRED carries a member id.
+            self.context.refuse_join(parked, &member.unwrap_or_default(), error);
         }
     }
 

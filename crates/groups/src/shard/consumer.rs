@@ -96,7 +96,7 @@ impl Shard {
         let (group, records) = match migration::upgrade(group, &*settings.image) {
             Ok(upgraded) => upgraded,
             Err(why) => {
-                let message = format!("Cannot upgrade the classic group {id}: {why}.");
+                let message = format!("Cannot upgrade classic group {id} to consumer group because {why}");
                 return refuse(ErrorCode::GroupIdNotFound, message);
             }
         };

@@ -66,13 +66,16 @@ impl ShareGroup {
         }
         self.admit(request, config)?;
         let before = self.currents.get(id).map(|current| plain(&current.assigned)).unwrap_or_default();
+        let epoch_before = self.epoch();
         let mut step = Taken::of(self);
         let has_new_subscription = step.describe_member(sender, request);
         // Partitions that nobody reads yet begin a new epoch, too.
         let begins_anew = has_new_subscription || step.has_unread(topics);
         step.follow_topics(begins_anew, topics);
         step.assign_partitions(sender.wall_ms, topics, config);
-        step.follow_target(id, has_new_subscription, topics);
+        // A deleted topic raises the group epoch, and is revoked without waiting for the next target assignment.
+        let has_new_epoch = step.group.epoch() != epoch_before;
+        step.follow_target(id, has_new_epoch, topics);
         let errand = step.begin_new(sender.wall_ms, topics, config);
         let current = step.group.currents.get(id).expect("GROUPS-33 a member that was reconciled is there");
         let reads = plain(&current.assigned);

@@ -79,7 +79,7 @@ impl Taken<'_, Share> {
     }
 
     /// Gives the member its whole target: nobody has to give anything up first.
-    pub(super) fn follow_target(&mut self, id: &str, has_new_subscription: bool, topics: &dyn Topics) {
+    pub(super) fn follow_target(&mut self, id: &str, has_new_epoch: bool, topics: &dyn Topics) {
         let group = &self.group;
         let wanted = group.members.get(id).map(|member| wanted(member, topics)).unwrap_or_default();
         let mut target = group.targets.get(id).cloned().unwrap_or_default();
@@ -87,7 +87,7 @@ impl Taken<'_, Share> {
         let aim = Aim {
             epoch: group.target_epoch(),
             target: &target,
-            wants_anew: has_new_subscription.then_some(&wanted),
+            wants_anew: has_new_epoch.then_some(&wanted),
             owned: Some(&Partitions::new()),
         };
         self.reconcile(id, &aim, |_, _, _| true)

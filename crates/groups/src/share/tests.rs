@@ -84,6 +84,22 @@ fn partitions_come_once_the_share_coordinator_knows_them() {
 }
 
 #[test]
+fn a_deleted_topic_is_revoked_before_the_next_target_assignment() {
+    let mut world = World::new();
+    world.beat("m", 0);
+    drop(world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]));
+    world.now_ms += 1_000;
+    assert_eq!(given(&world.beat("m", 2).0), Some(2));
+    world.cluster.0.clear();
+    world.group.doubts_topics = true;
+    let (revoked, _) = world.beat("m", 3);
+    assert_eq!((revoked.response.member_epoch, given(&revoked)), (3, Some(0)));
+    world.now_ms += 1_000;
+    let (next, _) = world.beat("m", 3);
+    assert_eq!((next.response.member_epoch, given(&next)), (4, None));
+}
+
+#[test]
 fn what_the_share_coordinator_was_not_told_is_tried_again() {
     let mut world = World::new();
     world.beat("m", 0);

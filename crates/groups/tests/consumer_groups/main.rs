@@ -104,6 +104,35 @@ fn a_group_changes_its_protocol_while_members_are_in_it() {
 }
 
 #[test]
+fn a_rejected_upgrade_names_its_cause() {
+    let with_user_data = [0, 0, 0, 0, 0, 0, 0, 0, 0, 1, b'x'];
+    for (assignment, cause) in
+        [(&with_user_data[..], "switch to a default assignor"), (&[0, 0, 1], "malformed")]
+    {
+        let mut stage = Stage::new();
+        let member = stage.join_classic("").member_id;
+        stage.join_classic(&member);
+        stage.sync_classic_bytes(&member, assignment);
+        let message = stage.send(join("m", &["t"])).error_message.unwrap_or_default();
+        assert!(
+            message.starts_with("Cannot upgrade classic group g to") && message.contains(cause),
+            "{message}"
+        );
+    }
+}
+
+#[test]
+fn a_rejected_join_to_a_consumer_group_has_no_member_id() {
+    let mut stage = Stage::with(|settings| settings.consumer.migration = MigrationPolicy::Disabled);
+    stage.beat(join("m", &["t"]));
+    let response = stage.join_classic("classic");
+    assert_eq!(
+        (response.error_code, &*response.member_id),
+        (ErrorCode::InconsistentGroupProtocol.code(), "")
+    );
+}
+
+#[test]
 fn a_member_whose_connection_ended_is_missed_sooner() {
     let has = |stage: &Stage, member: &str| stage.shard.dump()[0].contains(&format!("\"{member}\""));
     let mut stage = Stage::new();

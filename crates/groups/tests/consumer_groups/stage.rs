@@ -253,6 +253,21 @@ impl Stage {
         (said.error_code, assignment.assigned_partitions.into_iter().flat_map(|it| it.partitions).collect())
     }
 
+    /// The leader assigns itself these bytes.
+    pub(crate) fn sync_classic_bytes(&mut self, member: &str, assignment: &[u8]) {
+        let own =
+            SyncGroupRequestAssignment { member_id: member.into(), assignment: assignment.to_vec().into() };
+        self.ask(Request::SyncGroup(SyncGroupRequest {
+            group_id: "g".into(),
+            member_id: member.into(),
+            generation_id: 1,
+            protocol_type: Some("consumer".into()),
+            protocol_name: Some("range".into()),
+            assignments: vec![own],
+            ..Default::default()
+        }));
+    }
+
     pub(crate) fn beat_classic(&mut self, member: &str, generation_id: i32) -> i16 {
         let request = HeartbeatRequest {
             group_id: "g".into(),
