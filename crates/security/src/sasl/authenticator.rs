@@ -3,7 +3,8 @@
 
 use ottla_protocol::frame::{RequestHead, ResponseFrame};
 use ottla_protocol::messages::{
-    SaslAuthenticateRequestView, SaslAuthenticateResponse, SaslHandshakeRequestView, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequestView, SaslAuthenticateResponse, SaslHandshakeRequestView,
+    SaslHandshakeResponse,
 };
 use ottla_protocol::wire::{Message, View};
 use ottla_protocol::{ApiKey, ErrorCode};
@@ -105,6 +106,22 @@ struct To {
 }
 
 impl To {
+    /// The ILLEGAL_SASL_STATE response to a request that belongs before the token exchange. Empty for other requests.
+    fn illegal_state(self) -> Vec<u8> {
+        let error_code = ErrorCode::IllegalSaslState.code();
+        let is_served = self.api.info().serves(self.version, false);
+        match self.api {
+            ApiKey::ApiVersions => {
+                let to = To { version: if is_served { self.version } else { 0 }, ..self };
+                to.with(&ApiVersionsResponse { error_code, ..Default::default() })
+            }
+            ApiKey::SaslHandshake if is_served => {
+                self.with(&SaslHandshakeResponse { error_code, mechanisms: Vec::new() })
+            }
+            _ => Vec::new(),
+        }
+    }
+
     fn with<M: Message>(self, body: &M) -> Vec<u8> {
         let frame = ResponseFrame::new(Vec::new(), self.api, self.version, self.correlation_id, body);
         frame.expect("SECURITY-1 every version of an answer to a login can be written").bytes
@@ -232,7 +249,7 @@ impl Authenticator {
         if !is_served {
             let why =
                 format!("Unexpected Kafka request of type {} during SASL authentication.", head.api.name());
-            return refused(Vec::new(), why);
+            return refused(to.illegal_state(), why);
         }
         let Ok(asked) = SaslAuthenticateRequestView::view_front(body, head.version) else {
             return refused(Vec::new(), "a SaslAuthenticate that cannot be read");

@@ -109,6 +109,18 @@ fn nothing_else_is_answered_before_the_login() {
 }
 
 #[test]
+fn api_versions_or_a_second_handshake_after_the_handshake_get_illegal_sasl_state() {
+    let at = at(&[(Mechanism::Plain, 0)]);
+    let versions = |version: &str| hex(&format!("0012 {version} 00000001 0001 63 00"));
+    for request in [versions("0000"), versions("0063"), handshake(1, "PLAIN")] {
+        let mut login = Authenticator::default();
+        login.receive(&handshake(1, "PLAIN"), at);
+        let Reaction::Refused { answer, .. } = login.receive(&request, at) else { panic!("rejected") };
+        assert_eq!(answer, hex("0000000a 00000001 0022 00000000"));
+    }
+}
+
+#[test]
 fn a_mechanism_that_is_not_enabled() {
     let at = at(&[(Mechanism::Plain, 0)]);
     for name in ["SCRAM-SHA-256", "plain", "GSSAPI"] {
