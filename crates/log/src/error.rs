@@ -65,6 +65,16 @@ impl Error {
         Error::Corrupt { path: path.to_owned(), position, reason: reason.into() }
     }
 
+    /// Whether no file descriptor was left (`EMFILE` or `ENFILE`). The directory stays in use, and the call can be repeated.
+    pub fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if crate::dir::is_out_of_descriptors(source))
+    }
+
+    /// Whether the call can succeed later: the disk is full, or no file descriptor was left.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Error::DiskFull { .. }) || self.is_out_of_descriptors()
+    }
+
     /// Whether the file or directory is not there.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)

@@ -84,6 +84,16 @@ impl Handles {
         drop(closed);
     }
 
+    /// Forgets all files, to free their descriptors; those in use stay open. Returns whether there were any.
+    pub(crate) fn close_all(&self) -> bool {
+        let mut any = false;
+        for shard in &self.shards {
+            let closed = std::mem::take(&mut shard.lock().open);
+            any |= !closed.is_empty();
+        }
+        any
+    }
+
     fn shard(&self, key: u64) -> &Mutex<Shard> {
         // A segment has four keys in a row; its log file is what is used most.
         &self.shards[(key / 4) as usize % SHARDS]

@@ -2,6 +2,7 @@
 
 mod checkpoint;
 pub(crate) mod closed;
+mod descriptors;
 mod meta_properties;
 mod names;
 mod poison;
@@ -25,6 +26,8 @@ use crate::room::Level;
 pub use checkpoint::{CheckpointEntry, CheckpointKind};
 pub(crate) use checkpoint::{decode_pairs, encode_pairs};
 pub use closed::{ClosedLog, ClosedLogs};
+use descriptors::RetryingDisk;
+pub(crate) use descriptors::is_out_of_descriptors;
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
 pub use names::{DirKind, NameError, PartitionDir};
 use poison::Poison;
@@ -160,6 +163,8 @@ impl LogDir {
             Err(LockError::Io(source)) => return Err(io_error(source)),
         };
         let handle = disk.open(path, OpenMode::Read).map_err(io_error)?;
+        let disk: Arc<dyn Disk> =
+            Arc::new(RetryingDisk { disk, handles: handles.clone(), dir: handle.clone() });
         let room = Arc::new(Room::new(disk.clone(), path));
         Ok(LogDir {
             is_patient: false,
@@ -196,7 +201,7 @@ impl LogDir {
     }
 
     /// The same directory for a log that cannot do without it: on a full disk what is written through this waits until
-    /// there is room, or until [`LogDir::stop_waiting`].
+    /// there is room, or until [`LogDir::stop_waiting`]. It waits for a file descriptor in the same way.
     #[must_use]
     pub fn patient(&self) -> LogDir {
         LogDir { is_patient: true, ..self.clone() }
@@ -480,7 +485,7 @@ impl LogDir {
     }
 
     /// Turns the result of a changing call into an [`Error`]. A failure takes the directory offline, but for a
-    /// full disk.
+    /// full disk or a lack of file descriptors.
     pub(crate) fn changed<T>(
         &self,
         action: &'static str,
@@ -493,7 +498,9 @@ impl LogDir {
                 return Error::DiskFull { path: path.to_owned() };
             }
             let error = Error::io(action, path, source);
-            self.poison(|| error.to_string());
+            if !error.is_out_of_descriptors() {
+                self.poison(|| error.to_string());
+            }
             error
         })
     }

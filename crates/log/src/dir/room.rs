@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::is_out_of_descriptors;
 use crate::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
 use crate::room::Level;
 
@@ -102,9 +103,19 @@ impl Room {
         self.is_closing.store(true, Ordering::Relaxed);
     }
 
-    fn wait_for<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    /// Repeats `attempt`, which pauses by itself, while no file descriptor is left.
+    fn wait_for_descriptor<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
             match attempt() {
+                Err(error) if is_out_of_descriptors(&error) && !self.is_closing.load(Ordering::Relaxed) => {}
+                result => return result,
+            }
+        }
+    }
+
+    fn wait_for<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            match self.wait_for_descriptor(&mut attempt) {
                 Err(error) if is_full(&error) && !self.is_closing.load(Ordering::Relaxed) => {
                     if !self.met_full() {
                         std::thread::sleep(PAUSE);
@@ -134,7 +145,7 @@ impl Disk for PatientDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        self.0.disk.list(dir)
+        self.0.wait_for_descriptor(|| self.0.disk.list(dir))
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {

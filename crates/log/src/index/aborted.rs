@@ -90,7 +90,7 @@ impl AbortedIndex {
         self.pending.push(*txn);
         match self.write(place) {
             // The marker is in the log: the entry waits, as those of the other indexes do.
-            Err(Error::DiskFull { .. }) => Ok(()),
+            Err(error) if error.is_transient() => Ok(()),
             result => result,
         }
     }

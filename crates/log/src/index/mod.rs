@@ -181,7 +181,7 @@ impl<E: Entry> Index<E> {
         }
         match self.write(place) {
             // The entries wait for the next one, so that a full disk never leaves log and index apart.
-            Err(Error::DiskFull { .. }) => Ok(()),
+            Err(error) if error.is_transient() => Ok(()),
             result => result,
         }
     }
