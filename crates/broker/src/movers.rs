@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ottla_log::{AppendError, Error, Log};
+use ottla_log::{AppendError, Log};
 use parking_lot::Mutex;
 use tracing::{error, info, warn};
 
@@ -158,10 +158,8 @@ impl Mover {
             match self.relocate(&mut job) {
                 Ok(Turn::Moved) => {}
                 // Others may get through meanwhile, and make the room.
-                Ok(Turn::Later) | Err(AppendError::Storage(Error::DiskFull { .. })) => {
-                    job.due = Instant::now() + AGAIN;
-                    self.queue.lock().jobs.push_back(job);
-                }
+                Ok(Turn::Later) => self.retry_later(job),
+                Err(AppendError::Storage(error)) if error.is_transient() => self.retry_later(job),
                 Ok(Turn::Over) => {
                     self.give_up(&job);
                     job.discard(&self.replicas);
@@ -179,6 +177,11 @@ impl Mover {
                 }
             }
         }
+    }
+
+    fn retry_later(&self, mut job: Job) {
+        job.due = Instant::now() + AGAIN;
+        self.queue.lock().jobs.push_back(job);
     }
 
     /// A move that has ended, else the first that is due, for which it waits. Nothing ends the thread.

@@ -361,6 +361,11 @@ impl Node {
         self.services.life.failed().await;
     }
 
+    /// Why the node has failed, if it has: while it ran, or while [`Node::stop`] closed its logs.
+    pub fn failure(&self) -> Option<&str> {
+        self.services.life.failure()
+    }
+
     /// The cluster's id.
     pub fn cluster_id(&self) -> &str {
         self.services.life.cluster_id()

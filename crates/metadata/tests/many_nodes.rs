@@ -319,11 +319,7 @@ fn a_controlled_shutdown_moves_leaders_and_waits_for_the_others() {
     assert!(cluster.alive(2));
     assert!(shut_down(&mut cluster, 1));
     assert_eq!(cluster.controller.sessions().unwrap().state(1), Some(BrokerState::Fenced));
-    assert!(cluster.alive(2) && cluster.alive(3));
-    pass(&mut cluster, 2_000, 1);
-    assert_eq!(shown(&cluster), [1, 2, 3], "clients find the new leader before it vanishes");
-    pass(&mut cluster, 1, 1);
-    assert_eq!(shown(&cluster), [2, 3]);
+    assert_eq!(shown(&cluster), [2, 3], "fenced by the decision that lets it stop");
     assert!(shut_down(&mut cluster, 3), "3 leads nothing and may go at once");
     cluster.check();
 }
@@ -713,24 +709,46 @@ fn all_are_fenced_when_the_last_one_has_stopped() {
         assert!(!shut_down(&mut cluster, id), "{id} leads");
         assert!((id + 1..=3).all(|other| cluster.alive(other)));
         assert!(shut_down(&mut cluster, id));
-        assert_eq!(shown(&cluster), if id < 3 { vec![1, 2, 3] } else { vec![] });
+        assert_eq!(shown(&cluster), (id + 1..=3).collect::<Vec<_>>());
     }
     cluster.check();
 }
 
 #[test]
-fn a_quick_restart_in_order_never_shows() {
+fn a_broker_registers_again_right_after_its_controlled_shutdown() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
     cluster.create_on("t", &[&[2, 1, 3]], &[]);
     assert!(!shut_down(&mut cluster, 2));
     assert!(cluster.alive(1) && cluster.alive(3) && shut_down(&mut cluster, 2));
-    pass(&mut cluster, 1_000, 2);
     assert_eq!(registers_again(&mut cluster, 2, directory(2, 1)), 0);
-    assert_eq!(shown(&cluster), [1, 2, 3]);
+    assert_eq!(shown(&cluster), [1, 3]);
     assert!(cluster.alive(2) && cluster.image().is_active(2));
     pass(&mut cluster, 5_000, 0);
     assert_eq!(shown(&cluster), [1, 2, 3]);
+    cluster.check();
+}
+
+#[test]
+fn a_broker_that_cannot_wait_for_a_silent_peer_is_fenced_on_request() {
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1, 2, 3]);
+    cluster.create_on("t", &[&[2, 1, 3]], &[]);
+    assert!(!shut_down(&mut cluster, 2));
+    assert!(cluster.alive(1) && !shut_down(&mut cluster, 2), "3 has not reported the new leader");
+    let request =
+        BrokerHeartbeatRequest { want_fence: true, want_shut_down: true, ..cluster.heartbeat_request(2) };
+    assert!(cluster.heartbeat(&request).should_shut_down);
+    assert_eq!(shown(&cluster), [1, 3]);
+    cluster.check();
+}
+
+#[test]
+fn a_lost_broker_is_fenced_with_the_last_one_that_stops() {
+    let mut cluster = Cluster::latest();
+    cluster.start(&[1, 2]);
+    assert!(lose(&mut cluster, 2) && shut_down(&mut cluster, 1));
+    assert!(shown(&cluster).is_empty());
     cluster.check();
 }
 

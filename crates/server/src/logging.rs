@@ -35,7 +35,8 @@ pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
     let filter = filter(std::env::var("OTTLA_LOG").ok().as_deref());
     tracing_subscriber::registry().with(lines).with(filter).init();
     std::panic::set_hook(Box::new(|panic| {
-        // A broken invariant: it must stand in the log before the process ends.
+        // A broken invariant: the state in memory cannot be trusted, on any thread. Aborting leaves no clean-shutdown marker,
+        // so the next start recovers the logs, and it is a failure for the service manager.
         tracing::error!("panic: {panic}");
         eprintln!("ottla: panic: {panic}");
         std::process::abort();

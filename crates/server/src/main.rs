@@ -48,6 +48,7 @@ fn main() -> ExitCode {
     let own = args.next().unwrap_or_default();
     let args: Vec<OsString> = args.collect();
     owner::follow();
+    process::raise_open_file_limit();
     // The allocator's arena would otherwise be backed by huge pages: 16 MiB for a node that needs two.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     // Called by a tool's name, through a link or as a copy?

@@ -1,10 +1,18 @@
-//! What this process takes of the machine, under the names that every Prometheus client has.
+//! What this process takes of the machine, under the names that every Prometheus client has, and its limit of open files.
 
 use std::fs;
 
 use ottla_ops::{Figure, Kind};
 use rustix::param::{clock_ticks_per_second, page_size};
-use rustix::process::{Resource, getrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Raises the soft limit of open files to the hard one, as a JVM does. Shells and systemd set it to 1,024 for programs that
+/// use `select`, and expect servers to raise it.
+pub(crate) fn raise_open_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    // If that is not allowed, a node shares out the limit that it has.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+}
 
 /// Tells the figures of the process; those that this system does not tell are left out.
 pub(crate) fn measure(tell: &mut dyn FnMut(Figure<'_>)) {

@@ -157,8 +157,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let _pid = file.as_deref().and_then(Path::parent).map(|dir| previous::PidFile::write(dir, node_id));
     daemon::tell_ready();
     notify::tell(notify::READY);
-    running.wait_and_stop(&mut signals);
-    Ok(())
+    running.wait_and_stop(&mut signals)
 }
 
 /// A node that serves, its operations port, and who is told what its clients say of themselves.
@@ -251,23 +250,24 @@ fn collector(config: &NodeConfig) -> Option<Collector> {
 
 impl Running {
     /// Waits for SIGTERM, SIGINT or the node's own end, then stops it: controlled shutdown, everything flushed. The
-    /// operations port says so meanwhile, and ends last.
-    pub(crate) fn wait_and_stop(self, signals: &mut Signals) {
+    /// operations port says so meanwhile, and ends last. Fails if the node has failed, so that the process exits with status 1.
+    pub(crate) fn wait_and_stop(self, signals: &mut Signals) -> Result<(), String> {
         let Running { node, ops, collector } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        match runtime {
-            Ok(runtime) => runtime.block_on(async {
+        let waited = runtime.map(|runtime| {
+            runtime.block_on(async {
                 tokio::select! {
                     () = signals.told() => {}
                     () = node.failed() => {}
                 }
-            }),
-            Err(error) => warn!("cannot wait for signals: {error}"),
-        }
+            });
+        });
         notify::tell(notify::STOPPING);
         node.stop();
         drop((ops, collector));
         info!("[KafkaRaftServer] stopped");
+        waited.map_err(|error| format!("cannot wait for signals: {error}"))?;
+        node.failure().map_or(Ok(()), |why| Err(format!("the node has failed: {why}")))
     }
 }
 

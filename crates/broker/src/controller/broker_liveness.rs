@@ -1,6 +1,8 @@
 //! Looks out for brokers that died. Every controller keeps one connection to each unfenced broker, on the listener that
-//! brokers use among themselves. When that breaks and the listener refuses another, nobody is there any more: the
-//! active controller has others lead at once instead of after `broker.session.timeout.ms`. Clients go on seeing the broker
+//! brokers use among themselves. A broker counts as dead when all that the end of a process causes is seen: that connection
+//! was closed in order (a firewall or a NAT resets it instead), the listener refuses another, and the connection that carried
+//! the broker's heartbeats is closed too (a proxy that fails in front of the listener leaves it open). The
+//! active controller then has others lead at once instead of after `broker.session.timeout.ms`. Clients go on seeing the broker
 //! until then, as with Kafka: some forget what they had asked of a broker that vanishes.
 //!
 //! A broker that is killed and started again at once may answer before it is missed. So its session is doubted as soon as
@@ -12,11 +14,12 @@
 //! `ottla.early.fencing.enable=false` turns it off.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_client::{ConnectError, Connection, Options};
+use ottla_client::{CloseReason, ConnectError, Connection, Options};
 use ottla_metadata::{Decision, Image};
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -36,6 +39,16 @@ const LATER: Duration = Duration::from_secs(5);
 const CONNECT: Duration = Duration::from_secs(2);
 /// Time for the decision.
 const TIMEOUT_MS: i32 = 1_000;
+
+/// For each broker, a token that lives as long as the connection that carried its latest heartbeat.
+#[derive(Default)]
+pub(super) struct HeartbeatConnections(Mutex<HashMap<i32, Weak<()>>>);
+
+impl HeartbeatConnections {
+    fn is_open(&self, id: i32) -> bool {
+        self.0.lock().get(&id).is_some_and(|token| token.strong_count() > 0)
+    }
+}
 
 /// A broker that is looked out for.
 struct Watched {
@@ -80,21 +93,22 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
 
 /// Watches one life of a broker.
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
-    let mut was_reached = false;
-    let mut refusals = 0;
+    let mut was_closed_in_order = false;
+    let mut refusals = 0_u32;
     loop {
-        match connect(&controller.replicas, id).await {
+        match connect(&controller.replicas, id, "controller", "liveness").await {
             Ok(connection) => {
-                (was_reached, refusals) = (true, 0);
                 let reason = connection.closed().await;
+                (was_closed_in_order, refusals) = (matches!(reason, CloseReason::Ended), 0);
                 debug!("the connection to broker {id} ended: {reason}");
                 // Perhaps it is there again before anybody finds that it was away.
                 controller.doubt_broker(id, epoch);
                 sleep(PAUSE).await;
             }
-            Err(Some(ConnectError::Refused { at })) if was_reached => {
-                refusals += 1;
-                if refusals >= REFUSALS && controller.fence_lost_broker(id, epoch).await {
+            Err(Some(ConnectError::Refused { at })) if was_closed_in_order => {
+                refusals = refusals.saturating_add(1);
+                let is_dead = refusals >= REFUSALS && !controller.heartbeat_connections.is_open(id);
+                if is_dead && controller.fence_lost_broker(id, epoch).await {
                     info!(
                         "[QuorumController id={}] broker {id} is taken out early: its connection broke, and {at} refuses another",
                         controller.replicas.node_id()
@@ -107,7 +121,13 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
     }
 }
 
-async fn connect(held: &ReplicaManager, id: i32) -> Result<Connection, Option<ConnectError>> {
+/// Connects to the inter-broker listener of broker `id`. `role` and `purpose` make up the client id.
+pub(super) async fn connect(
+    held: &ReplicaManager,
+    id: i32,
+    role: &str,
+    purpose: &str,
+) -> Result<Connection, Option<ConnectError>> {
     let config = held.config();
     let image = held.image();
     let endpoint = image
@@ -115,7 +135,7 @@ async fn connect(held: &ReplicaManager, id: i32) -> Result<Connection, Option<Co
         .and_then(|broker| broker.endpoint(&config.listeners.inter_broker_name))
         .ok_or(None)?;
     let options = Options {
-        client_id: format!("controller-{}-liveness", held.node_id()),
+        client_id: format!("{role}-{}-{purpose}", held.node_id()),
         connect_timeout: CONNECT,
         ..Options::default()
     };
@@ -124,6 +144,14 @@ async fn connect(held: &ReplicaManager, id: i32) -> Result<Connection, Option<Co
 }
 
 impl ControllerHost {
+    /// Notes that a heartbeat of broker `id` came on the connection that owns `token`.
+    pub(crate) fn note_heartbeat_connection(&self, id: i32, token: &Arc<()>) {
+        let mut tokens = self.heartbeat_connections.0.lock();
+        // Any id can be sent, so each connection counts for one broker only.
+        tokens.retain(|_, other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(token));
+        tokens.insert(id, Arc::downgrade(token));
+    }
+
     /// Tells this node's controller that a life of a broker may have ended.
     fn doubt_broker(&self, id: i32, epoch: i64) {
         let doubt = move |turn: &mut super::Turn<'_>| {

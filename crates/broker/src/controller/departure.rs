@@ -4,11 +4,17 @@
 //! the voters. When so many of them refuse connections that there is none, as when all nodes are told to stop together,
 //! nothing can be handed over any more: the node stops after [`ALONE_LOOKS`] looks that found it so, which takes about
 //! 100 ms. Voters that only do not answer are waited for.
+//!
+//! A broker's controlled shutdown has Apache Kafka's order. Its leaderships move. It stays listed, and keeps responding, for one
+//! heartbeat interval: librdkafka drops the requests that it has queued for a broker that vanishes from Metadata, and its
+//! transactions then never end, so clients need time to find the new leaders and coordinators first. Then it is fenced, and it
+//! exits when no other broker lists it.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::messages::{BrokerHeartbeatRequest, MetadataRequest};
 use ottla_quorum::{Handle, Status};
 use ottla_raft::HostPort;
 use tokio::net::TcpStream;
@@ -16,11 +22,18 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
-use super::life::{AGAIN, refusal};
+use super::broker_liveness::connect;
+use super::life::{AGAIN, LINGER, refusal};
+use super::registration::passes_by_itself;
 use super::{ControllerHost, STOP_MS};
+use crate::partition::ReplicaManager;
 
 /// How long a controlled shutdown may take; the rest is left to the next start.
 const LEAVE: Duration = Duration::from_secs(5);
+/// The last part of that time, in which the broker asks to be fenced although other brokers have not seen the new leaders.
+const INSIST: Duration = Duration::from_secs(1);
+/// How long the other brokers get to drop a fenced broker from their Metadata responses.
+const UNLIST: Duration = Duration::from_secs(1);
 /// Between two looks for the other voters.
 const LOOK: Duration = Duration::from_millis(40);
 /// How long a voter may take to accept before it counts as there but silent.
@@ -43,7 +56,8 @@ impl ControllerHost {
             let handed_over = timeout(LEAVE, hand_over(&leaving));
             tokio::select! {
                 over = handed_over => match over {
-                    Ok(()) => {}
+                    Ok(true) => _ = timeout(UNLIST, unlisted(&leaving.replicas)).await,
+                    Ok(false) => {}
                     Err(_) => warn!(
                         "controlled shutdown did not end within {} s; the node stops all the same",
                         LEAVE.as_secs()
@@ -84,25 +98,77 @@ impl ControllerHost {
     }
 }
 
-/// Asks the active controller to be let go until it is.
-async fn hand_over(host: &ControllerHost) {
-    let id = host.replicas.node_id();
+/// Sends heartbeats until the active controller lets this broker stop. Returns whether it did.
+async fn hand_over(host: &ControllerHost) -> bool {
+    let held = &host.replicas;
     let until = Instant::now() + LEAVE;
+    let interval = Duration::from_millis(held.config().broker.heartbeat_interval_ms.max(1) as u64);
+    let mut linger = Some(interval.min(LINGER));
     loop {
-        let request = host.heartbeat_request(true);
         let left = until.saturating_duration_since(Instant::now());
+        let request = BrokerHeartbeatRequest { want_fence: left <= INSIST, ..host.heartbeat_request(true) };
         match host.channel.ask(request, left).await {
             Ok(response) => match refusal(&response) {
                 None if response.should_shut_down => {
-                    return info!("[BrokerLifecycleManager id={id}] controlled shutdown is through");
+                    info!("[BrokerLifecycleManager id={}] controlled shutdown is through", held.node_id());
+                    return true;
                 }
-                None => {}
-                Some(code) => return warn!("controlled shutdown was refused: {code}"),
+                None => {
+                    if let Some(linger) = linger.take() {
+                        // Without another broker there is nothing for clients to find.
+                        let _ =
+                            timeout_at((Instant::now() + linger).min(until - INSIST), is_last(held)).await;
+                    }
+                }
+                Some(code) if passes_by_itself(code) => {}
+                Some(code) => {
+                    warn!("controlled shutdown was refused: {code}");
+                    return false;
+                }
             },
-            Err(error) => return warn!("controlled shutdown was not possible: {error}"),
+            Err(error) => {
+                warn!("controlled shutdown was not possible: {error}");
+                return false;
+            }
         }
         sleep(AGAIN).await;
     }
+}
+
+/// The other brokers that are neither fenced nor in controlled shutdown.
+fn active_peers(held: &ReplicaManager) -> Vec<i32> {
+    // The image in which the last of them leaves is withheld.
+    if held.metadata().is_withheld() {
+        return Vec::new();
+    }
+    let image = held.image();
+    let active = image.brokers.values().filter(|broker| broker.id != held.node_id() && broker.is_active());
+    active.map(|broker| broker.id).collect()
+}
+
+/// Ends when no other broker is active.
+async fn is_last(held: &ReplicaManager) {
+    let mut changes = held.image_changes();
+    while !active_peers(held).is_empty() && changes.changed().await.is_ok() {}
+}
+
+/// Ends when every other broker has dropped this one from its Metadata responses, or cannot be asked.
+async fn unlisted(held: &Arc<ReplicaManager>) {
+    let mut checks = JoinSet::new();
+    for peer in active_peers(held) {
+        let held = held.clone();
+        checks.spawn(async move {
+            let Ok(connection) = connect(&held, peer, "broker", "shutdown").await else { return };
+            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+            while let Ok(response) = connection.call(&request).await
+                && response.brokers.iter().any(|broker| broker.node_id == held.node_id())
+                && active_peers(&held).contains(&peer)
+            {
+                sleep(AGAIN).await;
+            }
+        });
+    }
+    checks.join_all().await;
 }
 
 /// The other voters, as a stopping node sees them.

@@ -29,9 +29,16 @@ use crate::start_error::StartError;
 
 /// Between heartbeats that only wait for the next state.
 pub(super) const AGAIN: Duration = Duration::from_millis(10);
-/// Between heartbeats while somebody waits for them, at most: this broker, to be let in again; another one, which may
-/// not stop before everybody has seen who leads instead.
+/// The longest pause between heartbeats while this broker waits to be unfenced.
 const URGENT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a starting broker waits for the response to a heartbeat before it sends another.
+const START_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a start that waits checks whether it has to end.
+const START_CHECK: Duration = Duration::from_millis(100);
+/// Between two log lines of a start that waits for its logs.
+const RECOVERY_REMINDER: Duration = Duration::from_secs(30);
+/// How long a broker that has moved its leaderships away stays listed, at most: Apache Kafka's default heartbeat interval.
+pub(super) const LINGER: Duration = Duration::from_secs(2);
 /// Until a controller's registration is tried again.
 const CONTROLLER_AGAIN: Duration = Duration::from_secs(30);
 
@@ -98,60 +105,21 @@ impl ControllerHost {
 
     /// Registers this broker and waits until it is unfenced and its own image shows that. By then every partition
     /// it has is open.
+    ///
+    /// `initial.broker.registration.timeout.ms` limits the registration alone. Log recovery takes as long as it takes.
     pub(crate) fn join_cluster(&self) -> Result<(), StartError> {
         let held = &self.replicas;
-        let config = held.static_config();
-        let id = config.node_id;
-        let patience = Duration::from_millis(config.broker.registration_timeout_ms.max(1) as u64);
-        let until = Instant::now() + patience;
-        let left = || until.saturating_duration_since(Instant::now());
-        let refused = |why: String| StartError::Registration(why);
-        let late = || refused(format!("it did not become active within {} ms", patience.as_millis()));
-
-        let epoch = self.register(until)?;
-        held.life().registered(epoch);
-        info!("[BrokerLifecycleManager id={id}] registered with broker epoch {epoch}");
+        let id = held.node_id();
+        let epoch = self.register_in_time()?;
+        // The image shows the registration only after the logs of all earlier partitions are open.
         let registered = |image: &Image| image.broker(id).is_some_and(|broker| broker.epoch >= epoch);
-        if !self.image_shows(until, registered) {
-            return Err(late());
+        while !self.image_shows(RECOVERY_REMINDER, registered)? {
+            let open = held.partitions().all().len();
+            info!(
+                "[BrokerLifecycleManager id={id}] still loading metadata and recovering logs; {open} partitions are open"
+            );
         }
-        let mut trouble = None;
-        loop {
-            let request = self.heartbeat_request(false);
-            match self.channel.ask_blocking(request, left()) {
-                Ok(response) => match refusal(&response) {
-                    // A heartbeat that is refused is sent again, as Kafka does: a controller that is busy or loses its
-                    // lead refuses those of brokers that it has taken in.
-                    Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered)
-                        if !left().is_zero() =>
-                    {
-                        held.life().registered(self.register(until)?);
-                    }
-                    Some(code) if left().is_zero() => return Err(refused(code.name().to_owned())),
-                    Some(code) if trouble != Some(code) => {
-                        warn!(
-                            "[BrokerLifecycleManager id={id}] the controller refused a heartbeat: {}",
-                            code.name()
-                        );
-                        trouble = Some(code);
-                    }
-                    Some(_) => {}
-                    None if !response.is_fenced => break,
-                    None => trouble = None,
-                },
-                Err(Unavailable::Stopped) => return Err(refused(Unavailable::Stopped.to_string())),
-                Err(error) if left().is_zero() => return Err(refused(error.to_string())),
-                Err(_) => {}
-            }
-            if left().is_zero() {
-                return Err(late());
-            }
-            std::thread::sleep(if trouble.is_some() { REGISTER_AGAIN } else { AGAIN });
-        }
-        // A former life of it may still be shown to clients, but it is not active.
-        if !self.image_shows(until, |image| image.is_active(id)) {
-            return Err(late());
-        }
+        self.wait_until_unfenced()?;
         // Kafka's words: programs that start a broker for their tests wait for them.
         info!(
             "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING."
@@ -167,18 +135,84 @@ impl ControllerHost {
         Ok(())
     }
 
+    /// Registers within `initial.broker.registration.timeout.ms`, and returns the broker epoch.
+    fn register_in_time(&self) -> Result<i64, StartError> {
+        let held = &self.replicas;
+        let timeout =
+            Duration::from_millis(held.static_config().broker.registration_timeout_ms.max(1) as u64);
+        let epoch = self.register(Instant::now() + timeout)?;
+        held.life().registered(epoch);
+        info!("[BrokerLifecycleManager id={}] registered with broker epoch {epoch}", held.node_id());
+        Ok(epoch)
+    }
+
+    /// Sends heartbeats until the controller has unfenced this broker and its own image shows that. As in Apache Kafka, a
+    /// heartbeat that fails is sent again: a controller that is busy or loses its leadership rejects some.
+    fn wait_until_unfenced(&self) -> Result<(), StartError> {
+        let id = self.replicas.node_id();
+        let interval =
+            Duration::from_millis(self.replicas.config().broker.heartbeat_interval_ms.max(1) as u64);
+        let mut last_error = None;
+        loop {
+            self.check_start()?;
+            let error = match self
+                .channel
+                .ask_blocking(self.heartbeat_request(false), START_HEARTBEAT_TIMEOUT)
+            {
+                Ok(response) => match refusal(&response) {
+                    Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
+                        self.register_in_time()?;
+                        None
+                    }
+                    Some(code @ ErrorCode::ClusterAuthorizationFailed) => {
+                        return Err(StartError::Registration(code.name().to_owned()));
+                    }
+                    Some(code) => Some(format!("the controller refused a heartbeat: {}", code.name())),
+                    // An earlier incarnation may still be listed, but it is not active.
+                    None if !response.is_fenced
+                        && self.image_shows(interval, |image| image.is_active(id))? =>
+                    {
+                        return Ok(());
+                    }
+                    None => None,
+                },
+                Err(error @ Unavailable::Stopped) => return Err(StartError::Registration(error.to_string())),
+                Err(error) => Some(format!("the controller did not take a heartbeat: {error}")),
+            };
+            if error != last_error
+                && let Some(error) = &error
+            {
+                warn!("[BrokerLifecycleManager id={id}] {error}; trying again");
+            }
+            std::thread::sleep(if error.is_some() { REGISTER_AGAIN } else { AGAIN });
+            last_error = error;
+        }
+    }
+
+    /// Fails if a start that waits has to end: the node was told to stop, or has failed.
+    pub(super) fn check_start(&self) -> Result<(), StartError> {
+        let life = self.replicas.life();
+        match life.failure() {
+            Some(why) => Err(StartError::Quorum(why.to_owned())),
+            None if life.is_interrupted() || life.is_stopping() => Err(StartError::Interrupted),
+            None => Ok(()),
+        }
+    }
+
     /// Waits until this node's image is as wanted; false if it is not in time.
-    fn image_shows(&self, until: Instant, wanted: impl Fn(&Image) -> bool) -> bool {
+    fn image_shows(&self, timeout: Duration, wanted: impl Fn(&Image) -> bool) -> Result<bool, StartError> {
+        let until = Instant::now() + timeout;
         loop {
             let image = self.replicas.image();
             if wanted(&image) {
-                return true;
+                return Ok(true);
             }
+            self.check_start()?;
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return false;
+                return Ok(false);
             }
-            self.shown.wait(image.provenance.offset + 1, left);
+            self.shown.wait(image.provenance.offset + 1, left.min(START_CHECK));
         }
     }
 
@@ -195,12 +229,17 @@ impl ControllerHost {
         loop {
             let interval = Duration::from_millis(held.config().broker.heartbeat_interval_ms.max(1) as u64);
             let due = tokio::time::Instant::now() + interval;
-            let urgent = due - interval + interval.min(URGENT_PAUSE);
+            let after = |pause: Duration| due - interval + interval.min(pause);
             loop {
-                // Fenced, a broker that has caught up is let in again as soon as it says so.
-                let is_urgent = fenced || somebody_leaves(&held.image(), held.node_id());
+                // Fenced, a broker that has caught up is let in again as soon as it says so. A broker in controlled shutdown
+                // waits for this heartbeat too, but must not be let go before clients have found the new leaders.
+                let next = match fenced {
+                    true => after(URGENT_PAUSE),
+                    false if somebody_leaves(&held.image(), held.node_id()) => after(LINGER),
+                    false => due,
+                };
                 tokio::select! {
-                    () = tokio::time::sleep_until(if is_urgent { urgent } else { due }) => break,
+                    () = tokio::time::sleep_until(next) => break,
                     Ok(()) = leading.changed() => break,
                     Ok(()) = images.changed() => {}
                 }

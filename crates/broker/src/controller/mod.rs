@@ -143,6 +143,7 @@ pub(crate) struct ControllerHost {
     shown: Shown,
     /// The other controllers, as the transport finds them.
     peers: transport::PeerStates,
+    heartbeat_connections: broker_liveness::HeartbeatConnections,
     /// The listeners of this node's controller, as others are told of them.
     controllers: Vec<Listener>,
     /// What this broker says of itself and of what lies on it.

@@ -27,6 +27,7 @@ impl ControllerHost {
         let held = &self.replicas;
         let mut told: Option<Instant> = None;
         loop {
+            self.check_start()?;
             let left = until.saturating_duration_since(Instant::now());
             let request = registration_request(held);
             let answer = self.channel.ask_blocking(request, left);
@@ -129,7 +130,7 @@ fn registration_refusal(response: &BrokerRegistrationResponse) -> Option<ErrorCo
 
 /// Whether a registration was refused for a reason that says nothing of this broker: the controller was too busy to answer in
 /// time, or lost its lead over it.
-fn passes_by_itself(code: ErrorCode) -> bool {
+pub(super) fn passes_by_itself(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::RequestTimedOut

@@ -152,6 +152,7 @@ impl ControllerHost {
             lead,
             shown,
             peers,
+            heartbeat_connections: Default::default(),
             controllers,
             replicas: replicas.clone(),
             publisher: Mutex::new(Some((publisher, publisher_inbox))),

@@ -20,7 +20,7 @@ const QUIET: Duration = Duration::from_secs(1);
 
 impl ControllerHost {
     /// Waits until there is a leader and this node's image has what was committed by then. A node that is the only
-    /// voter does not wait for longer than a registration may take: it only waits for itself.
+    /// voter has to elect itself within the registration timeout; replaying its metadata log may then take any time.
     ///
     /// # Errors
     /// [`StartError::Interrupted`]; [`StartError::Quorum`] for the only voter, and where the controllers are another cluster's.
@@ -40,13 +40,11 @@ impl ControllerHost {
                 }
                 break;
             }
-            if held.life().is_interrupted() {
-                return Err(StartError::Interrupted);
-            }
+            self.check_start()?;
             if let Some(error) = of_another_cluster(held, &status) {
                 return Err(error);
             }
-            if alone && begun.elapsed() >= patience {
+            if alone && status.role != "Leader" && begun.elapsed() >= patience {
                 return Err(StartError::Quorum(format!(
                     "no controller became active within {} ms (role {}, epoch {}, leader {})",
                     patience.as_millis(),

@@ -18,6 +18,8 @@ pub(crate) fn handle<R: Asked>(call: &Call<'_>) -> Result<Outcome, Refusal> {
 /// As the others; the connection is remembered as the one that carries the broker's life.
 pub(crate) fn broker_heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: BrokerHeartbeatRequest = call.owned()?;
+    let token = call.context.heartbeat_token.get_or_init(Default::default);
+    call.services().controller().note_heartbeat_connection(request.broker_id, token);
     decide(call, request)
 }
 

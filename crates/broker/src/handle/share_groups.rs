@@ -84,12 +84,16 @@ fn lacks_topic(services: &Services, response: &GroupResponse) -> bool {
         GroupResponse::Share(ShareResponse::Heartbeat(_, begin)) => !begin.partitions.is_empty(),
         _ => false,
     };
-    tells && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
+    tells
+        && services.persister.stores_state()
+        && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
 }
 
 /// Has the share coordinator's topic made, if it is not there. Who needs it in vain asks again.
 pub(super) async fn make_topic(services: &Services) {
-    if services.metadata.image().topics.by_name(topic_names::SHARE).is_none() {
+    if services.persister.stores_state()
+        && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
+    {
         let made = services.controller().auto_create(vec![topic_names::SHARE.to_owned()]);
         let _ = timeout(PATIENCE, made).await;
     }

@@ -1,12 +1,13 @@
 //! Where a node is in its life, under which name it lives it, and what ends it (the state of Kafka's `BrokerLifecycleManager`).
 
 pub(crate) mod clock;
+pub(crate) mod descriptors;
 pub(crate) mod pause;
 pub(crate) mod supervise;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::{Notify, watch};
 use tracing::error;
@@ -61,6 +62,8 @@ pub(crate) struct Lifecycle {
     /// Whether clients are answered, for those who wait for it.
     serving: watch::Sender<bool>,
     failed: Notify,
+    /// The first reason why the node cannot go on.
+    failure: OnceLock<String>,
     pause: Arc<Pause>,
 }
 
@@ -82,6 +85,7 @@ impl Lifecycle {
             stopping: AtomicBool::new(false),
             serving: watch::Sender::new(false),
             failed: Notify::new(),
+            failure: OnceLock::new(),
             pause: Arc::default(),
         }
     }
@@ -164,7 +168,13 @@ impl Lifecycle {
     /// The node cannot go on, for this reason.
     pub(crate) fn fail(&self, why: &str) {
         error!("this node cannot go on: {why}");
+        self.failure.get_or_init(|| why.to_owned());
         self.failed.notify_one();
+    }
+
+    /// The first reason given to [`Lifecycle::fail`].
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.failure.get().map(String::as_str)
     }
 
     /// Waits until the node cannot go on.

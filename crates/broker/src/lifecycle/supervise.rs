@@ -1,7 +1,10 @@
 //! Threads and tasks that a node cannot do without: one that panics stops the node, loudly, instead of leaving it without
 //! heartbeats, fetches or ISR changes (Kafka's `FaultHandler`).
+//!
+//! No panic is caught: it means a broken invariant, after which the state in memory cannot be trusted. The `ottla` program
+//! aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 
 use crate::lifecycle::Lifecycle;
 
@@ -26,6 +29,13 @@ impl Drop for Supervised {
             life.fail(&format!("the {} panicked", self.what));
         }
     }
+}
+
+/// Panics if the process was started with `OTTLA_TEST_PANIC=<what>`, so that the panic policy can be tested in the shipped
+/// program. Neither a request nor a configuration key can trigger it.
+pub(crate) fn panic_if_requested(what: &str) {
+    static REQUESTED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("OTTLA_TEST_PANIC").ok());
+    assert!(REQUESTED.as_deref() != Some(what), "OTTLA_TEST_PANIC={what} is set");
 }
 
 /// Spawns a task that the node cannot do without.

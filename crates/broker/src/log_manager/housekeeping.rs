@@ -201,6 +201,7 @@ fn unlock_all(replicas: &ReplicaManager) {
 
 /// Closes every log, writes the last checkpoints, and marks the directories as closed.
 pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
+    let online: Vec<_> = replicas.dirs().iter().filter(|dir| dir.is_online()).collect();
     let threads = replicas.config().log.recovery_threads_per_dir.max(1) as usize;
     let mut partitions: Vec<Vec<Arc<Partition>>> = vec![Vec::new(); replicas.dirs().len()];
     for partition in replicas.partitions().all() {
@@ -253,6 +254,12 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
         } else if let Err(error) = dir.log().write_closed_logs(logs) {
             warn!("the next start takes longer: {error}");
         }
+    }
+    // The exit status must show that records may not have reached the disk.
+    if let Some(error) = online.iter().find_map(|dir| dir.log().offline()) {
+        replicas.fail(&format!("the logs could not be closed: {error}"));
+    } else if online.is_empty() && replicas.life().failure().is_none() {
+        replicas.fail("all log directories have failed");
     }
     unlock_all(replicas);
 }

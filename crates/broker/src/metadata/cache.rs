@@ -36,6 +36,12 @@ impl MetadataCache {
         self.offset.send_replace(image.provenance.offset);
     }
 
+    /// Whether the latest image is withheld from clients.
+    pub(crate) fn is_withheld(&self) -> bool {
+        let offset = *self.offset.borrow();
+        offset > self.image.load().provenance.offset
+    }
+
     /// Changes whenever there is a new image; the value is its offset.
     pub(crate) fn changes(&self) -> watch::Receiver<i64> {
         self.offset.subscribe()
@@ -56,7 +62,9 @@ mod tests {
             image
         };
         cache.show(Arc::new(at(3)));
+        assert!(!cache.is_withheld());
         cache.withhold(&at(4));
+        assert!(cache.is_withheld());
         assert_eq!((cache.image().provenance.offset, *changes.borrow()), (3, 4));
     }
 }

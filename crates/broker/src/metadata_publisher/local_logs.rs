@@ -84,6 +84,8 @@ impl LocalLogs {
 
     /// Opens one partition and puts it into the table.
     fn open(&self, local: &LocalPartition, config: Arc<TopicRules>, dir: usize) -> Option<Arc<Partition>> {
+        // A partition that fails to open stays offline, which a lack of descriptors must not cause.
+        self.replicas.dirs()[dir].wait_for_descriptor();
         let opened = Partition::open(
             &self.replicas.dirs()[dir],
             dir,

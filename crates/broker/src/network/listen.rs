@@ -1,7 +1,8 @@
 //! Listeners: bind, accept, and hand connections to the network threads.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use tokio::sync::oneshot;
 use tracing::{error, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
+use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::metrics::line_budget::LineBudget;
 use crate::network::Accepted;
 use crate::quota::ClientQuotas;
@@ -192,6 +194,33 @@ struct Door {
 }
 
 impl Door {
+    /// Waits until the connection has a descriptor that is not reserved for the logs. Further connections wait in the backlog.
+    async fn outside_the_reserve(&self, mut stream: TcpStream, name: &str, listener: Listener) -> TcpStream {
+        let mut is_reported = false;
+        loop {
+            let limit = DescriptorLimit::current();
+            if limit.admits(stream.as_raw_fd(), listener == Listener::Controller) {
+                return stream;
+            }
+            if !std::mem::replace(&mut is_reported, true)
+                && let Some(leave) = self.lines.spend(wall_ms())
+            {
+                warn!(
+                    "listener {name}: cannot accept more connections until some are closed: the rest of the limit of {} open \
+                     files is reserved for the logs; raise the hard limit (LimitNOFILE, ulimit -Hn){leave}",
+                    limit.0
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            // A duplicate gets the lowest free descriptor.
+            if let Ok(duplicate) = stream.try_clone()
+                && duplicate.as_raw_fd() < stream.as_raw_fd()
+            {
+                stream = duplicate;
+            }
+        }
+    }
+
     /// Accepts until the network threads are gone.
     async fn accept(self, from: Accepting) -> io::Result<()> {
         let Accepting { listener_name, listener, security, socket } = from;
@@ -211,6 +240,7 @@ impl Door {
                     }
                 }
             };
+            let stream = self.outside_the_reserve(stream, &listener_name, listener).await;
             if !self.gate.is_open() {
                 continue;
             }
@@ -252,8 +282,6 @@ impl Door {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{SocketAddr, TcpStream};
-
     use super::*;
 
     /// How many of 200 clients are connected although nobody accepts.

@@ -152,6 +152,7 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
         permits: RefCell::default(),
         channel: Channel::default(),
         members: MemberConnection::default(),
+        heartbeat_token: Default::default(),
         share: ShareConnection::default(),
         telemetry: TelemetryConnection::default(),
     };

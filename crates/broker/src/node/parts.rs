@@ -46,7 +46,7 @@ pub(super) fn services(
     sockets: &[Accepting],
 ) -> Result<Services, StartError> {
     let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
-    let disk = DiskPool::start(DISK_THREADS).map_err(StartError::Thread)?;
+    let disk = DiskPool::start(DISK_THREADS, &life).map_err(StartError::Thread)?;
     let volumes = Volumes::new(dirs, &config);
     let dynamic = Arc::new(DynamicConfig::new(config, ways.clone()));
     let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), life.clone(), dirs, disk);

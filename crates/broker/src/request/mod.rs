@@ -3,7 +3,7 @@
 pub(crate) mod session;
 pub(crate) mod thread;
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -52,6 +52,8 @@ pub(crate) struct RequestContext {
     pub(crate) channel: Channel,
     /// The members of groups that are heard on it.
     pub(crate) members: MemberConnection,
+    /// Set once a broker has sent a heartbeat here: shows the controller that the connection is open.
+    pub(crate) heartbeat_token: OnceCell<Arc<()>>,
     /// The share sessions that end with the connection.
     pub(crate) share: ShareConnection,
     /// What its client says of itself.
@@ -72,6 +74,7 @@ impl RequestContext {
             permits: RefCell::default(),
             channel: Channel::default(),
             members: MemberConnection::default(),
+            heartbeat_token: OnceCell::new(),
             share: ShareConnection::default(),
             telemetry: TelemetryConnection::default(),
         }
@@ -90,6 +93,7 @@ impl RequestContext {
             permits: RefCell::default(),
             channel: Channel::default(),
             members: MemberConnection::default(),
+            heartbeat_token: self.heartbeat_token.clone(),
             share: ShareConnection::default(),
             telemetry: self.telemetry.known(),
         }

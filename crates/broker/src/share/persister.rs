@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
-use ottla_share::{Request, Response, SharePartitionKey, is_coordinator_away};
+use ottla_share::{Request, Response, SharePartitionKey, Stored, is_coordinator_away};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -39,6 +39,14 @@ impl Persister {
         Persister { config, metadata, coordinator, inter_broker }
     }
 
+    /// Whether share state is stored at all. Without that it lives only in the memory of the partitions' leaders, and
+    /// `__share_group_state` is not needed.
+    pub(crate) fn stores_state(&self) -> bool {
+        let class =
+            self.config.file().settings().text("group.share.persister.class.name").unwrap_or_default();
+        !class.is_empty() && class != "org.apache.kafka.server.share.persister.NoOpStatePersister"
+    }
+
     /// The partition of `__share_group_state` that has a share partition.
     pub(crate) fn partition_of(&self, key: &SharePartitionKey) -> i32 {
         let configured = self.config.file().settings().int("share.coordinator.state.topic.num.partitions");
@@ -47,6 +55,9 @@ impl Persister {
 
     /// Asks until there is an answer that will not change by asking again, or nobody has the patience.
     pub(crate) async fn ask(&self, key: &SharePartitionKey, request: Request) -> Response {
+        if !self.stores_state() {
+            return Ok(Stored::default());
+        }
         let (mut pause, mut since) = (PAUSES.0, None);
         loop {
             let answer = self.ask_once(key, request.clone()).await;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_config::NodeConfig;
-use ottla_log::fs::{Disk, RealDisk, UnsyncedDisk};
+use ottla_log::fs::{Disk, OpenMode, RealDisk, UnsyncedDisk};
 use ottla_log::room::Level;
 use ottla_log::{
     CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Handles, Log, LogDir,
@@ -20,14 +20,13 @@ use ottla_replica::{CheckpointFiles, Checkpoints, Unopened};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::start_error::{FailedDir, StartError};
 use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
 pub(crate) use volumes::{DiskEvents, Volumes};
 
-/// Files that all logs of a process keep open at most.
-const OPEN_FILES: usize = 2048;
 /// Bytes of log files that are mapped at most, for all readers together.
 const MAPPED_BYTES: usize = 16 << 20;
 
@@ -95,6 +94,12 @@ impl Dir {
              lowered or the disk is larger",
             self.path().display()
         )
+    }
+
+    /// Waits until a file can be opened, or the node stops.
+    pub(crate) fn wait_for_descriptor(&self) {
+        // Any other error is met again, and reported, by the work that follows.
+        let _ = self.log.patient().disk().open(self.path(), OpenMode::Read);
     }
 
     /// Whether a partition of this name lies here and is not opened yet.
@@ -271,7 +276,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let disk: Arc<dyn Disk> = if is_synced { Arc::new(RealDisk) } else { Arc::new(UnsyncedDisk) };
     let options = DirOptions {
         disk,
-        handles: Handles::new(OPEN_FILES),
+        handles: Handles::new(DescriptorLimit::current().cached_files()),
         windows: Windows::new(MAPPED_BYTES),
         ..DirOptions::default()
     };

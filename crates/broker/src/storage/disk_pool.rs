@@ -1,13 +1,14 @@
 //! A few threads for what may block on a disk: fsync, loading, retention, deletion. Never the hot path.
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
+use crate::lifecycle::Lifecycle;
 use crate::lifecycle::pause::Pause;
+use crate::lifecycle::supervise::{Supervised, panic_if_requested};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -18,19 +19,17 @@ pub(crate) struct DiskPool {
 }
 
 impl DiskPool {
-    pub(crate) fn start(threads: usize) -> io::Result<DiskPool> {
+    pub(crate) fn start(threads: usize, life: &Arc<Lifecycle>) -> io::Result<DiskPool> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let queue = Arc::new(Mutex::new(queue));
         let start = |index| {
-            let queue = queue.clone();
+            let (queue, supervised) = (queue.clone(), Supervised::new(life, "disk thread"));
             std::thread::Builder::new().name(format!("disk-{index}")).spawn(move || {
+                let _supervised = supervised;
                 loop {
-                    let job = queue.lock().recv();
-                    match job {
-                        // The hook has told of the panic; the other jobs still need a thread.
-                        Ok(job) => drop(catch_unwind(AssertUnwindSafe(job))),
-                        Err(mpsc::RecvError) => return,
-                    }
+                    let Ok(job) = queue.lock().recv() else { return };
+                    panic_if_requested("disk");
+                    job();
                 }
             })
         };
@@ -101,7 +100,7 @@ mod tests {
 
     #[test]
     fn jobs_are_all_run_before_the_stop() {
-        let pool = DiskPool::start(2).unwrap();
+        let pool = DiskPool::start(2, &Arc::default()).unwrap();
         let (sender, receiver) = mpsc::channel();
         for n in 0..100 {
             let sender = sender.clone();
@@ -113,13 +112,12 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_panics_takes_no_thread_with_it() {
-        let pool = DiskPool::start(1).unwrap();
-        let (sender, receiver) = mpsc::channel();
+    fn a_job_that_panics_fails_the_node() {
+        let life = Arc::<Lifecycle>::default();
+        let pool = DiskPool::start(1, &life).unwrap();
         pool.run(|| panic!("as expected"));
-        pool.run(move || sender.send(7).unwrap());
-        assert_eq!(receiver.recv(), Ok(7));
         pool.stop();
+        assert_eq!(life.failure(), Some("the disk thread panicked"));
     }
 
     #[test]

@@ -223,9 +223,9 @@ fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
 }
 
 #[test]
-fn a_member_that_is_gone_with_its_connection_is_missed_before_its_session_is_over() {
+fn a_member_that_is_gone_with_its_connection_keeps_its_session_unless_early_expulsion_is_enabled() {
     for (early, minutes) in [(true, 11..28), (false, 29..40)] {
-        let server = Server::with(&format!("ottla.early.expulsion.enable={early}"));
+        let server = Server::with(if early { "ottla.early.expulsion.enable=true" } else { "" });
         let mut a = Member::of(&server);
         a.session_timeout_ms = 30 * 60_000;
         a.join_alone("everything");

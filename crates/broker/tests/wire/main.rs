@@ -12,6 +12,7 @@ mod full_disks;
 mod garbage;
 mod groups;
 mod hostile;
+mod liveness;
 mod logins;
 mod moves;
 mod offsets;

@@ -26,6 +26,16 @@ fn who_asks_for_no_bytes_gets_no_records_and_who_asks_for_one_gets_a_batch() {
 }
 
 #[test]
+fn without_a_persister_a_share_group_needs_no_state_topic() {
+    // The topic could not be created: its default replication factor is 3.
+    let server = Server::newest("group.share.persister.class.name=");
+    set(&server, &[("share.auto.offset.reset", "earliest")]);
+    let topic_id = server.topic("t", 1, &[]);
+    server.client().append("t", 0, batch(&["first"]));
+    assert_eq!(Member::join(&server, "t", topic_id).get(), [(0, 0, 1)]);
+}
+
+#[test]
 fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() {
     let server = Server::newest(&format!(
         "{NODE}authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\

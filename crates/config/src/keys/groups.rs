@@ -75,8 +75,8 @@ keys! {
         "Replicas of __consumer_offsets; it is created when that many brokers are there.";
     Int "offsets.topic.segment.bytes" = "104857600", AtLeast(1.0), High, ReadOnly, Served,
         "Segment size of __consumer_offsets; small ones load and compact faster.";
-    Boolean internal "ottla.early.expulsion.enable" = "true", Any, Low, ReadOnly, Served,
-        "Not in Kafka. A member of a group whose client ended its connection, and that is not heard by another one, leaves after two fifths of its session timeout (at least two heartbeats), not after all of it; static members keep all of it.";
+    Boolean internal "ottla.early.expulsion.enable" = "false", Any, Low, ReadOnly, Served,
+        "Not in Kafka. A member of a group whose client ended its connection, and that is not heard by another one, leaves after two fifths of its session timeout (at least two heartbeats), not after all of it; static members keep all of it. Unsafe: a live member that cannot reach its coordinator keeps processing partitions that another member already owns.";
     Boolean internal "ottla.early.heartbeat.enable" = "true", Any, Low, ReadOnly, Served,
         "Not in Kafka. A member of a consumer, share or streams group is told to send its next heartbeat sooner than usual while there may be something for it: for six intervals after an assignment, after a tenth of the interval if it waits for partitions, else after a fifth. A consumer that is given partitions is asked back three times after a five-hundredth, and who sets off the assignment of a large group once after a hundredth.";
 }

@@ -55,8 +55,8 @@ keys! {
         "Most records in flight for one partition of a share group.";
     String internal "group.share.persister.class.name" =
         "org.apache.kafka.server.share.persister.DefaultStatePersister", Any, Medium, ReadOnly,
-        NoEffect("state is stored by the share coordinator alone"),
-        "Java class that stores the state of share partitions.";
+        Served,
+        "Where the state of share partitions is stored. Empty, or Kafka's NoOpStatePersister: nowhere, so it is lost with a partition's leader. Any other class: by the share coordinator.";
     Int "group.share.record.lock.duration.ms" = "30000", Between(1000.0, 3600000.0), Medium, ReadOnly, Served,
         "How long a consumer holds the records it was given before others may get them.";
     Int "group.share.session.timeout.ms" = "45000", AtLeast(1.0), Medium, ReadOnly, Served,

@@ -55,6 +55,15 @@ pub(super) fn keys(settings: &Settings) -> Vec<Problem> {
                 Support::NoEffect(reason) if changed => {
                     out.push(warn(format!("{name} is accepted and has no effect: {reason}")));
                 }
+                Support::Served if name == "group.share.persister.class.name" && changed => {
+                    let class = java_trim(&setting.value);
+                    out.push(warn(match class {
+                        "" | "org.apache.kafka.server.share.persister.NoOpStatePersister" => format!(
+                            "{name} turns off the storage of share state: groups lose their progress when a leader changes"
+                        ),
+                        _ => format!("{name} is accepted and has no effect: Java classes cannot be loaded"),
+                    }));
+                }
                 Support::Later(feature) if changed && !QUIET_PREFIXES.iter().any(|p| name.starts_with(p)) => {
                     out.push(warn(format!(
                         "{name} is accepted and waits for {feature}, which is not served yet"

@@ -62,14 +62,8 @@ impl View<'_> {
             return refuse(Refusal::code(ErrorCode::StaleBrokerEpoch));
         };
         let mut records = Vec::new();
-        // Who has handed over is shown a while longer, and fenced when that is over (see [`Sessions::let_go`]).
-        let is_last = !self.image.brokers.values().any(|other| other.id != id && other.is_active());
-        let is_shown = (current, next) == (BrokerState::ControlledShutdown, BrokerState::ShutdownNow)
-            && !is_last
-            && sessions.let_go(id, request.broker_epoch);
         if current != next {
             match next {
-                BrokerState::ShutdownNow if is_shown => {}
                 BrokerState::Fenced | BrokerState::ShutdownNow => self.fence(broker, &mut records),
                 BrokerState::Unfenced => {
                     self.unfence(broker, &mut records);
@@ -79,10 +73,10 @@ impl View<'_> {
             }
         }
         sessions.touch(id, next.is_fenced(), request.current_metadata_offset);
-        if next == BrokerState::ShutdownNow && is_last {
-            self.fence_shown(id, sessions, &mut records);
-        }
-        if next == BrokerState::ShutdownNow && !is_shown {
+        if next == BrokerState::ShutdownNow {
+            if !self.image.brokers.values().any(|other| other.id != id && other.is_active()) {
+                self.fence_shown(id, sessions, &mut records);
+            }
             sessions.end(id, request.broker_epoch);
         }
         sessions.cordoned(id, request.cordoned_log_dirs.as_deref().unwrap_or_default());

@@ -15,9 +15,6 @@ use uuid::Uuid;
 
 use crate::image::{Broker, Image};
 
-/// How long a broker of Apache Kafka that stops is there after it has handed over: until its next heartbeat.
-const SHOWN_MS: i64 = 2_000;
-
 /// What a broker may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerState {
@@ -123,15 +120,6 @@ impl Sessions {
     /// Notes that a life of a broker is over, though its session runs on. False if that was known.
     pub(super) fn outlive(&mut self, id: i32, epoch: i64) -> bool {
         self.over.insert((id, epoch))
-    }
-
-    /// Notes that a broker may stop, which it does at once. Clients are told of it for [`SHOWN_MS`] more: time to find who
-    /// leads now before it vanishes. False if it has no session.
-    pub(super) fn let_go(&mut self, id: i32, epoch: i64) -> bool {
-        let Some(at_ms) = self.contacts.get_mut(&(id, epoch)) else { return false };
-        *at_ms = at_ms.saturating_sub((self.timeout_ms - SHOWN_MS).max(0));
-        self.outlive(id, epoch);
-        true
     }
 
     /// When a broker was last heard of, in milliseconds.
@@ -279,6 +267,8 @@ impl Sessions {
                 (false, false) => Unfenced,
             },
             ControlledShutdown if leads() => ControlledShutdown,
+            // The broker has stopped waiting for the others and is about to exit: it must not stay listed.
+            ControlledShutdown if request.want_fence && request.want_shut_down => ShutdownNow,
             ControlledShutdown => {
                 let needed = self.shutdown_offset(request.broker_id).unwrap_or(i64::MIN);
                 if needed <= self.lowest_active_offset() { ShutdownNow } else { ControlledShutdown }

@@ -56,7 +56,7 @@ pub(super) fn serve(place: &DataDir, fresh: bool, wanted: &Wanted<'_>) -> Result
     let cluster_id = running.node.cluster_id();
     ready.tell(&Served { bootstrap: &bootstrap, cluster_id, dir, nodes: vec![own] })?;
     on_lines(wanted.arguments.ready, wanted.arguments.until_eof);
-    running.wait_and_stop(&mut signals);
+    running.wait_and_stop(&mut signals)?;
     say!("Stopped.");
     Ok(())
 }

@@ -8,7 +8,6 @@ mod figures;
 #[cfg(test)]
 mod tests;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -21,6 +20,7 @@ use parking_lot::{Condvar, Mutex};
 use tracing::{debug, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
+use crate::lifecycle::supervise::{Supervised, panic_if_requested};
 use crate::log_manager::housekeeping;
 use crate::log_manager::pace::Pace;
 use crate::partition::{Partition, ReplicaManager};
@@ -87,9 +87,13 @@ impl Cleaners {
                 settings: settings.clone(),
                 pace: pace.clone(),
             };
+            let supervised = Supervised::new(replicas.life(), "log cleaner");
             let replicas = Arc::downgrade(replicas);
             let name = format!("cleaner-{index}");
-            let started = std::thread::Builder::new().name(name).spawn(move || worker.run(&replicas));
+            let started = std::thread::Builder::new().name(name).spawn(move || {
+                let _supervised = supervised;
+                worker.run(&replicas);
+            });
             match started {
                 Ok(thread) => threads.running.push(thread),
                 Err(error) => warn!("a thread that compacts cannot start: {error}"),
@@ -148,23 +152,22 @@ impl Worker {
 
     /// Compacts one log. Returns whether there was one.
     fn round(&self, replicas: &Arc<ReplicaManager>, tools: &mut Compactor) -> bool {
+        panic_if_requested("cleaner");
         let Some(partition) = self.choose(replicas) else { return false };
         let started = Instant::now();
-        let compacted = catch_unwind(AssertUnwindSafe(|| self.compact(replicas, &partition, tools)));
-        let ended = match compacted {
-            Ok(Ok(Some(compacted))) => {
+        let ended = match self.compact(replicas, &partition, tools) {
+            Ok(Some(compacted)) => {
                 tell(&partition, &compacted, started.elapsed());
                 Ended::Done(compacted.counts, started.elapsed())
             }
-            Ok(Ok(None)) => Ended::Stopped,
+            Ok(None) => Ended::Stopped,
             // Deleted under way: its files are elsewhere.
-            Ok(Err(_)) if !partition.is_compacted() => Ended::Stopped,
-            Ok(Err(error @ Error::DiskFull { .. })) => {
+            Err(_) if !partition.is_compacted() => Ended::Stopped,
+            Err(error @ Error::DiskFull { .. }) => {
                 debug!("{partition:?} is compacted later: {error}");
                 Ended::NoRoom
             }
-            Ok(Err(error)) => Ended::Failed(error.to_string()),
-            Err(_) => Ended::Failed("it panicked, which is a bug; the log has the details".to_owned()),
+            Err(error) => Ended::Failed(error.to_string()),
         };
         if let Ended::Failed(why) = &ended {
             warn!("cannot compact {partition:?}: {why}");

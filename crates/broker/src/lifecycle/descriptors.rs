@@ -1,0 +1,47 @@
+//! How the process's limit of open files is shared between connections and log files.
+
+use rustix::process::{Resource, getrlimit};
+
+/// The most log files that a node keeps open for later use.
+const MAX_CACHED_FILES: u64 = 2_048;
+/// The most descriptors that client connections leave free: for the cached files, flushes and outgoing connections.
+const MAX_RESERVE: u64 = 3_072;
+
+/// The soft limit of open files. It can change while the process runs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DescriptorLimit(pub(crate) u64);
+
+impl DescriptorLimit {
+    pub(crate) fn current() -> DescriptorLimit {
+        DescriptorLimit(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+    }
+
+    /// How many log files to keep open. Others are opened when they are needed, so partitions are not limited by it.
+    pub(crate) fn cached_files(self) -> usize {
+        (self.0 / 6).min(MAX_CACHED_FILES) as usize
+    }
+
+    /// Whether an incoming connection may keep this descriptor. The system always assigns the lowest free number, so
+    /// keeping connections off the highest numbers reserves those without any counting. Connections to a controller may
+    /// use a quarter of the reserve, so that clients cannot keep the nodes apart.
+    pub(crate) fn admits(self, descriptor: i32, is_controller: bool) -> bool {
+        let reserve = (self.0 / 4).min(MAX_RESERVE);
+        let reserve = if is_controller { reserve - reserve / 4 } else { reserve };
+        u64::from(descriptor.unsigned_abs()) < self.0 - reserve
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_leave_more_descriptors_than_the_cached_files_need() {
+        for limit in [256, 1_024, 8_192, 12_288, 1_048_576] {
+            let of = DescriptorLimit(limit);
+            let free = |is_controller| (0..limit as i32).filter(|fd| !of.admits(*fd, is_controller)).count();
+            assert!(of.cached_files() < free(true) && free(true) < free(false), "{limit}");
+            assert!(free(false) as u64 <= limit / 4);
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! When the controller takes a broker for dead before its session expires. The broker is played by the test.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::time::{Duration, Instant};
+
+use ottla_metadata::features;
+use ottla_protocol::messages::broker_registration_request::Listener;
+use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use ottla_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, MetadataRequest,
+};
+use uuid::Uuid;
+
+use crate::support::{CLUSTER, Client, PATIENCE, Server};
+
+/// Broker 2, which leads the only partition of the cluster.
+struct Broker {
+    heartbeats: Client,
+    listener: TcpListener,
+    /// The connection by which the controller watches it.
+    watched: TcpStream,
+}
+
+impl Broker {
+    fn join(server: &Server) -> Broker {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let mut heartbeats = Client::connect(server.at("CONTROLLER"));
+        let registration = BrokerRegistrationRequest {
+            broker_id: 2,
+            cluster_id: CLUSTER.into(),
+            incarnation_id: Uuid::new_v4(),
+            listeners: vec![Listener {
+                name: "PLAINTEXT".into(),
+                host: "127.0.0.1".into(),
+                port,
+                security_protocol: 0,
+            }],
+            features: features::registered(),
+            log_dirs: vec![Uuid::new_v4()],
+            ..Default::default()
+        };
+        let broker_epoch = heartbeats.ask(4, &registration).broker_epoch;
+        let heartbeat = BrokerHeartbeatRequest {
+            broker_id: 2,
+            broker_epoch,
+            current_metadata_offset: broker_epoch,
+            ..Default::default()
+        };
+        assert!(!heartbeats.ask(1, &heartbeat).is_fenced);
+        let topic = CreatableTopic {
+            name: "t".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![2] }],
+            ..Default::default()
+        };
+        let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        assert_eq!(server.client().ask(7, &create).topics[0].error_code, 0);
+        // The node itself answers the controller's ApiVersions request.
+        let (mut watched, _) = listener.accept().unwrap();
+        let mut node = TcpStream::connect(server.at("PLAINTEXT")).unwrap();
+        relay_frame(&mut watched, &mut node);
+        relay_frame(&mut node, &mut watched);
+        Broker { heartbeats, listener, watched }
+    }
+}
+
+fn relay_frame(from: &mut TcpStream, to: &mut TcpStream) {
+    let mut length = [0; 4];
+    from.read_exact(&mut length).unwrap();
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    from.read_exact(&mut frame).unwrap();
+    to.write_all(&[&length[..], &frame].concat()).unwrap();
+}
+
+/// Whether broker 2 loses its leadership within this time.
+fn is_deposed(server: &Server, within: Duration) -> bool {
+    let (mut client, start) = (server.client(), Instant::now());
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    while client.ask(12, &all).topics[0].partitions[0].leader_id == 2 {
+        if start.elapsed() > within {
+            return false;
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    true
+}
+
+#[test]
+fn a_broker_whose_listener_refuses_leads_on_while_its_heartbeat_connection_is_open() {
+    let server = Server::with("broker.session.timeout.ms=600000");
+    let Broker { heartbeats, listener, watched } = Broker::join(&server);
+    drop((listener, watched));
+    assert!(!is_deposed(&server, Duration::from_secs(1)));
+    drop(heartbeats);
+    assert!(is_deposed(&server, PATIENCE));
+}
+
+#[test]
+fn a_broker_whose_connection_is_reset_keeps_its_session() {
+    let server = Server::with("broker.session.timeout.ms=600000");
+    let Broker { heartbeats, listener, watched } = Broker::join(&server);
+    // The controller has read the response before the reset discards it.
+    std::thread::sleep(Duration::from_millis(200));
+    socket2::SockRef::from(&watched).set_linger(Some(Duration::ZERO)).unwrap();
+    drop((heartbeats, listener, watched));
+    assert!(!is_deposed(&server, Duration::from_secs(1)));
+}
