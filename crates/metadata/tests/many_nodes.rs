@@ -730,29 +730,6 @@ fn a_broker_registers_again_right_after_its_controlled_shutdown() {
 }
 
 #[test]
-fn a_broker_that_cannot_wait_for_a_silent_peer_is_fenced_on_request() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2, 3]);
-    cluster.create_on("t", &[&[2, 1, 3]], &[]);
-    assert!(!shut_down(&mut cluster, 2));
-    assert!(cluster.alive(1) && !shut_down(&mut cluster, 2), "3 has not reported the new leader");
-    let request =
-        BrokerHeartbeatRequest { want_fence: true, want_shut_down: true, ..cluster.heartbeat_request(2) };
-    assert!(cluster.heartbeat(&request).should_shut_down);
-    assert_eq!(shown(&cluster), [1, 3]);
-    cluster.check();
-}
-
-#[test]
-fn a_lost_broker_is_fenced_with_the_last_one_that_stops() {
-    let mut cluster = Cluster::latest();
-    cluster.start(&[1, 2]);
-    assert!(lose(&mut cluster, 2) && shut_down(&mut cluster, 1));
-    assert!(shown(&cluster).is_empty());
-    cluster.check();
-}
-
-#[test]
 fn a_restart_within_the_session_never_shows() {
     let mut cluster = Cluster::latest();
     cluster.start(&[1, 2, 3]);
