@@ -1,6 +1,6 @@
 //! Following: what to ask the leader, and what its answers do to the own log.
 
-use ottla_log::{AppendError, Error, Log};
+use ottla_log::{AppendError, Log};
 use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
@@ -150,7 +150,7 @@ impl Replica {
                 }
                 Ok(())
             });
-            if appended.as_ref().is_err_and(is_full) {
+            if appended.as_ref().is_err_and(is_transient) {
                 // Part of them may have fitted.
                 appended = log.truncate_to(end, wall_ms).map_err(AppendError::from).and(appended);
             }
@@ -167,7 +167,7 @@ impl Replica {
                 }
                 follower.log_start_raised(log.log_start());
             }
-            Err(error) if is_full(&error) => {
+            Err(error) if is_transient(&error) => {
                 follower.had_no_room(host.now_ms());
             }
             Err(error) => {
@@ -202,7 +202,7 @@ impl Replica {
                 }
             }
             // Done, but for the checkpoint that has to say so: again, until there is room for it.
-            Err(Error::DiskFull { .. }) => follower.delay(host.now_ms()),
+            Err(error) if error.is_transient() => follower.delay(host.now_ms()),
             Err(error) => {
                 follower.truncation_failed();
                 error!("[UnifiedLog partition={self:?}] cannot truncate to {to}: {error}");
@@ -255,8 +255,9 @@ fn fetch_error(error: ErrorCode) -> FetchError {
     }
 }
 
-fn is_full(error: &AppendError) -> bool {
-    matches!(error, AppendError::Storage(Error::DiskFull { .. }))
+/// Whether the disk was full or no file descriptor was left: the fetch is repeated later.
+fn is_transient(error: &AppendError) -> bool {
+    matches!(error, AppendError::Storage(error) if error.is_transient())
 }
 
 fn failure(error: &AppendError) -> AppendFailure {

@@ -208,7 +208,7 @@ impl Log {
         }
         // Nobody makes room on a disk whose node does not start: what can wait in memory does.
         match Log::open_in(&dir.impatient(), partition, options) {
-            Err(Error::DiskFull { .. }) => Log::open_in(dir, partition, options),
+            Err(error) if error.is_transient() => Log::open_in(dir, partition, options),
             opened => {
                 let (mut log, report) = opened?;
                 log.dir = dir.clone();

@@ -123,7 +123,7 @@ impl Log {
     /// The same where the disk has room. Without the snapshot whoever needs the producers reads more of the log.
     pub(super) fn write_snapshot_if_room(&mut self) -> Result<(), Error> {
         match self.write_snapshot() {
-            Err(Error::DiskFull { .. }) => Ok(()),
+            Err(error) if error.is_transient() => Ok(()),
             result => result,
         }
     }
