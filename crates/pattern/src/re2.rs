@@ -54,6 +54,7 @@ impl Re2Pattern {
             last: None,
             elements: 0,
             lookups: 0,
+            last_posix_end: pattern.rfind(":]").map(|at| pattern.len() - at),
         };
         let (text, elements) = translator.translate()?;
         let config =
@@ -103,6 +104,8 @@ struct Translator<'a> {
     last: Option<Start>,
     elements: usize,
     lookups: usize,
+    /// The distance of the last `:]` from the end. Searching for one in vain at every `[:` would take quadratic time.
+    last_posix_end: Option<usize>,
 }
 
 impl Translator<'_> {
@@ -358,6 +361,7 @@ impl Translator<'_> {
         let before = self.cursor;
         if self.cursor.eat("[")
             && self.cursor.peek() == Some(':')
+            && self.last_posix_end.is_some_and(|distance| distance <= self.cursor.rest.len())
             && let Some(written) = self.cursor.until(":]")
         {
             let written = written.strip_prefix(':').unwrap_or(written);

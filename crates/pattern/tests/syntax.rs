@@ -37,6 +37,7 @@ fn re2_patterns_match_like_re2j() {
         (r"{a}x{01}", "{a}x{01}", "ax"),
         (r"[[:alpha:][:^word:]]+", "a-", "_"),
         (r"[a&&b]", "&", "c"),
+        (r"[[:digit:]][[:a]", "1:", "1b"),
         (r"[[a]]", "a]", "a"),
         (r"(?P<1_a>x)\141\0", "xa\0", "x141"),
         (r"\p{Latin}\p{^Greek}\p{Any}", "ab.", "1b."),
