@@ -275,6 +275,9 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
         }
     };
     let next = services.config.levels().validate(&after, !name.is_empty()).map_err(refusal)?;
+    if next.listeners.bound != services.config.current().listeners.bound {
+        check_listeners_stay(&services.config.file().listeners.bound, &next.listeners.bound)?;
+    }
     // A broken file on disk or an expired certificate must not block changes that have nothing to do with it.
     let is_security = |key: &str| {
         ["ssl.", "sasl.", "listener.", "config.providers"].iter().any(|prefix| key.starts_with(prefix))
@@ -295,6 +298,17 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
         };
         Err(invalid(format!("Validation of dynamic config update of SSLFactory failed: {why}")))
     })
+}
+
+/// Listeners are bound once, at startup. Accepting the removal of one would leave a port open that the operator believes closed.
+fn check_listeners_stay(open: &[ottla_config::Listener], wanted: &[ottla_config::Listener]) -> Verdict {
+    match open.iter().find(|listener| !wanted.contains(listener)) {
+        Some(listener) => Err(invalid(format!(
+            "Cannot remove or move the listener {listener} while the node runs. Change listeners in the node's configuration \
+             file and restart the node."
+        ))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -322,6 +336,23 @@ mod tests {
         let message =
             |verdict: Verdict| verdict.err().and_then(|refusal| refusal.message).unwrap_or_default();
         judged.into_iter().map(|verdict| verdict.map(message)).collect()
+    }
+
+    #[test]
+    fn an_open_listener_cannot_be_removed_or_moved() {
+        let listener = |name: &str, host: Option<&str>| ottla_config::Listener {
+            name: name.to_owned(),
+            host: host.map(str::to_owned),
+            port: 9092,
+            protocol: ottla_config::SecurityProtocol::Plaintext,
+        };
+        let open = [listener("A", None), listener("B", None)];
+        assert!(check_listeners_stay(&open, &[listener("B", None), listener("A", None)]).is_ok());
+        for wanted in [vec![listener("A", None)], vec![listener("A", None), listener("B", Some("localhost"))]]
+        {
+            let message = check_listeners_stay(&open, &wanted).unwrap_err().message.unwrap();
+            assert!(message.contains("listener B://:9092"), "{message}");
+        }
     }
 
     #[test]
