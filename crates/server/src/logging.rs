@@ -146,18 +146,37 @@ struct Text<'o, 'w> {
 
 impl Visit for Text<'_, '_> {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let written = match field.name() {
-            "message" => write!(self.out, "{value:?}"),
-            name => write!(self.out, " {name}={value:?}"),
+        let text = match field.name() {
+            "message" => format!("{value:?}"),
+            name => format!(" {name}={value:?}"),
         };
-        self.result = self.result.and(written);
+        self.result = self.result.and(self.out.write_str(&escape(&text)));
     }
+}
+
+/// Messages contain names that clients choose. These must neither control a terminal nor pass for another log entry.
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '[' if escaped.ends_with('\n') => escaped.push_str(" ["),
+            '\n' | '\t' => escaped.push(character),
+            _ if character.is_control() => escaped.extend(character.escape_default()),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use tracing::Level;
+
+    #[test]
+    fn a_name_cannot_control_a_terminal_or_forge_an_entry() {
+        assert_eq!(escape("group \u{1b}[2J\r주문\n[2026] INFO"), "group \\u{1b}[2J\\r주문\n [2026] INFO");
+    }
 
     #[test]
     fn a_filter_is_a_level_or_one_for_each_part() {

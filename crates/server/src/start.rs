@@ -29,6 +29,9 @@ const JVM: [&str; 6] = [
     "KAFKA_LOG4J_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
 ];
+/// Parts of the names of the JVM system properties that a node reads from those variables.
+const SUPPORTED_PROPERTIES: [&str; 4] =
+    ["java.security.auth.login.config", "javax.net.ssl.", ".proxyHost", "socksProxyHost"];
 
 struct Arguments {
     daemon: bool,
@@ -121,13 +124,12 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     for warning in &loaded.warnings {
         warn!("{warning}");
     }
-    let logins = ottla_tools::runtime::elsewhere::jaas_file();
-    if let Some(file) = &logins {
-        info!("logins of listeners are read from {file}, which KAFKA_OPTS names");
+    if let Some(file) = ottla_tools::runtime::elsewhere::jaas_file() {
+        info!("SASL listeners without sasl.jaas.config use the JAAS file {file}");
     }
-    let has_use = |name: &str| name == "KAFKA_OPTS" && logins.is_some();
-    let ignored: Vec<&str> =
-        JVM.into_iter().filter(|name| std::env::var_os(name).is_some() && !has_use(name)).collect();
+    let is_ignored = |options: &str| !SUPPORTED_PROPERTIES.iter().any(|property| options.contains(property));
+    let is_ignored = |name: &&str| std::env::var_os(name).is_some_and(|it| is_ignored(&it.to_string_lossy()));
+    let ignored: Vec<&str> = JVM.into_iter().filter(is_ignored).collect();
     if !ignored.is_empty() {
         info!("{} ignored: there is no JVM here", ignored.join(", "));
     }
