@@ -402,6 +402,12 @@ impl Node {
         self.services.holder_of(token)
     }
 
+    /// Whether ACLs that name hosts give `user` (`None`: the anonymous one) less at `address` than elsewhere. If so, this node
+    /// must not send requests on that client's behalf: brokers would authorize them by the node's own address.
+    pub fn restricts_host(&self, user: Option<&str>, address: std::net::IpAddr) -> bool {
+        self.services.restricts_host(user, address)
+    }
+
     /// By which people with browsers can be sure of this node, if it has a certificate.
     pub fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
         self.services.tls_for_people()

@@ -95,7 +95,7 @@ async fn admitted(shared: &Shared, head: &Parts, from: Peer) -> Result<Arc<Visit
         match stranger {
             Stranger::Unnamed | Stranger::Denied => Status::unauthenticated(why),
             Stranger::Wait(_) => Status::resource_exhausted(why),
-            Stranger::Overheard => Status::permission_denied(why),
+            Stranger::Overheard | Stranger::RestrictedHost(_) => Status::permission_denied(why),
             Stranger::NoDoor | Stranger::Early | Stranger::Trouble(_) => Status::unavailable(why),
         }
     })

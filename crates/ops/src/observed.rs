@@ -155,6 +155,12 @@ pub trait Observed: Send + Sync + 'static {
         None
     }
 
+    /// Whether ACLs that name hosts give `user` (`None`: the anonymous one) less at `address` than elsewhere. The port rejects
+    /// such a client, because brokers would authorize its requests by the node's own address.
+    fn restricts_host(&self, _user: Option<&str>, _address: std::net::IpAddr) -> bool {
+        false
+    }
+
     /// By which the port speaks TLS with those who begin with it; nothing: it does not.
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         None

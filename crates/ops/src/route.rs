@@ -164,6 +164,11 @@ impl Asked<'_> {
             Err(Stranger::Unnamed | Stranger::NoDoor | Stranger::Early) if node.open().metrics => {
                 self.shared.visitors.everybody().clone()
             }
+            // The node's own metrics are open there; those of the cluster would be read with the node's address.
+            Err(Stranger::RestrictedHost(_)) if !node.asks() || node.open().metrics => {
+                let text = metrics::text(&**node, None, (whose, None), format);
+                return Ok(with(StatusCode::OK, format.content_type(), text));
+            }
             visitor => visitor?,
         };
         let survey = match whose {
@@ -227,7 +232,7 @@ fn turned_away(visitors: &Visitors, head: &Parts, stranger: &Stranger) -> HttpRe
     let status = match stranger {
         Stranger::Unnamed | Stranger::Denied => StatusCode::UNAUTHORIZED,
         Stranger::Wait(_) => StatusCode::TOO_MANY_REQUESTS,
-        Stranger::Overheard => StatusCode::FORBIDDEN,
+        Stranger::Overheard | Stranger::RestrictedHost(_) => StatusCode::FORBIDDEN,
         Stranger::NoDoor | Stranger::Early => StatusCode::SERVICE_UNAVAILABLE,
         Stranger::Trouble(_) => StatusCode::BAD_GATEWAY,
     };

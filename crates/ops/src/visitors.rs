@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::api::Problem;
 use crate::attempts::Attempts;
+use crate::guard::is_near;
 use crate::observed::{Door, Observed, State};
 use crate::reach::{Entered, NO_LOGIN, Proof, Reach, Readers, connect, login};
 use crate::survey::Surveys;
@@ -102,6 +103,8 @@ pub(crate) enum Stranger {
     Wait(Duration),
     /// A password came over a connection that others can read.
     Overheard,
+    /// ACLs restrict the user by host, and brokers would see the node's address instead of the client's.
+    RestrictedHost(IpAddr),
     /// The cluster cannot be asked.
     Trouble(String),
 }
@@ -123,6 +126,10 @@ impl fmt::Display for Stranger {
             Stranger::Overheard => {
                 f.write_str("others can read a password or a token on this connection: ask by https")
             }
+            Stranger::RestrictedHost(address) => write!(
+                f,
+                "access from {address} is denied: ACLs restrict this user by host, and this port cannot apply them per request. Use a host that all of the user's ACLs allow, or a Kafka client"
+            ),
             Stranger::Trouble(why) => f.write_str(why),
         }
     }
@@ -173,8 +180,17 @@ impl Visitors {
         &self.everybody
     }
 
-    /// Who asks.
+    /// The user who sent a request, if that user may use this port from the request's address.
     pub(crate) async fn of(&self, head: &Parts, from: Peer) -> Result<Arc<Visitor>, Stranger> {
+        let visitor = self.authenticate(head, from).await?;
+        // A client on the node's own machine has the address that brokers see.
+        if !is_near(head, from) && self.node.restricts_host(visitor.user.as_deref(), from.address) {
+            return Err(Stranger::RestrictedHost(from.address));
+        }
+        Ok(visitor)
+    }
+
+    async fn authenticate(&self, head: &Parts, from: Peer) -> Result<Arc<Visitor>, Stranger> {
         if !self.node.asks() {
             return Ok(self.everybody.clone());
         }

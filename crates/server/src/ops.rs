@@ -202,6 +202,10 @@ impl Observed for View {
         self.node()?.holder_of(token)
     }
 
+    fn restricts_host(&self, user: Option<&str>, address: std::net::IpAddr) -> bool {
+        self.node().is_some_and(|node| node.restricts_host(user, address))
+    }
+
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         self.node()?.tls_for_people()
     }

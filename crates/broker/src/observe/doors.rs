@@ -3,11 +3,13 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use ottla_security::Principal;
 use ottla_security::sasl::Mechanism;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::lifecycle::clock::wall_ms;
 use crate::security::issuer::Bearer;
+use crate::security::principal::java_address;
 use crate::security::{ListenerSecurity, Rules};
 use crate::services::Services;
 
@@ -120,6 +122,16 @@ impl Services {
         }
         let bound = self.life.bound().iter().find(|(known, _)| known == name);
         bound.map(|(_, at)| reachable(*at).to_string()).unwrap_or_default()
+    }
+
+    /// Whether ACLs that name hosts give `user` (`None`: the anonymous one) less at `address` than elsewhere.
+    pub(crate) fn restricts_host(&self, user: Option<&str>, address: IpAddr) -> bool {
+        let Some(authorization) = &self.authorization else { return false };
+        let principal = user.map_or_else(Principal::anonymous, Principal::user);
+        !authorization.authorizer.super_users.contains(&principal)
+            && authorization
+                .acls(&self.metadata.image())
+                .restricts_host(principal.as_str(), &java_address(address))
     }
 
     /// By which people with browsers can be sure of the node: the certificate of its first listener with one.

@@ -62,6 +62,10 @@ impl Observed for Alone {
         }
     }
 
+    fn restricts_host(&self, _: Option<&str>, address: std::net::IpAddr) -> bool {
+        address == std::net::IpAddr::from([10, 0, 0, 2])
+    }
+
     /// Nobody listens there.
     fn way_in(&self) -> Option<WayIn> {
         Some(WayIn { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
@@ -90,6 +94,22 @@ async fn asked_of(node: Arc<dyn Observed>, request: hyper::http::request::Builde
 async fn asked(at: NodeStatus, path: &str) -> (u16, String) {
     let (answer, text) = asked_with(at, Request::get(path).header("host", "localhost")).await;
     (answer.status().as_u16(), text)
+}
+
+#[tokio::test]
+async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address() {
+    let shared = Shared::new(Names::new([]), Arc::new(Alone(starting())));
+    for (address, path, status) in [
+        ([10, 0, 0, 1], "/api/node", 200),
+        ([10, 0, 0, 2], "/api/node", 403),
+        ([10, 0, 0, 2], "/api/watch", 403),
+        ([10, 0, 0, 2], "/metrics", 200),
+        ([10, 0, 0, 2], "/livez", 200),
+    ] {
+        let (head, ()) = Request::get(path).header("host", "localhost").body(()).unwrap().into_parts();
+        let from = Peer { address: address.into(), is_encrypted: false };
+        assert_eq!(answer(&shared, &head, from).await.status(), status, "{address:?} {path}");
+    }
 }
 
 #[tokio::test]

@@ -186,6 +186,30 @@ impl Acls {
         found
     }
 
+    /// Whether ACLs that name hosts give the principal less at `host` than at some other address.
+    ///
+    /// A node that sends requests on a client's behalf must check this first, because brokers then see the node's address.
+    pub fn restricts_host(&self, principal: &str, host: &str) -> bool {
+        let who = mark(principal);
+        let mut resources =
+            self.by_kind.values().flat_map(|kind| kind.literal.values().chain(kind.prefixed.values()));
+        resources.any(|entries| {
+            let is_allowed_here = |operation: i8| {
+                entries.of(who).any(|held| {
+                    held.entry.permission_type == ALLOW
+                        && [operation, ALL].contains(&held.entry.operation)
+                        && held.is_for(principal, host)
+                })
+            };
+            let names_host =
+                |held: &&Held| held.entry.host != "*" && held.is_for(principal, &held.entry.host);
+            entries.of(who).filter(names_host).any(|held| match held.entry.permission_type {
+                DENY => held.is_for(principal, host),
+                _ => !is_allowed_here(held.entry.operation),
+            })
+        })
+    }
+
     /// Whether an entry allows something on a topic and none takes that back (Kafka's `authorizeByResourceType`).
     pub(super) fn allows_some_topic(&self, principal: &str, host: &str, operation: Operation) -> bool {
         let Some(topics) = self.by_kind.get(&TOPIC) else { return false };
@@ -213,6 +237,31 @@ impl Acls {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_is_restricted_if_it_is_denied_or_lacks_what_another_host_is_allowed() {
+        let restricts = |entries: &[(&str, &str, i8)], host| {
+            let entry = |(principal, host, permission_type): &(&str, &str, i8)| Entry {
+                resource_type: TOPIC,
+                resource_name: "t".into(),
+                pattern_type: 3,
+                principal: (*principal).into(),
+                host: (*host).into(),
+                operation: Operation::Read as i8,
+                permission_type: *permission_type,
+                ..Entry::default()
+            };
+            Acls::new(entries.iter().map(entry).collect::<Vec<_>>().iter()).restricts_host("User:ann", host)
+        };
+        assert!(!restricts(&[("User:ann", "*", ALLOW), ("User:ann", "*", DENY)], "10.0.0.2"));
+        assert!(!restricts(&[("User:bob", "10.0.0.1", ALLOW), ("User:bob", "10.0.0.2", DENY)], "10.0.0.2"));
+        for principal in ["User:ann", EVERYBODY] {
+            let listed = [(principal, "10.0.0.1", ALLOW), (principal, "10.0.0.2", ALLOW)];
+            assert!(!restricts(&listed, "10.0.0.2") && restricts(&listed, "10.0.0.3"));
+            let denied = [(principal, "*", ALLOW), (principal, "10.0.1.0/24", DENY)];
+            assert!(!restricts(&denied, "10.0.0.2") && restricts(&denied, "10.0.1.2"));
+        }
+    }
 
     #[test]
     fn principals_with_one_mark_keep_their_own_rights() {
