@@ -26,7 +26,7 @@ pub struct Appended {
     pub leader_epoch: i32,
     /// Whether all in-sync replicas have it already.
     pub committed: bool,
-    /// Whether the topic asks for a flush before the answer. The high watermark then waits for [`Replica::flushed`].
+    /// Whether the topic asks for a flush before the answer. See also [`Host::reports_flushes`].
     pub flush_due: bool,
     /// Whether a segment was completed, which should be flushed soon.
     pub rolled: bool,
@@ -181,7 +181,7 @@ impl Replica {
         } else {
             // Alone, a leader needs no clock.
             let now_ms = if leader.remotes().is_empty() { 0 } else { host.now_ms() };
-            if flush_due {
+            if flush_due && host.reports_flushes() {
                 leader.limit_watermark(watermark_limit(log));
             }
             let progress = leader.appended(log.log_end(), host, now_ms);

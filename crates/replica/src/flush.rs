@@ -44,6 +44,17 @@ impl Replica {
         }
     }
 
+    /// Runs a flush that `flush.messages` still owes, before a new role treats the whole log as durable. A kill or a change of
+    /// leader can come between an append and its flush.
+    pub(crate) fn flush_before_new_role(&mut self, host: &impl Host) {
+        let Some(log) = self.log.as_mut().filter(|log| log.unflushed() >= log.config().flush_messages) else {
+            return;
+        };
+        if let Err(error) = log.flush(host.wall_ms()) {
+            error!("failed to flush {self:?}: {error}");
+        }
+    }
+
     /// Returns the work that makes the rolled segments durable and moves the recovery point past them, if any is due.
     ///
     /// Call this whenever you call [`Replica::take_effects`]. Run the work without the replica's lock and pass the result to

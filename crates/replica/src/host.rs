@@ -34,6 +34,13 @@ pub trait Host: Brokers {
         true
     }
 
+    /// Whether the host passes the result of every flush that an append asks for to
+    /// [`Replica::flushed`](crate::Replica::flushed). If so, a leader commits records under `flush.messages` only once they are
+    /// durable on its own disk, which is what a broker needs.
+    fn reports_flushes(&self) -> bool {
+        false
+    }
+
     /// The rack of a broker.
     fn rack(&self, _: BrokerId) -> Option<Arc<str>> {
         None

@@ -34,6 +34,9 @@ impl Replica {
     /// Leads the partition as `assignment` says, which may be as before but for its replicas.
     pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config);
+        if self.leader().is_none() {
+            self.flush_before_new_role(host);
+        }
         // A change of the metadata may come in while the node stops.
         let Some(log) = &mut self.log else { return };
         let leader_epoch = assignment.leader_epoch;
@@ -70,6 +73,7 @@ impl Replica {
             return;
         }
         self.apply_config(config);
+        self.flush_before_new_role(host);
         let Some(log) = &self.log else { return };
         let goes_on = matches!(&self.role, Role::Follows(follower)
             if follower.leader() == leader && follower.leader_epoch() == leader_epoch);

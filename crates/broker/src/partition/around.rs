@@ -54,6 +54,10 @@ impl Host for Around<'_> {
         self.partition.brokers.verifies_transactions()
     }
 
+    fn reports_flushes(&self) -> bool {
+        true
+    }
+
     fn rack(&self, id: BrokerId) -> Option<Arc<str>> {
         self.partition.brokers.rack(id)
     }

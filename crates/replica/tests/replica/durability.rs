@@ -98,3 +98,15 @@ fn a_leader_keeps_the_records_after_an_unverified_gap() {
     let question = member.replica.question(&member.node);
     assert!(matches!(question, Question::Fetch(fetch) if fetch.offset == 3), "{question:?}");
 }
+
+#[test]
+fn a_deposed_leader_flushes_what_flush_messages_owes_before_it_fetches() {
+    let [mut member, ..] = three();
+    member.lead(1, &[1, 2]);
+    let log = member.replica.log_mut().unwrap();
+    log.set_config(LogConfig { flush_messages: 1, ..log.config().clone() }.into());
+    member.append(1, "a");
+    assert_eq!(member.replica.log().unwrap().recovery_point(), 0);
+    member.follow(2, 2);
+    assert_eq!(member.replica.log().unwrap().recovery_point(), 1);
+}

@@ -54,6 +54,10 @@ impl Host for Node {
         1_000
     }
 
+    fn reports_flushes(&self) -> bool {
+        true
+    }
+
     fn may_send(&self) -> bool {
         self.may_send.get()
     }
