@@ -32,6 +32,7 @@ pub const NEEDS: &[Need] =
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
                      [--acks 1] [--unclean] [--self-test]";
 
+const CLIENT_SOURCES: &str = "crates/system-tests/judges/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
 const ROUND_FAULTS: usize = 50;
 /// A run stops after this many failed rounds, each of which keeps its files.
@@ -110,13 +111,17 @@ pub fn run(words: &[&str]) -> Result<()> {
     let missing: Vec<&str> = machine::lacking(NEEDS).into_iter().map(Need::how).collect();
     ensure!(missing.is_empty(), "chaos lacks {}", missing.join("; "));
     server::build()?;
-    let client = go::program(&process::root().join("crates/system-tests/judges/chaos"), "chaos-client")?;
+    let client = go::program(&process::root().join(CLIENT_SOURCES), "chaos-client")?;
     sandbox::run(&[&["chaos"], words, &["--sandboxed-client", &client.to_string_lossy()]].concat())
 }
 
 /// The CI stage: one short round.
 pub fn stage() -> Result<()> {
     let mut tally = Tally::new("chaos");
+    tally.check("go vet of the workloads", || {
+        let mut vet = go::go(&process::root().join(CLIENT_SOURCES))?;
+        process::checked(vet.args(["vet", "."]), Duration::from_secs(600)).map(drop)
+    });
     tally.check("25 faults: no anomaly, equal replicas", || run(&["--seed", "1", "--faults", "25"]));
     tally.close()
 }
