@@ -332,6 +332,8 @@ fn credentials() -> Result<()> {
     fs::write(image.dir.join("password"), "store-secret\n")?;
     let listeners = format!("CLIENT://localhost:{clients},CONTROLLER://localhost:{controllers}");
     let (voters, dir) = (format!("0@localhost:{controllers}"), image.dir.display().to_string());
+    // The inter-broker listener must trust its own certificate.
+    let trust_store = stores.join("trust.jks").display().to_string();
     let given = [
         ("OTTLA_SECRETS", dir.as_str()),
         ("KAFKA_VOLUME_DIR", &dir),
@@ -350,6 +352,7 @@ fn credentials() -> Result<()> {
         ("KAFKA_CLIENT_PASSWORDS", r#"ann-secret,1*"\$b"#),
         ("KAFKA_SSL_KEYSTORE_FILENAME", "node.p12"),
         ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "password"),
+        ("KAFKA_SSL_TRUSTSTORE_LOCATION", &trust_store),
     ];
     let node = image.start(&mut image.run(&given))?;
     let authenticates = |mechanism: &str, module: &str, password: &str| -> Result<bool> {
