@@ -1,7 +1,6 @@
 //! Ports of this machine: free at this moment, or held.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::fd::OwnedFd;
+use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use anyhow::{Context, Result, ensure};
@@ -40,42 +39,19 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>> {
 /// refuses connections while none does. Other systems don't; there the ports are free at this moment, and no more.
 #[derive(Debug)]
 pub struct HeldPorts {
-    numbers: Vec<u16>,
-    _sockets: Vec<OwnedFd>,
+    ports: ottla_platform::ReservedPorts,
 }
 
 impl HeldPorts {
     /// As many as that, on 127.0.0.1.
     pub fn take(count: usize) -> Result<HeldPorts> {
-        let sockets: Vec<OwnedFd> =
-            (0..count).map(|_| hold()).collect::<Result<_>>().context("no free port")?;
-        let numbers = sockets.iter().map(port_of).collect::<Result<_>>()?;
-        let _sockets = if cfg!(target_os = "linux") { sockets } else { Vec::new() };
-        Ok(HeldPorts { numbers, _sockets })
+        Ok(HeldPorts { ports: ottla_platform::reserve_ports(count).context("no free port")? })
     }
 
     /// Their numbers.
     pub fn numbers(&self) -> &[u16] {
-        &self.numbers
+        self.ports.numbers()
     }
-}
-
-#[cfg(target_os = "linux")]
-fn hold() -> Result<OwnedFd> {
-    use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
-    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
-    Ok(socket)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn hold() -> Result<OwnedFd> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.into())
-}
-
-fn port_of(socket: &OwnedFd) -> Result<u16> {
-    Ok(SocketAddr::try_from(rustix::net::getsockname(socket)?)?.port())
 }
 
 #[cfg(test)]
@@ -85,8 +61,11 @@ mod tests {
     use super::*;
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn a_held_port_is_a_servers_again_and_again_and_nobody_elses() {
+        if ottla_platform::IS_PORTABLE {
+            // Only Linux can reserve a port.
+            return;
+        }
         let held = HeldPorts::take(3).expect("ports");
         assert_eq!(held.numbers().len(), 3);
         for port in held.numbers() {

@@ -48,9 +48,10 @@ fn main() -> ExitCode {
     let own = args.next().unwrap_or_default();
     let args: Vec<OsString> = args.collect();
     owner::follow();
-    process::raise_open_file_limit();
+    // As a JVM does. Shells and systemd set a soft limit of 1,024 for programs that use `select`, and expect servers to raise it.
+    ottla_platform::raise_open_file_limit();
     // The allocator's arena would otherwise be backed by huge pages: 16 MiB for a node that needs two.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    ottla_platform::disable_transparent_huge_pages();
     // Called by a tool's name, through a link or as a copy?
     let name = Path::new(&own).file_name().map(OsStr::to_string_lossy).unwrap_or_default();
     if let Some(code) = run(&name, &args) {

@@ -1,7 +1,6 @@
 //! What a service manager is told (`Type=notify` of systemd): that the node serves, and that it stops.
 
 use std::io;
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -26,7 +25,7 @@ pub(crate) fn tell(state: &str) {
 /// A name that begins with `@` is one of the abstract name space.
 fn send(name: &[u8], state: &str) -> io::Result<()> {
     let address = match name.strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => ottla_platform::abstract_socket_address(name)?,
         None => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name))?,
     };
     let sent = UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address)?;
@@ -41,12 +40,14 @@ mod tests {
     fn both_kinds_of_names_are_reached() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
-        let abstract_name = format!("ottla-notify-{}", std::process::id());
-        let abstract_address = SocketAddr::from_abstract_name(&abstract_name).expect("a name");
-        let sockets = [
-            (path.to_str().expect("UTF-8").to_owned(), UnixDatagram::bind(&path).expect("bound")),
-            (format!("@{abstract_name}"), UnixDatagram::bind_addr(&abstract_address).expect("bound")),
-        ];
+        let mut sockets =
+            vec![(path.to_str().expect("UTF-8").to_owned(), UnixDatagram::bind(&path).expect("bound"))];
+        // Only Linux has the abstract namespace.
+        if !ottla_platform::IS_PORTABLE {
+            let name = format!("ottla-notify-{}", std::process::id());
+            let address = ottla_platform::abstract_socket_address(name.as_bytes()).expect("a name");
+            sockets.push((format!("@{name}"), UnixDatagram::bind_addr(&address).expect("bound")));
+        }
         for (name, socket) in sockets {
             send(name.as_bytes(), READY).expect("sent");
             let mut heard = [0; 64];

@@ -64,10 +64,8 @@ impl Port {
                 let bound = Bound::first_of(found.iter().copied()).map_err(|error| {
                     let other = "give another port, or ottla.ops.listener=off";
                     let taken = found.first().filter(|_| error.kind() == std::io::ErrorKind::AddrInUse);
-                    let next = taken.map_or_else(
-                        || format!("next: {other}"),
-                        |at| port_owner::find(*at).told(at.port(), other),
-                    );
+                    let next = taken
+                        .map_or_else(|| format!("next: {other}"), |at| port_owner::explain(at.port(), other));
                     refused(format!("{error}\n    {next}"))
                 })?;
                 Some(bound)

@@ -46,21 +46,14 @@ fn shown(at: SystemTime) -> String {
 
 /// The machine's memory and this process's limits, in one line.
 pub(crate) fn memory() -> String {
-    let field = |file: &str, name: &str| -> Option<u64> {
-        let text = fs::read_to_string(file).ok()?;
-        let line = text.lines().find(|line| line.starts_with(name))?;
-        line[name.len()..].split_whitespace().next()?.parse().ok()
-    };
-    let mib =
-        |name: &str| field("/proc/meminfo", name).map_or("?".to_owned(), |kib| (kib / 1024).to_string());
-    let group =
-        fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse::<u64>().ok());
-    let group = group.map_or(String::new(), |bytes| format!(", limited to {} MiB", bytes >> 20));
-    let files = field("/proc/self/limits", "Max open files").map_or("?".to_owned(), |n| n.to_string());
+    let memory = ottla_platform::memory();
+    let mib = |bytes: Option<u64>| bytes.map_or("?".to_owned(), |bytes| (bytes >> 20).to_string());
+    let group = memory.limit.map_or(String::new(), |bytes| format!(", limited to {} MiB", bytes >> 20));
+    let files = ottla_platform::open_file_limit().map_or("?".to_owned(), |n| n.to_string());
     format!(
         "memory: {} MiB in all, {} MiB available{group}; open files: {files} at most",
-        mib("MemTotal:"),
-        mib("MemAvailable:")
+        mib(memory.total),
+        mib(memory.available)
     )
 }
 

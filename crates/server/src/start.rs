@@ -221,8 +221,7 @@ pub(crate) fn start(
         if let StartError::Bind { address, source, .. } = &error
             && source.kind() == std::io::ErrorKind::AddrInUse
         {
-            let told =
-                port_owner::find(*address).told(address.port(), &format!("give another port in {file}"));
+            let told = port_owner::explain(address.port(), &format!("give another port in {file}"));
             text.push_str(&format!("\n    {told}"));
         }
         if let StartError::Bind { address, listener, source } = &error

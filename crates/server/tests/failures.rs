@@ -116,6 +116,7 @@ fn a_panic_aborts_the_process_and_the_next_start_recovers() -> Result<()> {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Reads /proc.
 fn the_soft_limit_of_open_files_is_raised() -> Result<()> {
     let server = Server::start("ulimit -Sn 200; ulimit -Hn 900")?;
     server.logs("Kafka Server started")?;
@@ -141,6 +142,7 @@ fn neither_partitions_nor_connections_use_up_a_low_hard_limit() -> Result<()> {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Uses a file lease.
 fn recovery_may_take_longer_than_the_registration_timeout() -> Result<()> {
     let topology = Topology::combined(1).with("initial.broker.registration.timeout.ms", "5000");
     let mut cluster = Cluster::ephemeral(OTTLA, topology)?;

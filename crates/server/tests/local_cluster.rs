@@ -12,8 +12,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 fn exists(pid: u32) -> bool {
     // A process that has ended and was not waited for yet is a zombie: as good as gone.
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit(')').next().is_some_and(|rest| !rest.is_empty() && !rest.trim_start().starts_with(['Z', 'X']))
+    let output =
+        Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output().expect("ps is installed");
+    let state = String::from_utf8_lossy(&output.stdout);
+    state.trim().chars().next().is_some_and(|state| !matches!(state, 'Z' | 'X'))
 }
 
 #[test]

@@ -60,6 +60,10 @@ impl Cluster {
         if wanted.nodes == 0 {
             return Err(Error::Setup("a cluster has at least one node".to_owned()));
         }
+        if ottla_platform::IS_PORTABLE {
+            // The default of macOS, 256 open files, is too low for tests that run clusters in parallel.
+            ottla_platform::raise_open_file_limit();
+        }
         let mut topology = Topology::combined(wanted.nodes);
         for (key, value) in wanted.properties {
             topology = topology.with(&key, value);

@@ -93,18 +93,11 @@ impl Server {
 /// Every process whose command line has the word `kafka.Kafka`, Apache Kafka's own ones among them.
 fn servers() -> Vec<Server> {
     let mut servers = Vec::new();
-    let own = std::process::id();
-    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Some(id) = entry.file_name().to_str().and_then(|n| n.parse::<u32>().ok()).filter(|id| *id != own)
-        else {
-            continue;
-        };
-        let Ok(line) = std::fs::read(entry.path().join("cmdline")) else { continue };
-        let words: Vec<String> =
-            line.split(|b| *b == 0).map(|w| String::from_utf8_lossy(w).into_owned()).collect();
+    for process in ottla_platform::processes_with_argument("kafka.Kafka") {
+        let words = process.arguments;
         let Some(at) = words.iter().position(|w| w == "kafka.Kafka") else { continue };
-        let Some(pid) = i32::try_from(id).ok().and_then(Pid::from_raw) else { continue };
-        let base = std::fs::read_link(entry.path().join("cwd")).unwrap_or_default();
+        let Some(pid) = i32::try_from(process.pid).ok().and_then(Pid::from_raw) else { continue };
+        let base = process.working_dir.unwrap_or_default();
         let mut file: Option<PathBuf> = None;
         let mut overrides = Vec::new();
         let mut rest = words[at + 1..].iter();

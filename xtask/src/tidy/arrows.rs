@@ -22,8 +22,14 @@ const fn room(name: &'static str, floor: u8, uses: Option<&'static [&'static str
 /// What all floors stand on: ids and the like.
 const GROUND: &str = "ottla-base";
 
+/// The calls that differ between operating systems. Only the crates in [`PLATFORM_USERS`] may depend on it.
+const PLATFORM: &str = "ottla-platform";
+const PLATFORM_USERS: &[&str] =
+    &["ottla-log", "ottla-broker", "ottla-tools", "ottla-server", "ottla-testing", LOCAL_CLUSTER];
+
 const ROOMS: &[Room] = &[
     room(GROUND, 0, Some(&[])),
+    room(PLATFORM, 0, Some(&[])),
     room("ottla-pattern", 0, Some(&[])),
     room("ottla-records", 0, Some(&[])),
     room("ottla-protocol", 0, Some(&[])),
@@ -152,6 +158,10 @@ pub fn check(metadata: &Value) -> Result<Vec<Finding>> {
 /// An arrow between two of our crates.
 fn inside(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
     let arrow = format!("{kind} dependency on {to}");
+    if to == PLATFORM {
+        let allowed = PLATFORM_USERS.contains(&from);
+        return (!allowed).then(|| format!("{arrow}: only {} may use it", PLATFORM_USERS.join(", ")));
+    }
     // The simulator runs the machines of the floors; the others know only what a user sees.
     if from == "ottla-sim" && ROOMS.iter().any(|room| room.name == to && room.floor <= 3) {
         return None;

@@ -14,6 +14,7 @@ const GENERATED: &[&str] = &[
 
 /// Rooms whose sources may name `std::fs`.
 const FILES: &[&str] = &[
+    "platform",
     "log",
     "quorum",
     "security",

@@ -13,8 +13,7 @@ use support::{Server, framed};
 
 /// Resident memory of this process, in MiB.
 fn resident_mib() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    statm.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096 / (1 << 20)
+    (ottla_platform::resident_bytes().unwrap() >> 20) as usize
 }
 
 /// One test, so that nothing else is measured.

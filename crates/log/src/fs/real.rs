@@ -91,7 +91,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_all(&self, dir: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(File::open(dir)?)?)
+        ottla_platform::sync_tree(dir, |file| LOCKED.lock().contains(&(file.dev(), file.ino())))
     }
 
     /// Takes an `fcntl` lock, which is what the JVM takes and which names its holder. A process loses such a lock
@@ -184,13 +184,12 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
+        // rustix emulates this mode of `fallocate` on macOS.
         Ok(rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len)?)
     }
 
     fn will_write(&self, bytes: Range<u64>) {
-        // Where it is not offered, or there is no room, the writes themselves find out.
-        let _ =
-            rustix::fs::fallocate(&self.0, FallocateFlags::KEEP_SIZE, bytes.start, bytes.end - bytes.start);
+        ottla_platform::preallocate(&self.0, bytes);
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -198,7 +197,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync_file_system(&self) -> Option<io::Result<()>> {
-        Some(rustix::fs::syncfs(&self.0).map_err(io::Error::from))
+        ottla_platform::sync_file_system(&self.0)
     }
 
     fn len(&self) -> io::Result<u64> {

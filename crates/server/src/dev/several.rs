@@ -112,7 +112,7 @@ fn free(port: u16) -> Result<(), String> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => {
-            Err(port_owner::find(address.into()).told(port, "ottla dev --port ANOTHER_PORT"))
+            Err(port_owner::explain(port, "ottla dev --port ANOTHER_PORT"))
         }
         Err(error) => Err(format!("cannot listen on port {port}: {error}")),
     }

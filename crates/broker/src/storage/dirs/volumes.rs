@@ -245,7 +245,7 @@ impl VolumeStatus {
 
 /// By which directories of one file system are known.
 fn device(dir: &LogDir) -> Option<u64> {
-    rustix::fs::stat(dir.path()).ok().map(|stat| stat.st_dev)
+    ottla_platform::device_id(dir.path())
 }
 
 /// A directory that was removed, or whose disk was unmounted, has failed: new files would go astray, into the directory that the

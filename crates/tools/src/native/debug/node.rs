@@ -15,9 +15,6 @@ use crate::config_file;
 const TAIL_BYTES: u64 = 16 << 20;
 /// Files of a data directory that say what it is, and have neither records nor credentials.
 const DESCRIPTIONS: [&str; 2] = ["meta.properties", "__cluster_metadata-0/quorum-state"];
-/// Of the system, where it has them.
-const SYSTEM: [&str; 5] =
-    ["/proc/loadavg", "/proc/meminfo", "/proc/self/limits", "/proc/diskstats", "/proc/net/sockstat"];
 
 /// The program and the system.
 pub(super) fn machine() -> String {
@@ -27,7 +24,7 @@ pub(super) fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut text =
         format!("ottla {}\n{kind} {release} {processor}, {cores} cores\n", env!("CARGO_PKG_VERSION"));
-    for (path, told) in SYSTEM.iter().filter_map(|path| Some((path, fs::read_to_string(path).ok()?))) {
+    for (path, told) in ottla_platform::system_reports() {
         let _ = write!(text, "\n{path}\n{told}");
     }
     text

@@ -1,0 +1,139 @@
+//! Tests that run against both implementations.
+
+use std::time::{Duration, Instant};
+
+/// Repeats `condition` until it holds. The limit only keeps a failing test from hanging.
+#[track_caller]
+pub(crate) fn wait_until(mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < Duration::from_secs(60), "the condition did not hold within 60 s");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+macro_rules! tests_of {
+    ($implementation:ident) => {
+        mod $implementation {
+            use std::fs::{self, File};
+            use std::io::{BufRead as _, BufReader, Read as _};
+            use std::net::TcpListener;
+            use std::os::unix::fs::MetadataExt as _;
+            use std::process::{Command, Stdio};
+            use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+            use rustix::fs::{FlockOperation, fcntl_lock};
+
+            use super::wait_until;
+            use crate::$implementation::*;
+
+            /// Returns the name of a test in this module, by which a test runs itself as a child process.
+            fn test_name(function: &str) -> String {
+                format!("tests::{}::{function}", stringify!($implementation))
+            }
+
+            #[test]
+            fn sync_tree_keeps_file_locks() {
+                if let Some(path) = std::env::var_os("OTTLA_TEST_LOCK") {
+                    let file = File::options().write(true).open(path).unwrap();
+                    assert!(fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).is_err());
+                    return;
+                }
+                let dir = tempfile::tempdir().unwrap();
+                let path = dir.path().join(".lock");
+                let lock = File::create(&path).unwrap();
+                fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive).unwrap();
+                let inode = lock.metadata().unwrap().ino();
+                sync_tree(dir.path(), |metadata| metadata.ino() == inode).unwrap();
+                let mut child = Command::new(std::env::current_exe().unwrap());
+                child
+                    .args(["--exact", &test_name("sync_tree_keeps_file_locks")])
+                    .env("OTTLA_TEST_LOCK", path);
+                assert!(String::from_utf8(child.output().unwrap().stdout).unwrap().contains("1 passed"));
+                assert!(sync_tree(&dir.path().join("missing"), |_| false).is_err());
+            }
+
+            #[test]
+            fn preallocation_keeps_the_length() {
+                let file = tempfile::tempfile().unwrap();
+                preallocate(&file, 0..65_536);
+                assert_eq!(file.metadata().unwrap().len(), 0);
+            }
+
+            #[test]
+            fn reserved_ports_are_distinct_and_can_be_bound() {
+                // Another program can take a port that the portable implementation has returned.
+                wait_until(|| {
+                    let ports = reserve_ports(3).unwrap();
+                    let distinct: std::collections::BTreeSet<_> = ports.numbers().iter().collect();
+                    assert_eq!(distinct.len(), 3);
+                    distinct.into_iter().all(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+                });
+            }
+
+            #[test]
+            fn process_metrics_are_plausible() {
+                let start = start_time_seconds().unwrap();
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
+                assert!((-2.0..3_600.0).contains(&(now - start)), "{start}");
+                assert!((coarse_time_ms() as f64 / 1e3 - now).abs() < 3_600.0);
+                wait_until(|| (0..1_000).all(|_| cpu_seconds().unwrap() > 0.0));
+                assert!(resident_bytes().unwrap() > 100_000);
+                assert!(open_descriptors().unwrap() >= 3);
+            }
+
+            #[test]
+            fn the_open_file_limit_is_never_lowered() {
+                let before = crate::open_file_limit().unwrap_or(u64::MAX);
+                raise_open_file_limit();
+                assert!(crate::open_file_limit().unwrap_or(u64::MAX) >= before);
+            }
+
+            #[test]
+            fn a_process_is_found_by_an_argument() {
+                let dir = tempfile::tempdir().unwrap();
+                fs::write(dir.path().join("wait"), "read line").unwrap();
+                let marker = format!("marker-{}-{}", stringify!($implementation), std::process::id());
+                let mut command = Command::new("sh");
+                command.args(["wait", &marker, "last"]).current_dir(dir.path()).stdin(Stdio::piped());
+                let mut child = command.spawn().unwrap();
+                wait_until(|| !processes_with_argument(&marker).is_empty());
+                let found = processes_with_argument(&marker).remove(0);
+                drop(child.stdin.take());
+                child.wait().unwrap();
+                assert_eq!(found.pid, child.id());
+                assert_eq!(found.arguments[1..], ["wait", &marker, "last"]);
+                // The portable implementation needs `lsof` for it.
+                assert!(found.working_dir.is_none_or(|path| path == dir.path().canonicalize().unwrap()));
+            }
+
+            #[test]
+            fn a_child_exits_with_its_parent() {
+                if let Ok(parent) = std::env::var("OTTLA_TEST_PARENT") {
+                    assert!(!exit_with_parent(-1));
+                    assert!(exit_with_parent(parent.parse().unwrap()));
+                    println!("watching");
+                    std::thread::sleep(Duration::from_secs(120));
+                    println!("survived");
+                    return;
+                }
+                let mut command = Command::new("sh");
+                command.args(["-c", r#"OTTLA_TEST_PARENT=$$ "$0" --exact "$1" --nocapture & wait"#]);
+                command.arg(std::env::current_exe().unwrap()).arg(test_name("a_child_exits_with_its_parent"));
+                let mut parent = command.stdout(Stdio::piped()).spawn().unwrap();
+                let mut output = BufReader::new(parent.stdout.take().unwrap());
+                assert!(output.by_ref().lines().any(|line| line.unwrap().contains("watching")));
+                parent.kill().unwrap();
+                parent.wait().unwrap();
+                // The pipe is closed when the child has exited.
+                let mut rest = String::new();
+                output.read_to_string(&mut rest).unwrap();
+                assert!(!rest.contains("survived"), "{rest}");
+            }
+        }
+    };
+}
+
+#[cfg(target_os = "linux")]
+tests_of!(linux);
+tests_of!(portable);
