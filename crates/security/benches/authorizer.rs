@@ -1,6 +1,6 @@
-//! One decision among many access control entries: `cargo bench -p ottla-security`.
+//! Benchmarks one authorization decision among many ACLs: `cargo bench -p ottla-security`.
 
-// A benchmark stops at the first thing that is wrong.
+// A benchmark panics on the first error.
 #![allow(missing_docs)]
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ fn main() {
     divan::main();
 }
 
-/// A hundred users, each with rights on as many topics, half of these by the beginnings of their names.
+/// Builds ACLs for 100 users with an equal number of topics each. Half of the ACLs are prefixed.
 fn access(entries: usize) -> Access {
     let entry = |at: usize| AccessControlEntryRecord {
         resource_type: 2,

@@ -31,7 +31,7 @@ pub(crate) struct Certificate<'a> {
     pub(crate) encoded: Encoded<'a>,
     pub(crate) issuer: Name<'a>,
     pub(crate) subject: Name<'a>,
-    /// The first and the last second of its validity, since 1970.
+    /// The validity period (notBefore, notAfter), in Unix seconds.
     pub(crate) valid: (i64, i64),
 }
 
@@ -268,9 +268,10 @@ impl<'a> Certificate<'a> {
         ))
     }
 
-    /// A message that names this certificate and a fault of it.
+    /// Formats an error message that names this certificate.
     pub(crate) fn fault(&self, why: impl std::fmt::Display) -> String {
-        // A peer chooses the name, and the message goes to a log.
+        // The peer controls the subject and the message is logged, so limit its length and mask control
+        // characters.
         let name: String =
             self.subject.rfc2253().chars().take(256).map(|c| if c.is_control() { '?' } else { c }).collect();
         format!("certificate '{name}': {why}")
@@ -302,8 +303,8 @@ impl<'a> Name<'a> {
         self.0.iter().flatten().filter(move |(known, _)| *known == id).map(|(_, value)| value.body)
     }
 
-    /// The form in which names are compared, one encoded set for each relative name. As in Java, the case of a text, the
-    /// blanks around its words and the choice between PrintableString and UTF8String make no difference.
+    /// Returns the form in which names are compared: one encoded set per relative name. As in Java, case,
+    /// extra white space and the choice between PrintableString and UTF8String are ignored.
     pub(crate) fn canonical(&self) -> Vec<Vec<u8>> {
         let attribute = |(id, value): &(&[u8], Element<'_>)| {
             let text = std::str::from_utf8(value.body).ok().filter(|_| matches!(value.tag, 0x0c | 0x13));
@@ -319,7 +320,7 @@ impl<'a> Name<'a> {
         self.0.iter().map(set).collect()
     }
 
-    /// The name in the form of RFC 2253, as Java writes it: the last part first, no blanks.
+    /// Formats the name as Java does for RFC 2253: last component first, without spaces.
     pub(crate) fn rfc2253(&self) -> String {
         let part = |attributes: &Vec<(&[u8], Element<'_>)>| {
             attributes.iter().map(|(id, value)| attribute(id, *value)).collect::<Vec<_>>().join("+")
@@ -328,7 +329,8 @@ impl<'a> Name<'a> {
     }
 }
 
-/// `CN=Alice`; what has no short name is given by number, with its value in hexadecimal.
+/// Formats one attribute, such as `CN=Alice`. A type without a short name is written as an OID with a
+/// hexadecimal value.
 fn attribute(id: &[u8], value: Element<'_>) -> String {
     let name = match id {
         [0x55, 4, 3] => "CN",

@@ -1,5 +1,6 @@
-//! Delegation tokens (KIP-48): an id that the cluster knows, and a password that only its secret key can make of it. Clients
-//! log in by SCRAM with both.
+//! Delegation tokens (KIP-48). A token is an ID stored in the cluster metadata, plus an HMAC of that ID under
+//! the cluster's secret key. Clients authenticate with SCRAM, using the ID as user name and the HMAC as
+//! password.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -10,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::sasl::scram::{Credential, DEFAULT_ITERATIONS, Hash};
 
-/// `delegation.token.secret.key`: the same on all nodes.
+/// The key from `delegation.token.secret.key`. It must be the same on all nodes.
 pub struct TokenSecret(hmac::Key);
 
 impl fmt::Debug for TokenSecret {
@@ -20,19 +21,19 @@ impl fmt::Debug for TokenSecret {
 }
 
 impl TokenSecret {
-    /// The secret of that text.
+    /// Creates the key from the configured value.
     #[must_use]
     pub fn new(text: &str) -> TokenSecret {
         TokenSecret(hmac::Key::new(hmac::HMAC_SHA512, text.as_bytes()))
     }
 
-    /// What belongs to a token's id, and proves that somebody holds the token.
+    /// Returns the HMAC of a token ID, which is the token's password.
     #[must_use]
     pub fn hmac(&self, token_id: &str) -> Vec<u8> {
         hmac::sign(&self.0, token_id.as_bytes()).as_ref().to_vec()
     }
 
-    /// What verifies a login by the token.
+    /// Derives the SCRAM credential that authenticates the token.
     #[must_use]
     pub fn credential(&self, hash: Hash, token_id: &str, salt: Vec<u8>) -> Credential {
         const ROUNDS: NonZeroU32 = NonZeroU32::new(DEFAULT_ITERATIONS as u32).unwrap();
@@ -46,7 +47,7 @@ impl TokenSecret {
 mod tests {
     use super::*;
 
-    /// Seen with Apache Kafka 4.3.1.
+    /// The expected value was captured from Apache Kafka 4.3.1.
     #[test]
     fn the_password_is_kafkas() {
         let secret = TokenSecret::new("masterkey");

@@ -9,7 +9,7 @@ const CONSTRUCTED: u8 = 0x20;
 /// The deepest nesting of the segments of one string. Encoders use one level.
 const MAX_SEGMENT_DEPTH: usize = 8;
 
-/// Tags.
+/// ASN.1 tags.
 pub(crate) mod tag {
     pub(crate) const INTEGER: u8 = 0x02;
     pub(crate) const BOOLEAN: u8 = 0x01;
@@ -25,23 +25,23 @@ pub(crate) mod tag {
     pub(crate) const WITHIN_3: u8 = 0xa3;
 }
 
-/// One element.
+/// An ASN.1 element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Element<'a> {
     pub(crate) tag: u8,
     pub(crate) body: &'a [u8],
-    /// With tag and length.
+    /// The full encoding, including tag and length.
     pub(crate) whole: &'a [u8],
 }
 
 impl<'a> Element<'a> {
-    /// The elements inside.
+    /// Returns a cursor over the nested elements.
     pub(crate) fn inside(self) -> Der<'a> {
         Der(self.body)
     }
 }
 
-/// Elements that stand one after the other.
+/// A cursor over consecutive elements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Der<'a>(pub(crate) &'a [u8]);
 
@@ -50,7 +50,7 @@ impl<'a> Der<'a> {
         self.0.is_empty()
     }
 
-    /// The next element; `None` at the end, and for bytes that are none.
+    /// Reads the next element. Returns `None` at the end or on malformed input.
     pub(crate) fn next(&mut self) -> Option<Element<'a>> {
         let (rest, any) = Any::from_ber(self.0).ok()?;
         let whole = &self.0[..self.0.len() - rest.len()];
@@ -58,12 +58,12 @@ impl<'a> Der<'a> {
         Some(Element { tag: *whole.first()?, body: any.data, whole })
     }
 
-    /// The next element, if it has this tag; else nothing is taken.
+    /// Reads the next element if it has this tag, and otherwise consumes nothing.
     pub(crate) fn optional(&mut self, tag: u8) -> Option<Element<'a>> {
         if self.0.first() == Some(&tag) { self.next() } else { None }
     }
 
-    /// The elements inside the next one, which is a sequence.
+    /// Reads a SEQUENCE and returns a cursor over its elements.
     pub(crate) fn sequence(&mut self) -> Option<Der<'a>> {
         self.optional(tag::SEQUENCE).map(Element::inside)
     }
@@ -101,7 +101,7 @@ impl<'a> Der<'a> {
         self.bytes(tag::OBJECT_ID).map(dotted)
     }
 
-    /// A number that is small and not negative.
+    /// Reads a non-negative INTEGER of at most 32 bits.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let bytes = self.bytes(tag::INTEGER)?;
         let bytes = bytes.strip_prefix(&[0]).unwrap_or(bytes);
@@ -114,7 +114,7 @@ pub(crate) fn dotted(id: &[u8]) -> String {
     Oid::new(Cow::Borrowed(id)).to_id_string()
 }
 
-/// An element around `parts`.
+/// Encodes an element whose contents are the concatenated `parts`.
 pub(crate) fn element(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let mut out = vec![tag];

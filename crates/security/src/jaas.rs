@@ -1,5 +1,5 @@
-//! Logins in the words of JAAS: `sasl.jaas.config` with one module and its options (Kafka's `JaasConfig`, which reads with
-//! Java's `StreamTokenizer`), and files with sections of them (`java.security.auth.login.config`).
+//! JAAS configuration: the single login module of `sasl.jaas.config` (Kafka's `JaasConfig`, which parses with
+//! Java's `StreamTokenizer`), and JAAS files with named sections (`java.security.auth.login.config`).
 
 use std::fmt;
 use std::iter::Peekable;
@@ -14,10 +14,10 @@ pub const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLogi
 /// The module of OAUTHBEARER.
 pub const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 
-/// A login module and its options. Options are secrets: they are in no error and in no `Debug`.
+/// A login module and its options. Option values are secret, and never appear in errors or `Debug` output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// The Java class, which says for which mechanism the options are.
+    /// The login module's Java class name, which determines the mechanism.
     pub module: String,
     options: Vec<(String, String)>,
 }
@@ -28,10 +28,10 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// Why a line is no entry. The words are those of Kafka.
+/// A JAAS syntax error. The messages follow Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JaasError {
-    /// Nothing is there.
+    /// The login module is missing.
     #[error("Login module not specified in JAAS config")]
     Module,
     /// No `required`, `requisite`, `sufficient` or `optional`.
@@ -48,10 +48,10 @@ pub enum JaasError {
     /// More than one module.
     #[error("JAAS config property contains more than one login module, should be 1 module")]
     Modules,
-    /// Not `NAME { ... };`.
-    #[error("{0} is no section of a JAAS file: write NAME {{ MODULE required ...; }};")]
+    /// A section is not of the form `NAME { ... };`.
+    #[error("{0} is not a valid JAAS file section: write NAME {{ MODULE required ...; }};")]
     Section(String),
-    /// `${...}` of a property that Java was not given.
+    /// `${...}` refers to a system property that is not set.
     #[error("unable to expand property {0}: set it with -D{0}=... in KAFKA_OPTS")]
     Property(String),
 }
@@ -98,7 +98,7 @@ impl File {
         Ok(File(sections))
     }
 
-    /// The options for `module` in the first of these sections that is there.
+    /// Returns the entry for `module` in the first of `sections` that exists.
     #[must_use]
     pub fn entry(&self, sections: &[&str], module: &str) -> Option<&Entry> {
         let (_, entries) =
@@ -154,7 +154,7 @@ pub fn expanded(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Resul
     Ok(out)
 }
 
-/// `text` between quotes, as it is read back.
+/// Quotes and escapes `text` as a JAAS option value.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     let mut out = String::from('"');
@@ -182,7 +182,7 @@ impl Entry {
         if tokens.next().is_some() { Err(JaasError::Modules) } else { Ok(entry) }
     }
 
-    /// What stands behind the name of a module, up to its semicolon.
+    /// Parses the control flag and options after a module name, up to the semicolon.
     fn read(module: String, tokens: &mut Tokens<'_>) -> Result<Entry, JaasError> {
         let flags = ["required", "requisite", "sufficient", "optional"];
         match tokens.next() {
@@ -214,25 +214,25 @@ impl Entry {
         }
     }
 
-    /// The entry as the line that `sasl.jaas.config` takes. Its passwords are in it.
+    /// Formats the entry as a `sasl.jaas.config` value. The result contains passwords: do not log it.
     #[must_use]
     pub fn line(&self) -> String {
         let options = self.options.iter().map(|(key, value)| format!(" {}={}", quoted(key), quoted(value)));
         format!("{} required{};", self.module, options.collect::<String>())
     }
 
-    /// The options whose names begin with `prefix`, without it.
+    /// Returns the options whose names start with `prefix`, with the prefix removed.
     pub fn beginning<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.options.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
     }
 
-    /// An option's value.
+    /// Returns an option's value.
     #[must_use]
     pub fn option(&self, key: &str) -> Option<&str> {
         self.options.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str())
     }
 
-    /// The users that a `PlainLoginModule` lets in: `user_NAME="PASSWORD"`.
+    /// Returns the users and passwords that a `PlainLoginModule` defines with `user_NAME="PASSWORD"`.
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
         self.beginning("user_")
     }
@@ -258,7 +258,8 @@ impl Tokens<'_> {
         out
     }
 
-    /// What stands behind a backslash: C's letters, up to three octal digits, or the character itself.
+    /// Parses the escape after a backslash: a C escape letter, up to three octal digits, or a literal
+    /// character.
     fn escaped(&mut self) -> Option<char> {
         let c = self.0.next()?;
         let Some(first) = c.to_digit(8) else {

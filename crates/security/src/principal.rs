@@ -1,4 +1,4 @@
-//! Who asks.
+//! Principals and `super.users`.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -8,60 +8,61 @@ use thiserror::Error;
 
 const USER: &str = "User";
 
-/// Who asks: a type, which is `User` for everyone who logs in, and a name. Clones share the text.
+/// The identity of a client (Kafka's `KafkaPrincipal`): a type, which is `User` for every authenticated
+/// client, and a name. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
-    /// `Type:name`, as access control entries and `super.users` write it.
+    /// `Type:name`, as written in ACLs and `super.users`.
     text: Arc<str>,
     type_bytes: usize,
     by_token: bool,
 }
 
 impl Principal {
-    /// A principal of any type.
+    /// Creates a principal of any type.
     #[must_use]
     pub fn new(kind: &str, name: &str) -> Principal {
         Principal { text: format!("{kind}:{name}").into(), type_bytes: kind.len(), by_token: false }
     }
 
-    /// The user of that name.
+    /// Creates the principal `User:name`.
     #[must_use]
     pub fn user(name: &str) -> Principal {
         Principal::new(USER, name)
     }
 
-    /// Whoever did not say: `User:ANONYMOUS`.
+    /// Returns `User:ANONYMOUS`, the principal of an unauthenticated client.
     #[must_use]
     pub fn anonymous() -> Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(|| Principal::user("ANONYMOUS"));
         ANONYMOUS.clone()
     }
 
-    /// The same, known by a delegation token.
+    /// Sets whether the principal authenticated with a delegation token.
     #[must_use]
     pub fn by_token(self, by_token: bool) -> Principal {
         Principal { by_token, ..self }
     }
 
-    /// Whether a delegation token said who it is.
+    /// Returns whether the principal authenticated with a delegation token.
     #[must_use]
     pub fn is_by_token(&self) -> bool {
         self.by_token
     }
 
-    /// The type.
+    /// Returns the principal type.
     #[must_use]
     pub fn kind(&self) -> &str {
         &self.text[..self.type_bytes]
     }
 
-    /// The name.
+    /// Returns the name, without the type.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.text[self.type_bytes + 1..]
     }
 
-    /// `Type:name`.
+    /// Returns `Type:name`.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
@@ -80,17 +81,17 @@ impl fmt::Debug for Principal {
     }
 }
 
-/// A principal without a colon between its type and its name.
+/// The error for a principal that is not of the form `Type:name`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("expected a string in format principalType:principalName but got {0}")]
 pub struct NoPrincipal(pub String);
 
-/// `super.users`: who may do everything.
+/// The `super.users` setting: principals that bypass all ACLs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SuperUsers(HashSet<Box<str>>);
 
 impl SuperUsers {
-    /// Reads the list. It is divided by semicolons, because names of certificates contain commas.
+    /// Parses the list. The separator is a semicolon, because distinguished names contain commas.
     ///
     /// # Errors
     /// [`NoPrincipal`] for an entry without a type.
@@ -103,7 +104,7 @@ impl SuperUsers {
         read.collect::<Result<_, _>>().map(SuperUsers)
     }
 
-    /// Whether `principal` is one of them.
+    /// Returns whether `principal` is a super user.
     #[must_use]
     pub fn contains(&self, principal: &Principal) -> bool {
         self.0.contains(principal.as_str())

@@ -1,9 +1,10 @@
-//! `ssl.principal.mapping.rules`: from the name in a certificate to a user's name (Kafka's `SslPrincipalMapper`).
+//! `ssl.principal.mapping.rules`: maps the distinguished name of an mTLS client certificate to a user name
+//! (Kafka's `SslPrincipalMapper`).
 
 use ottla_pattern::{JavaPattern, PatternError};
 use thiserror::Error;
 
-/// The rules, in their order.
+/// An ordered list of mapping rules.
 #[derive(Debug, Clone)]
 pub struct PrincipalMapping(Vec<Rule>);
 
@@ -20,29 +21,29 @@ enum Case {
     Upper,
 }
 
-/// Rules that cannot be read.
+/// A syntax error in `ssl.principal.mapping.rules`.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MappingError {
     /// Neither `DEFAULT` nor a rule.
     #[error(
-        "Invalid rule: `{0}`: write DEFAULT or RULE:pattern/replacement/, with L or U behind it for lower or upper case"
+        "Invalid rule: `{0}`: write DEFAULT or RULE:pattern/replacement/, optionally followed by L or U for lower or upper case"
     )]
     Rule(String),
-    /// The pattern is none.
+    /// The rule's regular expression is invalid.
     #[error("Invalid rule: the pattern `{pattern}` cannot be used: {why}")]
     Pattern {
         /// The pattern.
         pattern: String,
-        /// What is wrong with it.
+        /// The regular expression error.
         why: String,
     },
 }
 
 impl PrincipalMapping {
-    /// Reads the rules, which commas divide.
+    /// Parses a comma-separated list of rules.
     ///
     /// # Errors
-    /// [`MappingError`].
+    /// Returns [`MappingError`] for the first invalid rule.
     pub fn parse(text: &str) -> Result<PrincipalMapping, MappingError> {
         let mut rules = Vec::new();
         // Empty rules are ignored.

@@ -1,4 +1,4 @@
-//! The entries of the metadata, found by what they are about.
+//! An index of the cluster's ACLs, by resource and principal.
 
 use std::collections::HashMap;
 
@@ -16,52 +16,53 @@ const EVERYBODY: &str = "User:*";
 
 type Entry = AccessControlEntryRecord;
 
-/// An entry, read once.
+/// An ACL with its host parsed.
 #[derive(Debug)]
 struct Held {
     entry: Entry,
-    /// The addresses that the host stands for, where it is a block of them (KIP-1276).
+    /// The address range, if the host is in CIDR notation (KIP-1276).
     block: Option<Cidr>,
 }
 
-/// What there is for a question.
+/// The result of an ACL lookup.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Found<'a> {
-    /// This decides.
+    /// The ACL that decides the request. A matching DENY takes precedence over any ALLOW.
     Entry(&'a Entry),
-    /// There are entries about the resource, and none is for this question.
+    /// The resource has ACLs, but none matches this principal, host and operation.
     OthersOnly,
-    /// Nobody has an entry about the resource.
+    /// The resource has no ACLs at all, so `allow.everyone.if.no.acl.found` applies.
     NoneForAnybody,
 }
 
-/// All entries. A question looks only at those about its resource and its principal, however many there are.
+/// An immutable index of all ACLs. A lookup reads only the ACLs of its resource and principal, so its cost
+/// does not grow with the total.
 #[derive(Debug, Default)]
 pub struct Acls {
     by_kind: HashMap<i8, OfKind>,
-    /// The metadata has not loaded, so any entry may exist.
+    /// The metadata has not loaded yet, so the real ACLs are unknown.
     are_unknown: bool,
 }
 
-/// The entries about resources of one type, by name.
+/// The ACLs of one resource type, by resource name.
 #[derive(Debug, Default)]
 struct OfKind {
-    /// `*` is among the names.
+    /// Includes the wildcard resource `*`.
     literal: HashMap<Box<str>, Entries>,
     prefixed: HashMap<Box<str>, Entries>,
-    /// The lengths that prefixes have.
+    /// The distinct lengths of the keys of `prefixed`.
     prefix_bytes: Vec<usize>,
 }
 
-/// The entries about one name, in the order of their principals' marks.
+/// The ACLs of one resource pattern, sorted by the hash of their principal.
 #[derive(Debug, Default)]
 struct Entries {
-    /// One for each entry, close together: a search touches little memory.
+    /// The principal hash of each ACL, stored contiguously so that a binary search touches little memory.
     marks: Vec<u32>,
     held: Vec<Held>,
 }
 
-/// A number for a principal (FNV-1a). Two may have the same.
+/// Hashes a principal with FNV-1a. Hashes can collide, so callers must also compare the principal itself.
 const fn mark(principal: &str) -> u32 {
     let (mut mark, mut at) = (0x811c_9dc5_u32, 0);
     while at < principal.len() {
@@ -77,7 +78,7 @@ impl Entries {
         self.marks = self.held.iter().map(|held| mark(&held.entry.principal)).collect();
     }
 
-    /// Those that may be for the principal with this mark.
+    /// Returns the candidate ACLs for a principal hash, including those of `User:*`.
     fn of(&self, principal: u32) -> impl Iterator<Item = &Held> {
         [principal, const { mark(EVERYBODY) }].into_iter().flat_map(|wanted| {
             let first = self.marks.partition_point(|mark| *mark < wanted);
@@ -88,7 +89,7 @@ impl Entries {
 
 impl Held {
     fn new(entry: &Entry) -> Held {
-        // What is no block is nobody's address either.
+        // A host that does not parse as a CIDR block matches only as an exact string or as `*`.
         Held { entry: entry.clone(), block: Cidr::parse(&entry.host).ok() }
     }
 
@@ -101,8 +102,8 @@ impl Held {
     }
 }
 
-/// Whether it covers an operation. Being allowed to do something to it implies being allowed to know of it; being denied
-/// one thing implies nothing.
+/// Returns whether an ACL applies to an operation. Allowing READ, WRITE, DELETE or ALTER implies DESCRIBE,
+/// and allowing ALTER_CONFIGS implies DESCRIBE_CONFIGS. A DENY implies nothing.
 fn covers(entry: &Entry, operation: Operation) -> bool {
     use Operation::*;
     if entry.operation == ALL || entry.operation == operation as i8 {
@@ -117,7 +118,7 @@ fn covers(entry: &Entry, operation: Operation) -> bool {
 }
 
 impl OfKind {
-    /// The entries about a resource.
+    /// Returns the ACLs of every pattern that matches `name`: literal, wildcard and prefixed.
     fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entries> {
         let literal = [Some(name), Some("*").filter(|all| *all != name)].into_iter().flatten();
         let prefixes = self.prefix_bytes.iter().filter_map(move |bytes| name.get(..*bytes));
@@ -141,7 +142,7 @@ impl Acls {
         self.are_unknown
     }
 
-    /// Puts the entries in order.
+    /// Builds the index from the ACL records of the metadata image.
     pub fn new<'a>(entries: impl Iterator<Item = &'a Entry>) -> Acls {
         let mut acls = Acls::default();
         for entry in entries {
@@ -210,7 +211,8 @@ impl Acls {
         })
     }
 
-    /// Whether an entry allows something on a topic and none takes that back (Kafka's `authorizeByResourceType`).
+    /// Returns whether the operation is allowed on at least one topic by an ACL that no DENY overrides
+    /// (Kafka's `authorizeByResourceType`).
     pub(super) fn allows_some_topic(&self, principal: &str, host: &str, operation: Operation) -> bool {
         let Some(topics) = self.by_kind.get(&TOPIC) else { return false };
         let applies = |held: &&Held| {

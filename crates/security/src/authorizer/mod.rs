@@ -1,4 +1,5 @@
-//! Access control as Kafka's `StandardAuthorizer` decides it: super users, then the entries of the metadata.
+//! ACL authorization with the rules of Kafka's `StandardAuthorizer`: super users first, then the ACLs in the
+//! metadata.
 
 mod acls;
 
@@ -12,38 +13,39 @@ use ottla_protocol::metadata_records::AccessControlEntryRecord;
 
 use crate::principal::{Principal, SuperUsers};
 
-/// The class that `authorizer.class.name` may name.
+/// The only supported value of `authorizer.class.name`.
 pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// What somebody wants to do. The numbers are those of requests and records.
+/// An ACL operation (Kafka's `AclOperation`). The discriminants are the codes used in requests and metadata
+/// records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Operation {
-    /// Read records, offsets; be in a group.
+    /// Consume records, commit offsets or join a group.
     Read = 3,
-    /// Write records, end transactions.
+    /// Produce records or end transactions.
     Write = 4,
-    /// Create.
+    /// Create topics.
     Create = 5,
-    /// Delete.
+    /// Delete topics, records or groups.
     Delete = 6,
-    /// Change.
+    /// Change a resource: add partitions to a topic, or administer the cluster.
     Alter = 7,
-    /// Know that it exists.
+    /// See that a resource exists, and read its metadata.
     Describe = 8,
-    /// What nodes do among themselves.
+    /// Send inter-broker and controller requests.
     ClusterAction = 9,
     /// Read configurations.
     DescribeConfigs = 10,
     /// Change configurations.
     AlterConfigs = 11,
-    /// Write without duplicates.
+    /// Use the idempotent producer.
     IdempotentWrite = 12,
-    /// Create delegation tokens for somebody.
+    /// Create delegation tokens for another user.
     CreateTokens = 13,
-    /// Know of somebody's delegation tokens.
+    /// Describe another user's delegation tokens.
     DescribeTokens = 14,
-    /// Begin transactions that others end.
+    /// Take part in an external two-phase commit (KIP-939).
     TwoPhaseCommit = 15,
 }
 
@@ -51,11 +53,11 @@ pub enum Operation {
 const NOT_LOADED: &str = " (the ACLs are not loaded yet, so only super.users are authorized; add the controllers' \
                           principals to super.users, or they cannot form a quorum)";
 
-/// Every operation, in the entries of the metadata.
+/// The code of the ACL operation ALL.
 const ALL: i8 = 2;
 
 impl Operation {
-    /// As it is written in entries and refusals.
+    /// Returns the name used in the authorizer log and in error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Operation::Read => "READ",
@@ -75,7 +77,7 @@ impl Operation {
     }
 }
 
-/// What it is done to.
+/// A resource that ACLs protect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// A topic.
@@ -88,7 +90,7 @@ pub enum Resource<'a> {
     TransactionalId(&'a str),
     /// A delegation token, by its id.
     DelegationToken(&'a str),
-    /// Somebody, as `Type:name`.
+    /// A user principal, as `Type:name`.
     User(&'a str),
 }
 
@@ -115,7 +117,7 @@ impl<'a> Resource<'a> {
         }
     }
 
-    /// The operations that there are for it.
+    /// Returns the operations that apply to this resource type.
     fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {
@@ -147,21 +149,21 @@ impl fmt::Display for Resource<'_> {
     }
 }
 
-/// By what something was decided.
+/// The rule that produced an authorization decision.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Rule<'a> {
-    /// `super.users`.
+    /// The principal is in `super.users`.
     SuperUser,
-    /// There is no entry for anybody, and `allow.everyone.if.no.acl.found` says yes.
+    /// The resource has no ACLs, and `allow.everyone.if.no.acl.found` is true.
     DefaultAllow,
-    /// Nothing allows it.
+    /// No ACL allows the operation.
     DefaultDeny,
-    /// An entry.
+    /// A matching ALLOW or DENY ACL.
     Entry(&'a AccessControlEntryRecord),
 }
 
 impl Rule<'_> {
-    /// Whether it is allowed.
+    /// Returns whether the rule allows the operation.
     #[must_use]
     pub fn allows(self) -> bool {
         match self {
@@ -189,38 +191,39 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
-/// Where a decision is written down.
+/// A callback that writes one line to the authorizer log.
 pub type Audit = Box<dyn Fn(fmt::Arguments<'_>) + Send + Sync>;
 
-/// The settings of access control.
+/// The authorizer's configuration.
 pub struct Authorizer {
     /// `super.users`.
     pub super_users: SuperUsers,
     /// `allow.everyone.if.no.acl.found`.
     pub allows_without_entries: bool,
-    /// Kafka's `kafka.authorizer.logger`: refusals.
+    /// Logs denied operations (Kafka's `kafka.authorizer.logger`).
     pub audit: Audit,
-    /// The same for what is allowed, if anybody wants to know.
+    /// Logs allowed operations, if set.
     pub audit_allowed: Option<Audit>,
 }
 
-/// One request's asker, and what is known of rights at this moment. Clones are cheap.
+/// The authorization context of one request: its principal and host, and a snapshot of the ACLs. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct Access {
-    /// The settings.
+    /// The authorizer's configuration.
     pub authorizer: Arc<Authorizer>,
-    /// The entries.
+    /// The ACL snapshot.
     pub acls: Arc<Acls>,
-    /// Who asks.
+    /// The authenticated principal.
     pub principal: Principal,
-    /// From where, as Java writes an address.
+    /// The client's IP address, formatted as by Java's `InetAddress.getHostAddress`.
     pub host: Arc<str>,
-    /// For what.
+    /// The request's API. Used only in the authorizer log.
     pub api: ApiKey,
 }
 
 impl Access {
-    /// Whether there is nothing to decide.
+    /// Returns whether the principal is in `super.users`, and so bypasses all ACLs.
     #[must_use]
     pub fn is_super(&self) -> bool {
         self.authorizer.super_users.contains(&self.principal)
@@ -241,7 +244,7 @@ impl Access {
         }
     }
 
-    /// Decides, and writes it down; a refusal only in `refusals`.
+    /// Decides and logs. A denial is logged only if `denial_log` is given.
     fn decide(&self, operation: Operation, on: Resource<'_>, refusals: Option<&Audit>) -> bool {
         let rule = self.rule(operation, on);
         let (audit, verdict) = if rule.allows() {
@@ -259,27 +262,29 @@ impl Access {
         rule.allows()
     }
 
-    /// Whether it is allowed; a refusal is written down.
+    /// Returns whether the operation is allowed, and logs a denial.
     #[must_use]
     pub fn may(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.decide(operation, on, Some(&self.authorizer.audit))
     }
 
-    /// Whether it is allowed, where a no only leaves something out.
+    /// Returns whether the operation is allowed, without logging a denial (Kafka's `logIfDenied = false`).
+    ///
+    /// Use this where a denial is not an error, such as when filtering a listing.
     #[must_use]
     pub fn sees(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.decide(operation, on, None)
     }
 
-    /// Whether it is allowed on any topic at all.
+    /// Returns whether the operation is allowed on at least one topic.
     #[must_use]
     pub fn may_on_some_topic(&self, operation: Operation) -> bool {
-        // Whoever may do everything may this; so may everybody where entries are not needed.
+        // As in Kafka, a placeholder topic covers super users and `allow.everyone.if.no.acl.found`.
         self.rule(operation, Resource::Topic("hardcode")).allows()
             || self.acls.allows_some_topic(self.principal.as_str(), &self.host, operation)
     }
 
-    /// What is allowed, one bit for each operation (KIP-430).
+    /// Returns the authorized operations on a resource as a bit field (KIP-430).
     #[must_use]
     pub fn operations(&self, on: Resource<'_>) -> i32 {
         let allowed = on.operations().iter().filter(|operation| self.rule(**operation, on).allows());

@@ -1,4 +1,4 @@
-//! Kafka's rules, each as a question.
+//! Tests of the `StandardAuthorizer` rules.
 
 use std::sync::Mutex;
 
@@ -7,8 +7,8 @@ use super::*;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Whether it allows or denies, who, the operation and the topic; a name that ends in `~` is a prefix, and `group:` comes
-/// before the name of a group, `id:` before a transactional id.
+/// Builds ACLs from (permission, principal, operation, resource). A trailing `~` makes a prefixed pattern.
+/// The resource is a topic unless it starts with `group:` or `id:` (a transactional ID).
 fn acls(lines: &[(i8, &str, i8, &str)]) -> Acls {
     let entries: Vec<AccessControlEntryRecord> = lines
         .iter()
@@ -34,7 +34,7 @@ fn acls(lines: &[(i8, &str, i8, &str)]) -> Acls {
     Acls::new(entries.iter())
 }
 
-/// What a user may do by these entries.
+/// Returns the authorization context of `user` under these ACLs.
 pub(crate) fn access_by(user: &str, lines: &[(i8, &str, i8, &str)]) -> Access {
     access(user, acls(lines))
 }

@@ -1,4 +1,4 @@
-//! What is about the cluster itself: one right for the whole request.
+//! Authorization of cluster-level APIs, where one permission on the cluster covers the whole request.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +18,19 @@ use ottla_protocol::messages::*;
 use super::{Asked, CLUSTER_DENIED, GuardError, Left, Verdict, encoded, sentence, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// Why a request is refused as a whole: Kafka's sentence, in which a client finds the right that it lacks.
+/// Returns Kafka's error message that names the missing permission.
 fn needs(asked: Asked<'_>, operation: Operation) -> Option<String> {
     Some(format!("Request {} needs {} permission.", asked.api.name(), operation.name()))
 }
 
-/// Asks for `operation` on the cluster, and answers with one code if it is not allowed.
+/// Requires `operation` on the cluster. A denied request gets a top-level CLUSTER_AUTHORIZATION_FAILED.
 pub(super) fn whole(asked: Asked<'_>, access: &Access, operation: Operation) -> Result<Verdict, GuardError> {
     if access.may(operation, Resource::Cluster) {
         return Ok(Verdict::Allowed);
     }
     let version = asked.version;
-    /// An answer with the code, and the sentence from the version on that has room for it.
+    /// Builds the error response. The second argument selects the message: `needs` names the missing
+    /// permission, and a number is the first version that carries the standard message.
     macro_rules! answer {
         ($response:ident) => {
             encoded(&$response { error_code: CLUSTER_DENIED, ..Default::default() }, version)
@@ -86,7 +87,8 @@ pub(super) fn whole(asked: Asked<'_>, access: &Access, operation: Operation) -> 
     body.map(Verdict::Denied)
 }
 
-/// Java's client looks for an answer about every partition.
+/// Requires ALTER on the cluster. A denial is repeated for every partition, because the Java client expects a
+/// result for each.
 pub(super) fn reassign(
     request: &mut AlterPartitionReassignmentsRequest,
     access: &Access,
@@ -113,7 +115,7 @@ pub(super) fn reassign(
     })
 }
 
-/// Everybody may know the nodes; controllers tell them to those who may change the cluster.
+/// Open to every principal on a broker listener. On a controller listener it requires ALTER on the cluster.
 pub(super) fn describe(
     _: &mut DescribeClusterRequest,
     access: &Access,

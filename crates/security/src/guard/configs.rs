@@ -1,4 +1,5 @@
-//! Configurations: of topics and groups by their own names, of everything else by the cluster's.
+//! Authorization of the config APIs. Topic and group configs are checked against that topic or group, and all
+//! others against the cluster.
 
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::{
@@ -10,11 +11,11 @@ use ottla_protocol::messages::{
 use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, take_refused};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// Types of resources.
+/// Config resource types.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;
 
-/// The code with which a resource is denied, if it is.
+/// Returns the error code if the operation on this config resource is denied.
 fn denial(access: &Access, operation: Operation, kind: i8, name: &str) -> Option<i16> {
     let (on, code) = match kind {
         TOPIC => (Resource::Topic(name), TOPIC_DENIED),
@@ -24,7 +25,7 @@ fn denial(access: &Access, operation: Operation, kind: i8, name: &str) -> Option
     (!access.may(operation, on)).then_some(code)
 }
 
-/// Takes out of `resources` what is denied, with the codes.
+/// Removes the denied resources and returns them with their error codes.
 fn denied<T>(
     resources: &mut Vec<T>,
     access: &Access,

@@ -1,4 +1,4 @@
-//! The offsets of groups.
+//! Authorization of OffsetCommit, OffsetFetch and OffsetDelete.
 
 use ottla_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -56,7 +56,7 @@ pub(super) fn commit(
     part(move |answer: &mut OffsetCommitResponse| answer.topics.extend(denied))
 }
 
-/// The first version of OffsetFetch that asks about several groups; below it, the first with an error for the whole.
+/// The first OffsetFetch version that batches groups, and (next) the first with a top-level error code.
 const GROUPS_FROM: i16 = 8;
 const ERROR_FROM: i16 = 2;
 
@@ -108,7 +108,7 @@ pub(super) fn fetch_offsets(
         }
         true
     });
-    // Where all topics were asked for, those are left out that the client may not know of.
+    // A request for all topics gets only those that the client may describe.
     let asks_all: Vec<String> = request
         .groups
         .iter()

@@ -1,4 +1,4 @@
-//! Groups and their members, and where a group is led.
+//! Authorization of FindCoordinator and of the classic group membership and administration APIs.
 
 use ottla_protocol::messages::delete_groups_response::DeletableGroupResult;
 use ottla_protocol::messages::describe_groups_response::DescribedGroup;
@@ -13,10 +13,10 @@ use ottla_protocol::messages::{
 use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, ID_DENIED, Left, NOT_ASKED, part, sentence, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// Kinds of coordinators.
+/// Coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// The first version of FindCoordinator that asks for several.
+/// The first version of FindCoordinator that batches keys.
 const SEVERAL_FROM: i16 = 4;
 
 pub(super) fn find_coordinator(
@@ -77,7 +77,7 @@ pub(super) fn join(
     if reads(access, &request.group_id) {
         return Left::Whole;
     }
-    // Once there was always a name of a protocol.
+    // `protocol_name` is not nullable before version 7.
     let protocol_name = if asked.version >= 7 { None } else { Some(String::new()) };
     Left::Nothing(JoinGroupResponse { error_code: GROUP_DENIED, protocol_name, ..Default::default() })
 }
@@ -111,7 +111,7 @@ pub(super) fn leave(
     Left::Nothing(LeaveGroupResponse { error_code: GROUP_DENIED, ..Default::default() })
 }
 
-/// The first version of DescribeGroups with a message beside each error.
+/// The first version of DescribeGroups with an error message per group.
 const MESSAGE_FROM: i16 = 6;
 
 pub(super) fn describe(

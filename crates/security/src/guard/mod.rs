@@ -1,8 +1,11 @@
-//! What each API checks, before its handler and behind it. One table has a row for every API: what has none does not
-//! compile, and what is not known to be allowed is denied.
+//! Per-API authorization (the ACL checks in Kafka's `KafkaApis` and `ControllerApis`).
 //!
-//! A handler knows nothing of rights. What is denied is taken out of its request, and put into its answer; where an answer
-//! leaves out what the client may not know of, it is looked through.
+//! [`check`] matches exhaustively on the API key, so a new API does not compile until it has a rule. Anything
+//! not explicitly allowed is denied.
+//!
+//! The checks run around the request handler. Denied resources are removed from the request before the
+//! handler sees it, and added to the response afterwards with an authorization error. Listings are filtered
+//! so that they do not disclose resources that the client may not describe.
 
 mod cluster;
 mod configs;
@@ -27,36 +30,39 @@ use uuid::Uuid;
 use crate::authorizer::{Access, Operation, Resource};
 pub use permits::WritePermits;
 
-/// What is known of topics when a request comes.
+/// The topic metadata at the time a request arrives.
 pub trait Topics {
-    /// The name of the topic of that id.
+    /// Returns the name of the topic with this ID.
     fn name(&self, id: Uuid) -> Option<String>;
 
-    /// Whether there is one of that name.
+    /// Returns whether a topic with this name exists.
     fn exists(&self, name: &str) -> bool;
 
-    /// Whether one that is asked for may come into being by that.
+    /// Returns whether a Metadata request can create missing topics (`auto.create.topics.enable`).
     fn are_made_on_demand(&self) -> bool;
 }
 
-/// One request.
+/// A request to authorize.
 #[derive(Clone, Copy)]
 pub struct Asked<'a> {
     /// The API.
     pub api: ApiKey,
-    /// Its version.
+    /// The API version.
     pub version: i16,
-    /// The request behind its head.
+    /// The encoded request, after its header.
     pub body: &'a [u8],
-    /// Who serves it.
+    /// The type of listener that received the request.
     pub listener: Listener,
-    /// The topics.
+    /// The topic metadata, for resolving topic IDs.
     pub topics: &'a Arc<dyn Topics>,
 }
 
 impl Asked<'_> {
-    /// Why a topic may not be used that the request has by its id, or else by its name. An id that is not known is refused here:
-    /// the handler may know it a moment later, or while it waits, and nobody would have decided.
+    /// Returns the error code if `operation` is denied on a topic, identified by `id` if given and otherwise
+    /// by `name`.
+    ///
+    /// An unknown ID is rejected here with UNKNOWN_TOPIC_ID. Otherwise the handler could resolve it a moment
+    /// later, or while the request waits, and use the topic without any ACL check.
     fn refusal(&self, access: &Access, operation: Operation, name: &str, id: Option<Uuid>) -> Option<i16> {
         let decide = |name: &str| (!access.may(operation, Resource::Topic(name))).then_some(TOPIC_DENIED);
         match id {
@@ -65,13 +71,13 @@ impl Asked<'_> {
         }
     }
 
-    /// An id, if this version is one of those from `by_id_from` on.
+    /// Returns `id` if this request version identifies topics by ID, that is, from `by_id_from` on.
     fn id(&self, by_id_from: i16, id: Uuid) -> Option<Uuid> {
         (self.version >= by_id_from).then_some(id)
     }
 }
 
-/// Takes those out that are refused, each with its error.
+/// Removes the denied items and returns each with its error code.
 fn take_refused<T>(all: &mut Vec<T>, refusal: impl Fn(&T) -> Option<i16>) -> Vec<(T, i16)> {
     let mut errors = Vec::new();
     let taken: Vec<T> =
@@ -79,45 +85,47 @@ fn take_refused<T>(all: &mut Vec<T>, refusal: impl Fn(&T) -> Option<i16>) -> Vec
     taken.into_iter().zip(errors).collect()
 }
 
-/// Completes the body of an answer.
+/// Rewrites the handler's encoded response body: adds the denied resources and removes those that the client
+/// may not see.
 pub type Complete = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
 
-/// What is to be done with a request.
+/// The outcome of authorizing a request, which the caller must act on.
 pub enum Verdict {
-    /// The handler has it as it came.
+    /// Pass the request to the handler unchanged.
     Allowed,
-    /// The handler has it as it came, or this instead; its answer is completed.
+    /// Pass the handler the replacement body, or the original if `None`. Its response must then go through
+    /// the filter.
     Partly(Option<Vec<u8>>, Complete),
-    /// The handler has this instead.
+    /// Pass the handler this body instead of the original.
     Changed(Vec<u8>),
-    /// This is the answer.
+    /// Send this response body without calling the handler.
     Denied(Vec<u8>),
-    /// The connection ends: the client wants no answer.
+    /// Close the connection without a response, as for a denied Produce with `acks=0`.
     Closed,
 }
 
-/// A request, or an answer, that cannot be read or written.
+/// A failure to decode or encode a message during authorization.
 #[derive(Debug, Error)]
 pub enum GuardError {
     /// The request is malformed.
     #[error("{0}")]
     Decode(#[from] DecodeError),
-    /// The answer has no room for it in this version.
+    /// The message cannot be encoded in this API version.
     #[error("{0}")]
     Encode(#[from] EncodeError),
 }
 
-/// What is left of a request of type `R`.
+/// The outcome of one API's check, before it is encoded as an [`AuthorizationResult`].
 enum Left<R: Request> {
-    /// All.
+    /// Handle the request unchanged.
     Whole,
-    /// All; the answer is completed.
+    /// Handle the request unchanged, then filter the response.
     Watched(Completed<R>),
-    /// What the request is now; the answer is completed.
+    /// Handle the modified request, then filter the response.
     Part(Completed<R>),
-    /// What the request is now.
+    /// Handle the modified request.
     Changed,
-    /// Nothing.
+    /// Send this response without calling the handler.
     Nothing(R::Response),
     Closed,
 }
@@ -132,7 +140,7 @@ fn watched<R: Request>(complete: impl FnOnce(&mut R::Response) + 'static) -> Lef
     Left::Watched(Box::new(complete))
 }
 
-/// Reads a request, has it checked, and writes what came of it.
+/// Decodes a request, runs `check` on it and encodes the outcome.
 fn typed<R: Request<Response: 'static> + 'static>(
     asked: Asked<'_>,
     access: &Access,
@@ -173,10 +181,10 @@ const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed as i16;
 const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
 const ID_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
 
-/// Nobody asked which operations are allowed.
+/// The value of an `authorized_operations` field that the client did not request.
 const NOT_ASKED: i32 = i32::MIN;
 
-/// The standard sentence of a code, which answers give where they have room for one.
+/// Returns Kafka's default error message for an authorization error code.
 fn sentence(code: i16) -> Option<String> {
     let text = match code {
         TOPIC_DENIED => "Topic authorization failed.",
@@ -188,18 +196,19 @@ fn sentence(code: i16) -> Option<String> {
     Some(text.to_owned())
 }
 
-/// Checks one request of somebody who is no super user.
+/// Authorizes one request. Callers skip this for super users.
 ///
 /// # Errors
-/// [`GuardError`] for a request that cannot be read.
+/// Returns [`GuardError`] if the request is malformed, or if the rewritten request or the response cannot be
+/// encoded.
 pub fn check(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
     use ApiKey::*;
     match asked.api {
-        // Who asks for these is to be known by them, or learns nothing.
+        // These are needed to authenticate, or disclose no protected resource.
         ApiVersions | SaslHandshake | SaslAuthenticate | GetTelemetrySubscriptions | PushTelemetry => {
             Ok(Verdict::Allowed)
         }
-        // Whoever holds a token is asked whose it is.
+        // The handler checks that the principal is the token's owner or one of its renewers.
         RenewDelegationToken | ExpireDelegationToken => Ok(Verdict::Allowed),
         CreateDelegationToken => typed(asked, access, tokens::create),
         DescribeDelegationToken => typed(asked, access, tokens::describe),

@@ -1,12 +1,15 @@
-//! Groups whose members are assigned by the node that leads them: of consumers (KIP-848), share groups (KIP-932) and streams groups
-//! (KIP-1071). A member may read in its group and knows of the topics that it names; who asks what a group is like knows of its topics.
+//! Authorization of groups with broker-side assignment: consumer groups (KIP-848), share groups (KIP-932) and
+//! streams groups (KIP-1071).
+//!
+//! A heartbeat requires READ on the group and DESCRIBE on every topic it names. Describing a group requires
+//! DESCRIBE on the group and on every topic in the description.
 
 use ottla_protocol::messages::*;
 
 use super::{Asked, GROUP_DENIED, Left, NOT_ASKED, TOPIC_DENIED, part, sentence, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// Why a member is refused, which names these topics.
+/// Returns the error code unless the principal has READ on the group and DESCRIBE on all of `topics`.
 fn refusal<'a>(access: &Access, group: &str, mut topics: impl Iterator<Item = &'a String>) -> Option<i16> {
     if !access.may(Operation::Read, Resource::Group(group)) {
         Some(GROUP_DENIED)
@@ -17,7 +20,7 @@ fn refusal<'a>(access: &Access, group: &str, mut topics: impl Iterator<Item = &'
     }
 }
 
-/// The description of an application's topology, from one of its members (KIP-1331).
+/// Requires READ on the group to update a streams application's topology description (KIP-1331).
 pub(super) fn describe_topology(
     request: &mut StreamsGroupTopologyDescriptionUpdateRequest,
     access: &Access,
@@ -33,7 +36,9 @@ pub(super) fn describe_topology(
     }
 }
 
-/// The checks of one kind of group: its heartbeat with the topics that it names, and its description with those in it.
+/// Defines the heartbeat and describe checks of one group type. `names` lists the topics in a heartbeat,
+/// `shows` the topics in a description, and `without` the fields to clear if one of those may not be
+/// described.
 macro_rules! group {
     (
         $heartbeat:ident($request:ident: $HeartbeatRequest:ident -> $HeartbeatResponse:ident) names $named:expr;

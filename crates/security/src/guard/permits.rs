@@ -1,4 +1,5 @@
-//! A producer asks the same with every request. What it was allowed is remembered, until an entry changes.
+//! A cache of Produce authorizations. A producer repeats the same checks with every request, so allowed
+//! topics are cached until the ACLs change.
 
 use std::sync::{Arc, Weak};
 
@@ -10,23 +11,27 @@ use super::Asked;
 use super::records::is_transactional;
 use crate::authorizer::{Access, Acls};
 
-/// So many topics are remembered. Who writes to more has the others decided each time.
+/// The maximum number of cached topics. Further topics are checked on every request.
 const TOPICS: usize = 16;
-/// No topic has a longer name, and no longer transactional id is remembered.
+/// The maximum length of a topic name. Longer transactional IDs are not cached.
 const NAME_BYTES: usize = 249;
 
-/// What one principal, from one host, may write to.
+/// The topics and the transactional ID that one principal, from one host, has been authorized to write to.
+///
+/// The cache does not record the principal or the host, so the caller must discard it if either changes.
 #[derive(Debug, Default)]
 pub struct WritePermits {
-    /// The entries that have allowed it. No others get their address as long as this is here.
+    /// The ACL snapshot that the cached decisions came from. The weak reference keeps the allocation alive,
+    /// so no later snapshot can have the same address.
     acls: Weak<Acls>,
-    /// As requests have them: by name or by id.
+    /// Topics as the request identifies them: by name or by ID.
     topics: Vec<(String, Uuid)>,
     transactional_id: Option<String>,
 }
 
 impl WritePermits {
-    /// Whether these very entries have allowed all that a Produce request asks for. If not, it is to be [checked](super::check).
+    /// Returns whether cached decisions from this exact ACL snapshot allow the whole Produce request. If not,
+    /// call [`check`](super::check).
     #[must_use]
     pub fn cover(&self, acls: &Arc<Acls>, version: i16, body: &[u8]) -> bool {
         let covers = |request: ProduceRequestView<'_>| {
@@ -38,7 +43,10 @@ impl WritePermits {
         self.are_of(acls) && ProduceRequestView::view_front(body, version).is_ok_and(covers)
     }
 
-    /// A Produce request was [allowed](super::Verdict::Allowed). Nothing is remembered where each decision is written down.
+    /// Caches a Produce request. Call this only after [`check`](super::check) returned
+    /// [`Allowed`](super::AuthorizationResult::Allowed) for it.
+    ///
+    /// Nothing is cached while allowed operations are logged, so that each one appears in the log.
     pub fn remember(&mut self, asked: Asked<'_>, access: &Access) {
         if access.authorizer.audit_allowed.is_some() {
             return;

@@ -1,4 +1,5 @@
-//! Records and their offsets: Produce, Fetch, ListOffsets, DeleteRecords, OffsetForLeaderEpoch, DescribeProducers.
+//! Authorization of the data APIs: Produce, Fetch, ListOffsets, DeleteRecords, OffsetForLeaderEpoch and
+//! DescribeProducers.
 
 use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -23,7 +24,7 @@ use ottla_protocol::wire::View;
 use super::{Asked, GuardError, ID_DENIED, Left, TOPIC_DENIED, Verdict, part, take_refused, typed};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// The byte of a batch that says, among other things, whether it belongs to a transaction.
+/// The offset of the low attributes byte in a record batch, which holds the transactional flag.
 const ATTRIBUTES_AT: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
 /// The first version that names topics by id alone.
@@ -36,7 +37,8 @@ pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
     })
 }
 
-/// Looks at the request where it lies; only one that is denied something is taken apart.
+/// Requires WRITE on each topic and, for transactional batches, on the transactional ID. The request is
+/// checked in place, and fully decoded only if something is denied.
 pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
     let request = ProduceRequestView::view_front(asked.body, asked.version)?;
     let id = request.transactional_id;
@@ -76,7 +78,8 @@ pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, Guar
     })
 }
 
-/// The session of a fetch remembers partitions, and rights may end: only who may act for the cluster has one.
+/// The session epoch of a sessionless fetch. A fetch session keeps its partitions even after an ACL is
+/// revoked, so only replicas with CLUSTER_ACTION may have one.
 const NO_SESSION: i32 = -1;
 
 pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
@@ -86,7 +89,7 @@ pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardE
         return Ok(Verdict::Allowed);
     }
     if request.session_epoch > 0 {
-        // One that it was told of by nobody here, or that it had as somebody else.
+        // The session was not created here for this principal, so make the client fall back to a full fetch.
         let error_code = ottla_protocol::ErrorCode::FetchSessionIdNotFound.code();
         return super::encoded(&FetchResponse { error_code, ..Default::default() }, asked.version)
             .map(Verdict::Denied);
@@ -183,7 +186,7 @@ pub(super) fn delete_records(
     })
 }
 
-/// Nodes ask this of each other, clients of topics that they know of.
+/// Requires CLUSTER_ACTION (followers), or DESCRIBE on each topic (clients).
 pub(super) fn offset_for_leader_epoch(
     request: &mut OffsetForLeaderEpochRequest,
     access: &Access,

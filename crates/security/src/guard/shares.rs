@@ -1,4 +1,4 @@
-//! Share groups (KIP-932): their records, and the state that brokers keep of them.
+//! Authorization of share group fetches, acknowledgements, offsets and share coordinator state (KIP-932).
 
 use ottla_protocol::messages::*;
 
@@ -9,8 +9,8 @@ fn reads(access: &Access, group: &str) -> bool {
     access.may(Operation::Read, Resource::Group(group))
 }
 
-/// Topics are decided by the handler, the only one to know them all: a member names a partition once, and its session keeps it
-/// while rights come and go.
+/// Requires READ on the group. The handler authorizes the topics, because only it knows them all: a member
+/// names a partition once, and the share session keeps it while ACLs change.
 pub(super) fn fetch(
     request: &mut ShareFetchRequest,
     access: &Access,
@@ -105,7 +105,7 @@ pub(super) fn describe_offsets(
     let is_whole = denied.is_empty() && denied_topics.is_empty();
     let complete = move |answer: &mut DescribeShareGroupOffsetsResponse| {
         for group in &mut answer.groups {
-            // Where all topics were asked for, those are left out that the client may not know of.
+            // A request for all topics gets only those that the client may describe.
             group.topics.retain(|topic| access.sees(Operation::Describe, Resource::Topic(&topic.topic_name)));
             if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
                 group.topics.append(topics);
@@ -181,10 +181,14 @@ pub(super) fn delete_offsets(
     part(move |answer: &mut DeleteShareGroupOffsetsResponse| answer.responses.extend(denied))
 }
 
-/// What brokers ask of share coordinators: each partition is refused to others.
+/// Defines the check of a broker-to-share-coordinator API. Without CLUSTER_ACTION, every partition gets an
+/// error.
 macro_rules! state {
     ($name:ident, $request:ident, $response:ident, $module:ident :: { $topic:ident, $partition:ident }) => {
-        #[allow(clippy::needless_update, reason = "some of the answers say more of a partition")]
+        #[allow(
+            clippy::needless_update,
+            reason = "only some of the response types have further partition fields"
+        )]
         pub(super) fn $name(request: &mut $request, access: &Access, _: Asked<'_>) -> Left<$request> {
             if access.may(Operation::ClusterAction, Resource::Cluster) {
                 return Left::Whole;

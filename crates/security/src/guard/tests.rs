@@ -1,4 +1,4 @@
-//! What a client may do with a few entries, API by API.
+//! Per-API authorization tests.
 
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -22,7 +22,7 @@ const WRITE: i8 = 4;
 const DELETE: i8 = 6;
 const DESCRIBE: i8 = 8;
 
-/// Entries by which Alice may do one thing in the group `g`, and one with the topic `t`.
+/// Returns ACLs that allow Alice one operation on group `g` and one on topic `t`.
 fn rights(in_group: i8, with_topic: i8) -> [(i8, &'static str, i8, &'static str); 2] {
     [(ALLOW, "alice", in_group, "group:g"), (ALLOW, "alice", with_topic, "t")]
 }
@@ -47,7 +47,7 @@ impl Topics for Two {
     }
 }
 
-/// Checks a request of Alice's, hands what is left to `handler`, and gives the answer that she gets.
+/// Authorizes a request from Alice, passes the allowed part to `handler`, and returns the final response.
 fn ask<R: Request>(
     version: i16,
     request: &R,
@@ -86,7 +86,7 @@ fn produce(acks: i16, topics: &[&str], attributes: u8) -> ProduceRequest {
     ProduceRequest { acks, topic_data: topics.iter().map(topic).collect(), ..Default::default() }
 }
 
-/// A handler that takes all it gets.
+/// A handler that accepts every partition.
 fn taken(request: ProduceRequest) -> ProduceResponse {
     let topic = |topic: TopicProduceData| produce_response::TopicProduceResponse {
         name: topic.name,
@@ -211,7 +211,7 @@ fn topics_are_created_one_by_one() {
 #[test]
 fn consumers_join_for_what_they_may_know_of() {
     let entries = [(ALLOW, "alice", READ, "group:g"), (ALLOW, "alice", READ, "t")];
-    // What a pattern stands for is reduced to what the client may know of, where it is matched.
+    // Regex subscriptions are filtered by DESCRIBE later, where the pattern is resolved.
     let join = |group_id: &str, names: &[&str], pattern: &str| {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: group_id.to_owned(),
@@ -225,13 +225,13 @@ fn consumers_join_for_what_they_may_know_of() {
     assert_eq!((join("g", &["t", "u"], ""), join("g", &[], ".*")), (29, 0));
 }
 
-/// With no entry at all, a request that names nothing: what passes is harmless, or has nothing in it to be denied. An API
-/// that is new passes only when it is put on this list.
+/// Sends an empty request of every API with no ACLs. An API may pass only if it is on the explicit list,
+/// because it is harmless or the request names nothing to deny.
 #[test]
 fn every_api_denies_by_default() {
     let nobody = access("alice", &[]);
     let topics: Arc<dyn Topics> = Arc::new(Two);
-    // Enough zeros for every request: no topics, no groups, empty names.
+    // All zeros decode as any request: no topics, no groups, empty names.
     let body = [0; 256];
     let passes = |listener| {
         let allowed = APIS.iter().filter(|api| {
@@ -280,7 +280,7 @@ const OF_CONTROLLERS: &[&str] = &[
     "IncrementalAlterConfigs",
 ];
 
-/// Java's client takes an answer that leaves a partition out for a broken server.
+/// The Java client treats a response that omits a partition as a server error.
 #[test]
 fn who_may_not_move_replicas_is_told_so_of_each() {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

@@ -1,4 +1,5 @@
-//! Delegation tokens: everybody has his own, and some may have those of others.
+//! Authorization of the delegation token APIs. Users manage their own tokens, and need an ACL for those of
+//! others.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
@@ -9,7 +10,7 @@ use ottla_protocol::messages::{
 use super::{Asked, Left, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// A token for somebody else needs the right to make tokens for him.
+/// Creating a token for another owner requires CREATE_TOKENS on that user.
 pub(super) fn create(
     request: &mut CreateDelegationTokenRequest,
     access: &Access,
@@ -36,7 +37,8 @@ pub(super) fn create(
     })
 }
 
-/// Tokens of others are left out, unless there is a right to know of them.
+/// Lists only tokens that the principal owns, requested or may renew, or for which it has DESCRIBE on the
+/// token or DESCRIBE_TOKENS on the owner.
 pub(super) fn describe(
     _: &mut DescribeDelegationTokenRequest,
     access: &Access,

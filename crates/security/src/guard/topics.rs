@@ -1,4 +1,4 @@
-//! Topics: who may know of them, make them, change them and delete them.
+//! Authorization of the APIs that describe, create, alter and delete topics.
 
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -14,7 +14,7 @@ use ottla_protocol::messages::{
 use super::{Asked, Left, NOT_ASKED, TOPIC_DENIED, UNKNOWN_ID, part, sentence, take_refused, watched};
 use crate::authorizer::{Access, Operation, Resource};
 
-/// The first version of Metadata whose ids are understood.
+/// The first version of Metadata that supports lookup by topic ID.
 const METADATA_BY_ID_FROM: i16 = 12;
 
 pub(super) fn metadata(
@@ -30,7 +30,7 @@ pub(super) fn metadata(
     };
     let named = request.topics.as_mut().filter(|topics| !(asked.version == 0 && topics.is_empty()));
     let Some(topics) = named else {
-        // Of all topics those are left out that the client may not know of.
+        // A request for all topics gets only those that the client may describe.
         let access = access.clone();
         return watched(move |answer: &mut MetadataResponse| {
             let sees = |name: &str| access.sees(Operation::Describe, Resource::Topic(name));
@@ -38,7 +38,8 @@ pub(super) fn metadata(
             tell_operations(answer, &access);
         });
     };
-    // An id is what is answered, whatever name stands beside it: Java's client sends an empty one.
+    // The handler looks up the ID and ignores any name beside it (the Java client sends an empty one), so
+    // authorize the ID.
     let is_by_id = |id: uuid::Uuid| asked.version >= METADATA_BY_ID_FROM && !id.is_nil();
     let denied = take_refused(topics, |topic| match &topic.name {
         _ if is_by_id(topic.topic_id) => asked.refusal(access, Operation::Describe, "", Some(topic.topic_id)),
@@ -56,7 +57,8 @@ pub(super) fn metadata(
             ..Default::default()
         })
         .collect();
-    // No name at all once meant all of them.
+    // In version 0 an empty list means all topics. If every topic was denied, the handler's listing must be
+    // discarded.
     let asks_nothing = asked.version == 0 && topics.is_empty();
     let (access, is_whole) = (access.clone(), denied.is_empty());
     let complete = move |answer: &mut MetadataResponse| {
@@ -115,7 +117,8 @@ pub(super) fn describe_partitions(
     let complete = move |answer: &mut DescribeTopicPartitionsResponse| {
         let sees = |name: &str| access.sees(Operation::Describe, Resource::Topic(name));
         answer.topics.retain(|topic| !asks_all || topic.name.as_deref().is_none_or(sees));
-        // A handler filters before it pages. If it did not, a short listing is better than a disclosed name.
+        // The handler filters before it paginates. Should it not, truncate the listing rather than disclose a
+        // name.
         answer.next_cursor.take_if(|cursor| !sees(&cursor.topic_name));
         for topic in &mut answer.topics {
             if topic.topic_authorized_operations != NOT_ASKED {
@@ -128,7 +131,7 @@ pub(super) fn describe_partitions(
     if is_whole { watched(complete) } else { part(complete) }
 }
 
-/// The first version whose answer shows the configuration of what was made.
+/// The first version of CreateTopics whose response includes the new topic's configs.
 const CONFIGS_FROM: i16 = 5;
 
 pub(super) fn create(
@@ -181,7 +184,7 @@ pub(super) fn delete(
     request.topics.retain(|topic| {
         let known = topic.name.clone().or_else(|| asked.topics.name(topic.topic_id));
         let Some(name) = known else {
-            // That there is neither a name nor an id is for the controller to say.
+            // The controller rejects an entry that has neither a name nor an ID.
             denied.extend((!topic.topic_id.is_nil()).then(|| refused(None, topic.topic_id, UNKNOWN_ID)));
             return topic.topic_id.is_nil();
         };

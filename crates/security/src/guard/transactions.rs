@@ -1,4 +1,4 @@
-//! Transactions and the ids of producers.
+//! Authorization of InitProducerId and the transaction APIs.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::add_partitions_to_txn_response::{
@@ -41,7 +41,7 @@ pub(super) fn init_producer_id(
         })
     };
     let Some(id) = &request.transactional_id else {
-        // Whoever may write at all may write without duplicates.
+        // WRITE on any topic is enough for an idempotent producer.
         let may = access.may_on_some_topic(Operation::Write)
             || access.may(Operation::IdempotentWrite, Resource::Cluster);
         return if may { Left::Whole } else { refused(CLUSTER_DENIED) };
@@ -51,7 +51,7 @@ pub(super) fn init_producer_id(
     if both { Left::Whole } else { refused(ID_DENIED) }
 }
 
-/// From this version on only brokers ask.
+/// The first version of AddPartitionsToTxn that only brokers send.
 const OF_BROKERS: i16 = 4;
 
 pub(super) fn add_partitions(
@@ -84,7 +84,7 @@ pub(super) fn add_partitions(
     if owns_id && codes.iter().all(|code| *code == 0) {
         return Left::Whole;
     }
-    // All or nothing: what is allowed is not done either.
+    // The request is atomic: authorized partitions fail too, with OPERATION_NOT_ATTEMPTED.
     let results = request.v3_and_below_topics.drain(..).zip(codes).map(|(topic, code)| {
         let partition_error_code = if code == 0 { ErrorCode::OperationNotAttempted.code() } else { code };
         let partition =

@@ -1,5 +1,8 @@
-//! Kafka's conversation around a mechanism, from a connection's first request until the client is known (Kafka's
-//! `SaslServerAuthenticator`): ApiVersions, SaslHandshake, then tokens, in SaslAuthenticate or bare.
+//! The server side of SASL authentication (Kafka's `SaslServerAuthenticator`), from a connection's first
+//! request until the client is authenticated.
+//!
+//! The client sends ApiVersions (optional), SaslHandshake, and then SASL tokens. Tokens are wrapped in
+//! SaslAuthenticate requests, or sent raw after a version 0 handshake.
 
 use ottla_protocol::frame::{RequestHead, ResponseFrame};
 use ottla_protocol::messages::{
@@ -11,55 +14,60 @@ use ottla_protocol::{ApiKey, ErrorCode};
 
 use super::{Denied, Identity, Mechanism, Users, oauthbearer, plain, scram};
 
-/// What a server tells of its logins, and by what it knows its users.
+/// The listener's SASL configuration, credentials, randomness and time, supplied for each step.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
-    /// The mechanisms on offer, and for how many milliseconds a login by each counts; 0: as long as the connection.
+    /// The enabled mechanisms, each with its `connections.max.reauth.ms`. 0 means no limit.
     pub mechanisms: &'a [(Mechanism, i64)],
-    /// The users.
+    /// The credential store.
     pub users: &'a dyn Users,
-    /// Letters and digits that nobody can guess, other ones for every call.
+    /// Returns a fresh, unpredictable alphanumeric nonce on each call.
     pub nonce: &'a dyn Fn() -> String,
-    /// A secret of this process.
+    /// A per-process secret, from which fake SCRAM salts for unknown users are derived.
     pub decoy: &'a [u8],
-    /// Milliseconds since 1970.
+    /// The current Unix time in milliseconds.
     pub now_ms: i64,
 }
 
-/// What to do about a frame.
+/// The action that the caller must take after [`Authenticator::receive`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reaction {
-    /// It asks for the versions of APIs: answer it as everywhere, and say how ([`Authenticator::versions_told`]).
+    /// The frame is an ApiVersions request. Respond as usual, then call [`Authenticator::api_versions_sent`].
     Versions,
-    /// Send this.
+    /// Send this frame and wait for the client's next one.
     Answer(Vec<u8>),
-    /// Send this: the client is who it says.
+    /// Authentication succeeded.
     Welcome {
-        /// The last answer.
+        /// The final frame to send.
         answer: Vec<u8>,
-        /// Who it is.
+        /// The authenticated identity.
         who: Identity,
-        /// By which mechanism.
+        /// The mechanism that was used.
         mechanism: Mechanism,
-        /// For how many milliseconds that counts; nothing: as long as the connection.
+        /// The session lifetime in milliseconds, after which the client must re-authenticate. `None` means no
+        /// limit.
         lifetime_ms: Option<i64>,
     },
-    /// Send this, if it is anything, and close the connection.
+    /// Authentication failed. Send the response, if any, and close the connection.
     Refused {
-        /// The answer, which may be empty.
+        /// The frame to send. May be empty.
         answer: Vec<u8>,
-        /// For the log.
+        /// The cause, for the server log only.
         why: String,
-        /// Whether it is about credentials. Such answers are given late, so that guessing takes time.
+        /// Whether the credentials were rejected. If so, delay the response to slow down guessing
+        /// (`connection.failed.authentication.delay.ms`).
         is_late: bool,
     },
 }
 
-/// One login of one connection.
+/// The state machine of one authentication or re-authentication on one connection.
+///
+/// Pass each frame to [`Authenticator::receive`] until it returns [`SaslStep::Welcome`] or
+/// [`SaslStep::Refused`]. It does no I/O.
 #[derive(Debug)]
 pub struct Authenticator {
     state: State,
-    /// Who it was, where it logs in again: neither may change.
+    /// On re-authentication, the previous mechanism and user. Neither may change.
     former: Option<(Mechanism, String)>,
 }
 
@@ -70,7 +78,7 @@ enum State {
     Over,
 }
 
-/// The server's side of a mechanism.
+/// The server-side state of the selected mechanism.
 #[derive(Debug)]
 enum Machine {
     Plain,
@@ -89,7 +97,8 @@ impl Machine {
 }
 
 impl Surroundings<'_> {
-    /// How long a login counts: as the listener says, and not longer than what proved it.
+    /// Returns the session lifetime: the listener's limit or the credential's remaining lifetime, whichever
+    /// is shorter.
     fn lifetime_ms(&self, mechanism: Mechanism, who: &Identity) -> Option<i64> {
         let said = self.mechanisms.iter().find(|(known, _)| *known == mechanism).map(|(_, ms)| *ms);
         let left = who.expires_ms.map(|end| (end - self.now_ms).max(0));
@@ -97,7 +106,7 @@ impl Surroundings<'_> {
     }
 }
 
-/// What the head of an answer needs.
+/// The request header fields that are needed to frame a response.
 #[derive(Clone, Copy)]
 struct To {
     api: ApiKey,
@@ -124,7 +133,7 @@ impl To {
 
     fn with<M: Message>(self, body: &M) -> Vec<u8> {
         let frame = ResponseFrame::new(Vec::new(), self.api, self.version, self.correlation_id, body);
-        frame.expect("SECURITY-1 every version of an answer to a login can be written").bytes
+        frame.expect("SECURITY-1 SASL responses can be encoded in every version").bytes
     }
 }
 
@@ -139,14 +148,15 @@ impl Default for Authenticator {
 }
 
 impl Authenticator {
-    /// A login on a connection whose client is known already: it begins with SaslHandshake (KIP-368).
+    /// Starts re-authentication of an authenticated connection (KIP-368). The first frame must be
+    /// SaslHandshake.
     #[must_use]
     pub fn again(mechanism: Mechanism, user: &str) -> Authenticator {
         let former = Some((mechanism, user.to_owned()));
         Authenticator { state: State::Begin { may_ask_versions: false }, former }
     }
 
-    /// The mechanism, once the client has chosen it.
+    /// Returns the mechanism, once the client has chosen it.
     #[must_use]
     pub fn mechanism(&self) -> Option<Mechanism> {
         match &self.state {
@@ -155,8 +165,8 @@ impl Authenticator {
         }
     }
 
-    /// Why the login has failed, for the log, where it is not over yet: a client whose token is refused has one more message,
-    /// and may leave without it.
+    /// Returns the cause of a failure that has not been reported yet, for logging. After an OAUTHBEARER token
+    /// is rejected, the client should send one more message, but it may disconnect instead.
     #[must_use]
     pub fn refusal(&self) -> Option<&str> {
         match &self.state {
@@ -165,12 +175,13 @@ impl Authenticator {
         }
     }
 
-    /// [`Reaction::Versions`] was answered. After an error the client may ask once more.
+    /// Records that the response to [`SaslStep::Versions`] was sent. The client may repeat ApiVersions only
+    /// after an error.
     pub fn versions_told(&mut self, is_error: bool) {
         self.state = State::Begin { may_ask_versions: is_error };
     }
 
-    /// Takes the next frame, without its length.
+    /// Processes the next frame, given without its length prefix.
     pub fn receive(&mut self, frame: &[u8], at: Surroundings<'_>) -> Reaction {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Begin { may_ask_versions } => self.begin(frame, may_ask_versions, at),
@@ -186,14 +197,14 @@ impl Authenticator {
                         let lifetime_ms = at.lifetime_ms(mechanism, &who);
                         Reaction::Welcome { answer: framed(answer), who, mechanism, lifetime_ms }
                     }
-                    // There is no place for a reason.
+                    // Raw tokens cannot carry an error message.
                     Err(denied) => {
                         Reaction::Refused { answer: Vec::new(), why: denied.to_string(), is_late: true }
                     }
                 }
             }
             State::Tokens { machine, is_bare: false } => self.authenticate(frame, machine, at),
-            State::Over => refused(Vec::new(), "a message after the end of the login"),
+            State::Over => refused(Vec::new(), "received a message after authentication ended"),
         }
     }
 
@@ -215,7 +226,7 @@ impl Authenticator {
             }
         }
         let Ok(asked) = SaslHandshakeRequestView::view_front(body, head.version) else {
-            return refused(Vec::new(), "a SaslHandshake that cannot be read");
+            return refused(Vec::new(), "malformed SaslHandshake request");
         };
         let mechanisms = at.mechanisms.iter().map(|(mechanism, _)| mechanism.name().to_owned()).collect();
         let known =
@@ -224,7 +235,7 @@ impl Authenticator {
             let error_code = ErrorCode::UnsupportedSaslMechanism.code();
             let names: Vec<&str> = at.mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
             let why = format!(
-                "Unsupported SASL mechanism: the client asks for {:?}, enabled are {}",
+                "Unsupported SASL mechanism: the client requested {:?}, but the enabled mechanisms are {}",
                 asked.mechanism.chars().take(32).collect::<String>(),
                 names.join(", ")
             );
@@ -242,7 +253,7 @@ impl Authenticator {
     fn authenticate(&mut self, frame: &[u8], machine: Machine, at: Surroundings<'_>) -> Reaction {
         let mechanism = machine.mechanism();
         let Ok((head, body)) = RequestHead::read(frame) else {
-            return refused(Vec::new(), "a request that cannot be read in the middle of a login");
+            return refused(Vec::new(), "malformed request during SASL authentication");
         };
         let to = To { api: head.api, version: head.version, correlation_id: head.correlation_id };
         let is_served = head.api == ApiKey::SaslAuthenticate && head.api.info().serves(head.version, false);
@@ -252,7 +263,7 @@ impl Authenticator {
             return refused(to.illegal_state(), why);
         }
         let Ok(asked) = SaslAuthenticateRequestView::view_front(body, head.version) else {
-            return refused(Vec::new(), "a SaslAuthenticate that cannot be read");
+            return refused(Vec::new(), "malformed SaslAuthenticate request");
         };
         match self.token(machine, false, asked.auth_bytes, at) {
             Ok((token, who)) => {
@@ -286,7 +297,8 @@ impl Authenticator {
         }
     }
 
-    /// Gives a token to the mechanism: its answer, and who it is if that is known now.
+    /// Passes a token to the mechanism. Returns the server's token, and the identity if authentication is
+    /// complete.
     fn token(
         &mut self,
         machine: Machine,
@@ -295,7 +307,7 @@ impl Authenticator {
         at: Surroundings<'_>,
     ) -> Result<(Vec<u8>, Option<Identity>), Denied> {
         if self.former.as_ref().is_some_and(|(former, _)| *former != machine.mechanism()) {
-            return Err(Denied::Kept("the mechanism changes during re-authentication"));
+            return Err(Denied::Kept("the client changed its SASL mechanism during re-authentication"));
         }
         let (answer, who) = match machine {
             Machine::Plain => (Vec::new(), Identity::of(plain::verify(token, at.users)?)),

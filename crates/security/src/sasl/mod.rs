@@ -1,4 +1,4 @@
-//! SASL: the mechanisms as state machines, and Kafka's conversation around them.
+//! SASL authentication: a state machine for each mechanism, and the Kafka protocol exchange around them.
 
 pub mod authenticator;
 pub mod oauthbearer;
@@ -11,19 +11,19 @@ use thiserror::Error;
 
 use scram::Hash;
 
-/// A mechanism that is spoken here.
+/// A supported SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mechanism {
-    /// Name and password as they are (RFC 4616): for encrypted connections.
+    /// PLAIN (RFC 4616). It sends the password in clear text, so use it only over TLS.
     Plain,
-    /// Proof of a password that is never sent (RFC 5802).
+    /// SCRAM (RFC 5802). It proves knowledge of the password without sending it.
     Scram(Hash),
-    /// A token that somebody else vouches with (RFC 7628).
+    /// OAUTHBEARER (RFC 7628): a bearer token from an identity provider.
     OAuthBearer,
 }
 
 impl Mechanism {
-    /// All of them.
+    /// All supported mechanisms.
     pub const ALL: [Mechanism; 4] = [
         Mechanism::Plain,
         Mechanism::Scram(Hash::Sha256),
@@ -31,7 +31,7 @@ impl Mechanism {
         Mechanism::OAuthBearer,
     ];
 
-    /// The registered name.
+    /// Returns the mechanism's registered name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -41,7 +41,7 @@ impl Mechanism {
         }
     }
 
-    /// The mechanism of exactly this name.
+    /// Returns the mechanism with this name, which is case-sensitive.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Mechanism> {
         Mechanism::ALL.into_iter().find(|mechanism| mechanism.name() == name)
@@ -54,74 +54,74 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// Who somebody has proven to be.
+/// The identity that a client has authenticated as.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// The user's name.
     pub user: String,
-    /// When what proved it ends, in milliseconds since 1970; nothing for a password.
+    /// When the credential expires, in Unix milliseconds. `None` for a password.
     pub expires_ms: Option<i64>,
-    /// Whether a delegation token proved it.
+    /// Whether the credential is a delegation token.
     pub by_token: bool,
 }
 
 impl Identity {
-    /// A user who knows a password.
+    /// Creates the identity of a user who authenticated with a password.
     #[must_use]
     pub fn of(user: impl Into<String>) -> Identity {
         Identity { user: user.into(), expires_ms: None, by_token: false }
     }
 }
 
-/// What a server knows of those who log in.
+/// The server's credential store.
 pub trait Users {
-    /// The password of a user of PLAIN.
+    /// Returns a user's PLAIN password.
     fn password(&self, user: &str) -> Option<&str>;
 
-    /// What verifies a user of SCRAM.
+    /// Returns a user's SCRAM credential.
     fn credential(&self, hash: Hash, user: &str) -> Option<scram::Credential>;
 
-    /// What verifies a delegation token of that id, which is given in place of a user.
+    /// Returns the valid delegation token with this ID. Clients send the ID in place of a SCRAM user name.
     fn token(&self, _: Hash, _token_id: &str) -> Option<Token> {
         None
     }
 
-    /// Whom a token of OAUTHBEARER vouches for, at `now_ms` since 1970.
+    /// Validates an OAUTHBEARER token at Unix time `now_ms`, and returns its identity.
     ///
     /// # Errors
-    /// Why it does not; always, unless somebody says otherwise.
+    /// Returns the reason if the token is invalid. The default implementation rejects every token.
     fn bearer(&self, _token: &str, _now_ms: i64) -> Result<Identity, oauthbearer::Refused> {
-        let why = "tokens are not checked here".to_owned();
+        let why = "OAUTHBEARER token validation is not configured".to_owned();
         Err(oauthbearer::Refused { why, scope: None, unknown_key: false })
     }
 }
 
-/// A delegation token that counts.
+/// A valid delegation token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// What verifies who holds it.
+    /// The SCRAM credential that authenticates the token's holder.
     pub credential: scram::Credential,
-    /// Who logs in by it.
+    /// The user that the holder authenticates as.
     pub owner: String,
-    /// For how many milliseconds it still counts.
+    /// The remaining lifetime in milliseconds.
     pub lifetime_ms: i64,
 }
 
-/// Why somebody is not let in.
+/// An authentication failure. The variant determines how much of the cause the client may see.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Denied {
-    /// In words that the client may read.
+    /// A message that is safe to send to the client.
     #[error("{0}")]
     Told(String),
-    /// For this node's log; the client hears only that its credentials are invalid.
+    /// A message for the server log only. The client gets a generic "invalid credentials" error.
     #[error("{0}")]
     Kept(&'static str),
-    /// Other words for the client than for this node's log.
+    /// Separate messages for the client and the server log.
     #[error("{kept}")]
     Both {
-        /// For the client.
+        /// The message for the client.
         told: String,
-        /// For the log.
+        /// The message for the server log only.
         kept: String,
     },
 }

@@ -1,22 +1,22 @@
-//! SASL/PLAIN (RFC 4616), with the words of Kafka's `PlainSaslServer`.
+//! SASL/PLAIN (RFC 4616), with the error messages of Kafka's `PlainSaslServer`.
 
 use subtle::ConstantTimeEq;
 
 use super::{Denied, Users};
 
-/// What a client sends.
+/// Builds the client's message.
 #[must_use]
 pub fn message(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
 
-/// The user who sent `message`.
+/// Checks the credentials in `message` and returns the user name.
 ///
 /// Java reads `.properties` files as ISO-8859-1, so a Java client with a UTF-8 file sends each byte of a non-ASCII name or
 /// password as a character of its own. That form is accepted too, and yields the same user.
 ///
 /// # Errors
-/// [`Denied`], in the order of Kafka's checks.
+/// Returns [`AuthenticationError`] for the first check that fails, in Kafka's order.
 pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
     let told = |text: &str| Err(Denied::Told(text.to_owned()));
     let text = String::from_utf8_lossy(message);

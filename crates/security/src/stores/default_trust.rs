@@ -1,4 +1,5 @@
-//! The trust store of settings that name none: that of `-Djavax.net.ssl.trustStore`, or else the operating system's.
+//! The default trust store, used when none is configured: `-Djavax.net.ssl.trustStore` if set, otherwise the
+//! operating system's.
 
 use std::sync::OnceLock;
 
@@ -72,7 +73,7 @@ pub(crate) fn is_system(get: Settings<'_>) -> bool {
 pub(super) fn load() -> Result<TrustStore, StoreError> {
     match JVM_STORE.get() {
         Some(store) => store.load(),
-        // One unreadable file of the system must not take the other authorities with it.
+        // One unreadable system file must not prevent loading the other CAs.
         None => Ok(TrustStore(
             rustls_native_certs::load_native_certs().certs.iter().map(|der| der.to_vec()).collect(),
         )),

@@ -1,5 +1,5 @@
-//! The stores that `ssl.keystore.*` and `ssl.truststore.*` name, read and checked with the sentences of Kafka's
-//! `DefaultSslEngineFactory`.
+//! Loads the key store and trust store configured by `ssl.keystore.*` and `ssl.truststore.*`, with the checks
+//! and error messages of Kafka's `DefaultSslEngineFactory`.
 
 use std::fs::File;
 use std::io::Read;
@@ -11,24 +11,24 @@ use super::{Contents, Identity, ReadError, StoredKey, default_trust, encryption,
 use crate::certificate::{Certificate, Role};
 use crate::der::Der;
 
-/// No store is larger: all public authorities together take a quarter of a MiB.
+/// The size limit of a store file. For comparison, all public CAs together take about 256 KiB.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
-/// The value of a key as it counts for one listener or client, its default included.
+/// Looks up the effective value of a config key for one listener or client, including its default.
 pub type Settings<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// A store that cannot be used: which key is wrong, and why. No value of a password is in it.
+/// An invalid TLS setting or store. It never contains a password.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{key}: {why}")]
 pub struct StoreError {
-    /// The key.
+    /// The config key at fault.
     pub key: &'static str,
-    /// What is wrong, and what to do.
+    /// The cause, and how to fix it.
     pub why: String,
 }
 
 impl StoreError {
-    /// The same of what stands in a file.
+    /// Prefixes the message with the file's path.
     pub(super) fn of_file(self, path: &str) -> StoreError {
         StoreError { why: format!("{path}: {}", self.why), ..self }
     }
@@ -46,16 +46,17 @@ pub struct KeyStore {
     pub(crate) skipped: Vec<String>,
 }
 
-/// Certificates that are trusted.
+/// A set of trusted certificates.
 #[derive(Debug, Clone)]
 pub struct TrustStore(pub(crate) Vec<Vec<u8>>);
 
-/// When the files of both stores were written, and how long they are: what has changed since is worth being read anew.
+/// The modification times and sizes of the key store and trust store files. Compare two values to detect a
+/// certificate rotation that needs a reload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written([Option<(SystemTime, u64)>; 2]);
 
 impl Written {
-    /// Looks at the files that the settings name. What cannot be looked at counts as not there.
+    /// Reads the metadata of the configured files. An inaccessible file counts as absent.
     #[must_use]
     pub fn of(get: Settings<'_>) -> Written {
         let place = |key| get(key).filter(|place| !place.is_empty());
@@ -66,7 +67,7 @@ impl Written {
     }
 }
 
-/// Which of the two stores: its keys.
+/// The config keys of either the key store or the trust store.
 pub(super) struct Keys {
     pub(super) kind: &'static str,
     pub(super) location: &'static str,
@@ -109,10 +110,10 @@ impl Options {
 }
 
 impl KeyStore {
-    /// The store that the settings name, if they name one.
+    /// Loads the configured key store. Returns `None` if none is configured.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// Returns [`StoreError`] if the settings conflict, or the store cannot be read or has no usable key.
     pub fn load(get: Settings<'_>) -> Result<Option<KeyStore>, StoreError> {
         let options = Options::of(&KEY, get)?;
         let text = |key: &str| get(key).filter(|value| !value.is_empty());
@@ -175,20 +176,20 @@ impl KeyStore {
         }
     }
 
-    /// Its certificates in PEM: what somebody needs to trust it who knows nobody above it.
+    /// Returns the store's certificate chains as PEM, so that a peer can trust them without a CA.
     #[must_use]
     pub fn certificates(&self) -> String {
         let all = self.identities.iter().flat_map(|identity| &identity.key.cert);
         all.map(|certificate| pem::certificate(certificate)).collect()
     }
 
-    /// The seconds since 1970 from and until which its own certificate counts.
+    /// Returns the validity period of the preferred certificate, in Unix seconds.
     #[must_use]
     pub fn valid(&self) -> Option<(i64, i64)> {
         self.identities.first().map(|identity| identity.valid)
     }
 
-    /// The name in its certificate, as Java writes it.
+    /// Returns the subject of the preferred certificate, in Java's RFC 2253 format.
     #[must_use]
     pub fn name(&self) -> Option<String> {
         self.identities.first().map(|identity| identity.name.clone())
@@ -196,18 +197,18 @@ impl KeyStore {
 }
 
 impl TrustStore {
-    /// The names and the ends, in seconds since 1970, of what is trusted.
+    /// Returns the subject and expiry time, in Unix seconds, of each trusted certificate.
     #[must_use]
     pub fn ends(&self) -> Vec<(String, i64)> {
         let read = self.0.iter().filter_map(|bytes| Certificate::parse(bytes));
         read.map(|known| (known.subject.rfc2253(), known.valid.1)).collect()
     }
 
-    /// The store that the settings name; without one, that of [`use_jvm_trust_store`](super::use_jvm_trust_store), or
-    /// else the authorities that this machine trusts.
+    /// Loads the configured trust store. Without one, uses that of
+    /// [`use_jvm_trust_store`](super::use_jvm_trust_store), or else the operating system's CAs.
     ///
     /// # Errors
-    /// [`StoreError`].
+    /// Returns [`StoreError`] if the settings conflict, or the store cannot be read or has no certificate.
     pub fn load(get: Settings<'_>) -> Result<TrustStore, StoreError> {
         let options = Options::of(&TRUST, get)?;
         let no_password = "SSL trust store password cannot be specified for PEM format.";
@@ -310,7 +311,7 @@ fn decrypted(key: &'static str, encrypted: &[u8], passwords: &[&str]) -> Result<
             }
         }
     }
-    wrong("ssl.key.password", "the password was incorrect: it does not open the private key")
+    wrong("ssl.key.password", "failed to decrypt the private key: the password was incorrect")
 }
 
 /// Keeps the usable entries of a store. It is an error only if there is none.
@@ -348,7 +349,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
     let (mut keys, mut chain) = (Vec::new(), Vec::new());
     for text in texts {
         let Some(blocks) = pem::blocks(text) else {
-            return wrong(key, "a PEM block is cut off, or is no base64");
+            return wrong(key, "a PEM block is truncated or is not valid base64");
         };
         for block in blocks {
             match block.label {
@@ -388,7 +389,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
 
 pub(super) fn trusted_pem(key: &'static str, text: &str) -> Result<TrustStore, StoreError> {
     let Some(blocks) = pem::blocks(text) else {
-        return wrong(key, "a PEM block is cut off, or is no base64");
+        return wrong(key, "a PEM block is truncated or is not valid base64");
     };
     let certificates: Vec<Vec<u8>> = blocks
         .into_iter()

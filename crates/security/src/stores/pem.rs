@@ -1,5 +1,5 @@
-//! PEM: text blocks between `BEGIN` and `END`, with whatever around them. A block may stand on one line with blanks where
-//! its line ends were, as values of properties do.
+//! PEM parsing. Text outside the `BEGIN` and `END` markers is ignored. A block may be on one line, with
+//! spaces for line breaks, as in a properties file.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ pub(super) struct Block<'a> {
     pub(super) bytes: Vec<u8>,
 }
 
-/// All blocks of a text; `None` for one that is cut off or no base64.
+/// Parses all blocks. Returns `None` if one is truncated or is not valid base64.
 pub(super) fn blocks(mut text: &str) -> Option<Vec<Block<'_>>> {
     const BEGIN: &str = "-----BEGIN ";
     let mut out = Vec::new();
@@ -26,7 +26,7 @@ pub(super) fn blocks(mut text: &str) -> Option<Vec<Block<'_>>> {
     Some(out)
 }
 
-/// A certificate as such a block.
+/// Encodes a certificate as a PEM block.
 pub(super) fn certificate(bytes: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(bytes))
 }

@@ -40,7 +40,7 @@ fn key_stores_of_every_maker() {
         key("keystore.location=$java.jks keystore.password=jks-secret key.password=key-secret"),
         server
     );
-    // The certificate says C, L, O, OU, CN; Java says it the other way round.
+    // The certificate has C, L, O, OU, CN; Java prints them in reverse order.
     let alice = "CN=Alice,OU=Dev,O=Acme\\, Inc.,L=Bonn,C=DE";
     for file in ["openssl.p12", "legacy.p12"] {
         let read = key(&format!("keystore.location=${file} keystore.password=store-secret"));
@@ -58,9 +58,9 @@ fn trust_stores_of_every_maker() {
     assert_eq!(trust("truststore.location=$trust.p12 truststore.password=trust-secret"), Ok(1));
     assert_eq!(trust("truststore.location=$openssl-trust.p12 truststore.password=trust-secret"), Ok(1));
     assert_eq!(trust("truststore.location=$ca.pem truststore.type=PEM"), Ok(1));
-    // Its authority lies there to be trusted, and its own certificate is.
+    // The CA is a trusted entry in this store, and the key entry's own certificate is trusted too.
     assert_eq!(trust("truststore.location=$java.p12 truststore.password=store-secret"), Ok(2));
-    // The authority is only part of a chain there, and signs for others too.
+    // Here the CA is only part of a key's chain. It also signs for others, so it must not be trusted.
     assert_eq!(trust("truststore.location=$openssl.p12 truststore.password=store-secret"), Ok(1));
 }
 
@@ -102,7 +102,7 @@ fn what_is_wrong_is_said_without_secrets() {
     assert!(trust("truststore.password=x").unwrap_err().contains("SSL trust store is not specified"));
 }
 
-/// Java's properties may put a whole file on one line.
+/// A properties file may hold a whole PEM file on one line.
 #[test]
 fn pem_on_one_line() {
     let text = std::fs::read_to_string(path("self-signed.pem")).unwrap().replace('\n', " ");
@@ -115,7 +115,7 @@ fn pem_on_one_line() {
     assert_eq!(KeyStore::load(&get).unwrap().unwrap().name().as_deref(), Some("CN=localhost"));
 }
 
-/// Whatever a file holds, it is refused and nothing panics.
+/// A corrupt file gives an error, never a panic.
 #[test]
 fn broken_files_are_refused() {
     for file in ["java.p12", "java.jks", "legacy.p12", "trust.jks"] {
@@ -124,7 +124,7 @@ fn broken_files_are_refused() {
             let mut broken = bytes.clone();
             broken[at] ^= 0x41;
             for broken in [&broken[..], &bytes[..at]] {
-                // The seal fits the bytes, whatever they are: what is behind it is looked at too.
+                // Recompute the digest, so that the corrupt contents reach the parser.
                 let _ = jks::read(broken, None);
                 if at < 120 {
                     assert!(pkcs12::read(broken, Some("store-secret")).is_err() || broken.len() > at);
@@ -229,7 +229,7 @@ fn as_ber(from: Element<'_>) -> Vec<u8> {
 fn pkcs12_in_ber_is_read_at_every_level() {
     let bytes = std::fs::read(path("openssl.p12")).unwrap();
     let mut parts = Der(&bytes).sequence().unwrap();
-    // The MAC is over the old encoding, and is left out.
+    // The MAC covers the original encoding, so it is omitted.
     let without_mac = element(tag::SEQUENCE, &[parts.next().unwrap().whole, parts.next().unwrap().whole]);
     let ber = as_ber(Der(&without_mac).next().unwrap());
     let entry = pkcs12::read(&ber, Some("store-secret")).unwrap().keys.remove(0);

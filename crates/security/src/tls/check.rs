@@ -27,7 +27,7 @@ pub enum Peers {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Report {
-    /// The reason for which a node does not start with these settings.
+    /// The error that prevents a node from starting with these settings.
     pub error: Option<StoreError>,
     /// Settings and entries that are ignored, and reasons for which some peers will fail to connect.
     pub warnings: Vec<StoreError>,

@@ -25,14 +25,14 @@ const PROTOCOLS: &str = "ssl.enabled.protocols";
 /// Versions that Java knows and has disabled. They may be listed, and are never negotiated.
 const OBSOLETE_PROTOCOLS: [&str; 4] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
 
-/// `ssl.client.auth`.
+/// The `ssl.client.auth` setting: whether a listener uses mutual TLS (mTLS).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// Nobody is asked for a certificate.
+    /// Do not request a client certificate.
     None,
-    /// Who has one shows it.
+    /// Request a client certificate, but accept clients without one.
     Requested,
-    /// Nobody comes in without.
+    /// Reject clients without a valid certificate.
     Required,
 }
 
@@ -49,11 +49,11 @@ impl ClientAuth {
     ) -> Result<ClientAuth, StoreError> {
         let name = own.or(general.filter(|_| !uses_sasl)).map_or("none", str::trim);
         ClientAuth::of_name(name).ok_or_else(|| {
-            wrong("ssl.client.auth", format!("{name} is none of required, requested and none"))
+            wrong("ssl.client.auth", format!("invalid value {name}: use required, requested or none"))
         })
     }
 
-    /// The value of that name.
+    /// Parses a value of `ssl.client.auth`.
     #[must_use]
     pub fn of_name(name: &str) -> Option<ClientAuth> {
         match name {
@@ -99,18 +99,19 @@ fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>,
     Ok(if out.is_empty() { vec![&version::TLS13, &version::TLS12] } else { out })
 }
 
-/// Groups for the exchange of keys, in the order in which our clients prefer them, as OpenSSL's and Go's do. The first one
-/// withstands a quantum computer, and its key serves a server that knows only the second. The library would go on with P-384:
-/// more work for both ends, and a second round trip with servers that expect another one.
+/// Key exchange groups, in our clients' order of preference, which matches OpenSSL and Go. The first is a
+/// post-quantum hybrid whose X25519 share also serves a server that supports only the second. The default
+/// order would continue with P-384, which costs both sides more CPU, and an extra round trip with servers
+/// that expect another group.
 static GROUPS: [&dyn SupportedKxGroup; 4] =
     [kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
 
-/// Everything that the library behind TLS can do.
+/// Returns the crypto provider with all cipher suites and all of [`GROUPS`].
 fn whole_provider() -> CryptoProvider {
     CryptoProvider { kx_groups: GROUPS.to_vec(), ..default_provider() }
 }
 
-/// The cipher suites that `ssl.cipher.suites` names, by the names that Java uses too.
+/// Returns a crypto provider limited to `ssl.cipher.suites`, which uses Java's suite names.
 fn provider(get: Settings<'_>) -> Result<Arc<CryptoProvider>, StoreError> {
     const KEY: &str = "ssl.cipher.suites";
     let mut provider = whole_provider();
@@ -133,22 +134,23 @@ fn provider(get: Settings<'_>) -> Result<Arc<CryptoProvider>, StoreError> {
     Ok(Arc::new(provider))
 }
 
-/// The configurations of a listener: which one counts is for its client to say.
+/// The rustls configurations of a listener. [`Server::for_client`] selects one from the ClientHello.
 ///
-/// The library's servers take P-384 from everybody who knows it, and have those begin anew who came with a key for another
-/// group. Here each client gets the curve that it prefers, unless it knows the group that withstands a quantum computer.
+/// By default, rustls picks P-384 for every client that supports it, and sends a HelloRetryRequest to those
+/// that offered a key share for another group. Here each client gets its preferred curve, unless it supports
+/// the post-quantum group.
 #[derive(Debug, Clone)]
 pub struct Server {
     whole: Arc<ServerConfig>,
-    /// All but P-384.
+    /// All groups except P-384.
     usual: Arc<ServerConfig>,
 }
 
 impl Server {
-    /// Reads the stores and lists that a listener has.
+    /// Loads a listener's stores, protocol versions and cipher suites.
     ///
     /// # Errors
-    /// [`StoreError`], which names the key that is wrong.
+    /// Returns [`StoreError`], which names the config key at fault.
     pub fn load(get: Settings<'_>, client_auth: ClientAuth) -> Result<Server, StoreError> {
         let provider = provider(get)?;
         let store = KeyStore::load(get)?.ok_or_else(|| {
@@ -176,19 +178,20 @@ impl Server {
                 .map_err(|error| wrong("ssl.cipher.suites", error))?;
             let builder = builder.with_client_cert_verifier(verifier.clone());
             let mut config = builder.with_cert_resolver(keys.clone());
-            // As Java's: who comes again uses it up, and gets the next one.
+            // As in Java: a resuming client uses up its ticket and receives a new one.
             config.send_tls13_tickets = 1;
             Ok(config)
         };
         let mut usual = CryptoProvider::clone(&provider);
         usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
         let (whole, mut usual) = (with(provider)?, with(Arc::new(usual))?);
-        // Both ask the same of clients: who has a session with one is known to the other.
+        // Both configurations authenticate clients identically, so a session from one can be resumed with the
+        // other.
         usual.session_storage = whole.session_storage.clone();
         Ok(Server { whole: Arc::new(whole), usual: Arc::new(usual) })
     }
 
-    /// What counts for the client that begins like this.
+    /// Returns the configuration to use for this ClientHello.
     #[must_use]
     pub fn for_client(&self, hello: &ClientHello<'_>) -> &Arc<ServerConfig> {
         let is_known = |group: &&NamedGroup| GROUPS.iter().any(|known| known.name() == **group);
@@ -200,18 +203,18 @@ impl Server {
     }
 }
 
-/// The configuration of a listener that has one for all clients. With [`Server`] they come in sooner.
+/// Builds a single listener configuration for all clients. [`Server`] gives faster handshakes.
 ///
 /// # Errors
-/// [`StoreError`], which names the key that is wrong.
+/// Returns [`StoreError`], which names the config key at fault.
 pub fn server(get: Settings<'_>, client_auth: ClientAuth) -> Result<Arc<ServerConfig>, StoreError> {
     Ok(Server::load(get, client_auth)?.whole)
 }
 
-/// The configuration of a client.
+/// Builds a client configuration.
 ///
 /// # Errors
-/// [`StoreError`], which names the key that is wrong.
+/// Returns [`StoreError`], which names the config key at fault.
 pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
     const NAMES: &str = "ssl.endpoint.identification.algorithm";
     let provider = provider(get)?;
@@ -219,7 +222,12 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
         "" => false,
         "https" => true,
         other => {
-            return Err(wrong(NAMES, format!("{other} is not known here: https is, and nothing at all")));
+            return Err(wrong(
+                NAMES,
+                format!(
+                    "unsupported value {other}: use https, or an empty value to disable host name verification"
+                ),
+            ));
         }
     };
     let trust = TrustStore::load(get)?;
@@ -234,7 +242,7 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
     }))
 }
 
-/// The name in a peer's certificate, as Java writes it; `None` for one that cannot be read.
+/// Returns the subject of a DER certificate in Java's RFC 2253 format, or `None` if it is malformed.
 #[must_use]
 pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
     Certificate::parse(certificate).map(|parsed| parsed.subject.rfc2253())

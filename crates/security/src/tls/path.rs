@@ -57,7 +57,7 @@ impl Trust {
             let subject = entry.subject.canonical().concat();
             if let Err(why) = entry.check_issuer().map_err(str::to_owned).and_then(|()| entry.check_key()) {
                 let why = entry.fault(format_args!(
-                    "it is in the trust store, but what it signed is not trusted, because {why}"
+                    "it is in the trust store, but certificates that it signed are not trusted, because {why}"
                 ));
                 trust.non_issuers.push((subject, why));
                 continue;
@@ -258,7 +258,7 @@ impl<'a> Skeleton<'a> {
     }
 }
 
-/// A signature algorithm that, asked about a skeleton, verifies the signature of its original.
+/// A signature algorithm that, given a skeleton, verifies the signature over the original certificate.
 #[derive(Debug)]
 struct OnOriginal<'a>(&'a dyn SignatureVerificationAlgorithm, &'a [Skeleton<'a>]);
 

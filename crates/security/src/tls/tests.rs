@@ -1,4 +1,4 @@
-//! Handshakes in memory, with stores as people have them.
+//! In-memory TLS handshakes with typical stores.
 
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -11,7 +11,7 @@ use crate::stores::test_settings as settings;
 const JAVA: &str = "keystore.location=$java.p12 keystore.password=store-secret";
 const TRUST: &str = "truststore.location=$trust.jks endpoint.identification.algorithm=https";
 
-/// Shakes hands as a broker does.
+/// Performs a handshake as a broker does.
 fn meet(
     listener: &Server,
     client: &Arc<ClientConfig>,
@@ -50,7 +50,7 @@ fn meet(
     Ok(server)
 }
 
-/// Shakes hands; gives the name that the server knows the client by.
+/// Performs a handshake and returns the client's name as the server sees it.
 fn shake(
     (on_server, asks): (&str, ClientAuth),
     on_client: &str,

@@ -1,4 +1,4 @@
-//! What is remembered of a producer is what the entries have allowed, and ends with them.
+//! The Produce authorization cache holds only allowed decisions, and is invalidated when the ACLs change.
 
 use super::*;
 
@@ -14,7 +14,7 @@ impl Producer {
         Producer { access: access("alice", entries), permits: WritePermits::default() }
     }
 
-    /// How a request is let through, as a broker does it.
+    /// Authorizes a request as a broker does, and returns which path decided it.
     fn sends(&mut self, version: i16, request: &ProduceRequest) -> &'static str {
         let body = encoded(request, version).unwrap();
         if self.permits.cover(&self.access.acls, version, &body) {

@@ -1,4 +1,4 @@
-//! Share groups: a right in the group does not stand for one with a topic, nor the other way round.
+//! Share groups: permissions on the group and on the topic are both required.
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn records_are_fetched_by_who_reads_in_the_group() {
 
 #[test]
 fn records_are_acknowledged_by_who_reads_both() {
-    // The error of the whole, the topics that reach the handler, and those that are denied.
+    // Returns the top-level error, the topics that reach the handler, and the denied topics.
     let asked = |in_group, with_topic| {
         let topic = |topic_id| share_acknowledge_request::AcknowledgeTopic {
             topic_id,

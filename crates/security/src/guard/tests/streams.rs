@@ -1,4 +1,4 @@
-//! Streams groups: a topology names topics in four places, and each of them counts.
+//! Streams groups: topics are authorized in all four places where a topology names them.
 
 use super::*;
 

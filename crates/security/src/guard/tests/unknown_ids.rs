@@ -1,4 +1,5 @@
-//! A topic's id that is not known when a request is decided reaches no handler, which may know it a moment later.
+//! A topic ID that is unknown during authorization must not reach the handler, which might resolve it a
+//! moment later.
 
 use super::*;
 
@@ -6,7 +7,8 @@ const KNOWN: Uuid = Uuid::from_u128(1);
 const UNKNOWN: Uuid = Uuid::from_u128(3);
 const ALL: i8 = 2;
 
-/// A request for both ids by one who may do all with the known topic: the handler has that alone, and she is told of the other.
+/// Requests both IDs with full access to the known topic. The handler sees only that one, and the other gets
+/// UNKNOWN_TOPIC_ID.
 macro_rules! refused {
     ($name:ident, $version:expr, |$topic_id:ident| $topic:expr, |$both:ident| $request:expr,
      |$asked:ident| $topics:expr, |$answer:ident| $told:expr) => {

@@ -1,4 +1,4 @@
-//! Conversations, byte for byte as with Apache Kafka 4.3.1.
+//! SASL exchanges, compared byte for byte with Apache Kafka 4.3.1.
 
 use super::super::scram::{Credential, Hash};
 use super::*;
@@ -199,7 +199,8 @@ fn a_token_counts_as_long_as_it_says_and_a_bad_one_is_explained_first() {
     }
 }
 
-/// A test cannot measure it well enough, so the sources are looked at: whatever compares what a client has shown with a secret.
+/// Timing is too noisy to measure in a test, so this inspects the source of every comparison of client input
+/// with a secret.
 #[test]
 fn secrets_are_compared_in_constant_time() {
     for (file, text) in [

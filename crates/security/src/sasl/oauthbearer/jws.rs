@@ -47,13 +47,13 @@ enum Material {
     Ed25519(Vec<u8>),
 }
 
-/// A text that is no set of keys, or has none that could verify a token.
+/// The error for an invalid or unusable JWKS.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum KeySetError {
-    /// It is something else.
-    #[error("this is no JWKS: {0}")]
+    /// The text is not a JWKS.
+    #[error("invalid JWKS: {0}")]
     Unread(String),
-    /// There is nothing in it that is of use.
+    /// The JWKS has no key that could verify a signature.
     #[error("this JWKS has no public RSA, EC or Ed25519 key for signatures")]
     Empty,
 }
@@ -171,7 +171,7 @@ fn object(part: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
-/// The id of the key that signed the token in a client's message, if it names one.
+/// Returns the key ID (`kid`) of the token in a client's first message. The token is not verified.
 #[must_use]
 pub fn key_id(message: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(message);
@@ -180,7 +180,7 @@ pub fn key_id(message: &[u8]) -> Option<String> {
     Some(object(token.split_once('.')?.0)?.get("kid")?.as_str()?.to_owned())
 }
 
-/// The claims of a token that one of the keys has signed.
+/// Verifies a token's signature against `keys` and returns its claims.
 pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, Refused> {
     let malformed = || Refused::because("the token is not a signed JWT");
     let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
@@ -201,11 +201,10 @@ pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, R
         Some(id) => Some(id.as_str().ok_or_else(malformed)?),
     };
     if let Some(id) = id.filter(|id| !keys.has(id)) {
-        let why =
-            format!("the issuer's keys have none with the id that the token names ({})", id.escape_debug());
+        let why = format!("the issuer's JWKS has no key with the token's key ID ({})", id.escape_debug());
         return Err(Refused { unknown_key: true, ..Refused::because(why) });
     }
-    let mut why = format!("no key of the issuer has signed the token by {algorithm}");
+    let mut why = format!("the token's {algorithm} signature does not match any key of the issuer");
     for key in keys.0.iter().filter(|key| (id.is_none() || key.id.as_deref() == id) && key.is_for(algorithm))
     {
         if let Some(bits) = key.weak_bits() {

@@ -1,22 +1,22 @@
-//! The messages around a token (Kafka's `OAuthBearerClientInitialResponse`).
+//! The client's OAUTHBEARER messages (Kafka's `OAuthBearerClientInitialResponse`).
 
 use crate::sasl::Denied;
 
-/// What a client says about a refusal, so that the server can end the login.
+/// The client's reply to an error challenge, which lets the server end the exchange.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
 const MALFORMED: Denied = Denied::Kept("Invalid OAUTHBEARER client first message");
 const SCHEME: Denied =
     Denied::Kept("Invalid scheme in OAUTHBEARER client first message: it has to be Bearer");
 
-/// What a client sends: its token, and extensions as names and values.
+/// Builds the client's first message from a token and SASL extensions.
 #[must_use]
 pub fn message<'a>(token: &str, extensions: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let more: String = extensions.into_iter().map(|(key, value)| format!("{key}={value}\x01")).collect();
     format!("n,,\x01auth=Bearer {token}\x01{more}\x01").into_bytes()
 }
 
-/// A client's message taken apart.
+/// The parsed first message of a client.
 pub(super) struct ClientFirst<'a> {
     pub(super) authorization_id: &'a str,
     pub(super) token: &'a str,

@@ -1,4 +1,5 @@
-//! SASL/OAUTHBEARER (RFC 7628): somebody else vouches for the client, by a token that is checked here.
+//! SASL/OAUTHBEARER (RFC 7628): the client presents a JWT from an identity provider, and the server validates
+//! it.
 
 mod jws;
 mod message;
@@ -10,14 +11,14 @@ pub use jws::{KeySet, KeySetError, key_id};
 pub use message::{ACKNOWLEDGED, message};
 pub use server::{Server, Step};
 pub use token::{Refused, Signed};
-pub use unsecured::{Unsecured, unsecured};
+pub use unsecured::{InvalidClockSkew, Unsecured, unsecured};
 
 use std::io;
 
-/// Reads a token or keys from a file of this machine: `file:///path`, or a path.
+/// Reads a token or a JWKS from a local file, given as `file:///path` or as a plain path.
 ///
 /// # Errors
-/// What the system says.
+/// Returns the I/O error.
 pub fn read_file(place: &str) -> io::Result<String> {
     let path = place.strip_prefix("file:").map_or(place, |path| path.strip_prefix("//").unwrap_or(path));
     std::fs::read_to_string(path)

@@ -1,36 +1,36 @@
-//! The server's side (Kafka's `OAuthBearerSaslServer`): a token that is refused is answered in JSON first, and the login
-//! ends when the client has read that.
+//! The server side of OAUTHBEARER (Kafka's `OAuthBearerSaslServer`). A rejected token first gets a JSON error
+//! challenge, and authentication fails when the client acknowledges it.
 
 use super::message::ClientFirst;
 use crate::sasl::{Denied, Identity, Users};
 
-/// What comes of a client's message.
+/// The result of processing a client message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Why the token is refused; the client has one more message.
+    /// The token is rejected. Send this JSON error; the client replies with one more message.
     Challenge(Vec<u8>),
-    /// The token is good.
+    /// The token is valid.
     Done(Identity),
 }
 
-/// One login.
+/// The server state of one OAUTHBEARER exchange.
 #[derive(Debug, Default)]
 pub struct Server {
-    /// What the client was told, and what is for the log.
+    /// After a rejection: the message sent to the client, and the cause for the server log.
     refused: Option<(String, String)>,
 }
 
 impl Server {
-    /// Why the token was refused, for the log, while the client's last message is waited for.
+    /// Returns why the token was rejected, for logging, while the client's acknowledgement is pending.
     #[must_use]
     pub fn refusal(&self) -> Option<&str> {
         self.refused.as_ref().map(|(_, kept)| kept.as_str())
     }
 
-    /// Takes the next message, at `now_ms` since 1970.
+    /// Processes the next client message at Unix time `now_ms`.
     ///
     /// # Errors
-    /// [`Denied`]; the login is over then.
+    /// Returns [`AuthenticationError`] if authentication fails, which ends the exchange.
     pub fn receive(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Denied> {
         if let Some((told, kept)) = self.refused.take() {
             return Err(Denied::Both { told, kept });

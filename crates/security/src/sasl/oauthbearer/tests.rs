@@ -1,4 +1,4 @@
-//! Tokens that are good, and everything that must not come in.
+//! Tests of valid tokens and of tokens that must be rejected.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
@@ -33,7 +33,7 @@ impl Issuer {
         let at = |range: std::ops::Range<usize>| URL_SAFE_NO_PAD.encode(&point[range]);
         let own =
             json!({"kty": "EC", "crv": "P-256", "kid": id, "use": "sig", "x": at(1..33), "y": at(33..65)});
-        // What newer issuers have beside it must not get in the way, and a shared secret must not count.
+        // Unknown key types must be skipped, and a shared secret must never verify a token.
         let others = [
             json!({"kty": "AKP", "kid": "pq", "alg": "ML-DSA-44", "pub": "AA"}),
             json!({"kty": "oct", "kid": "s", "k": "c2VjcmV0"}),
@@ -74,7 +74,7 @@ fn a_good_token_names_its_user_and_its_end() {
     let (head, keys) = (json!({"alg": "ES256", "kid": "k1"}), issuer.keys("k1"));
     let who = rules().verify(&issuer.token(&head, &claims()), &keys, NOW_MS).unwrap();
     assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some((NOW + 60) * 1_000)));
-    // Without an id every key that fits is tried.
+    // Without a key ID, every key of the right type is tried.
     assert!(rules().verify(&issuer.token(&json!({"alg": "ES256"}), &claims()), &keys, NOW_MS).is_ok());
     let other = Signed { subject_claim: "email".to_owned(), ..rules() };
     let token = issuer.token(&head, &with("email", json!("a@b")));
@@ -131,7 +131,8 @@ fn whatever_is_not_known_to_be_right_is_refused() {
     let open = Signed { audiences: Vec::new(), ..rules() };
     let why = open.verify(&good, &own, NOW_MS).unwrap_err().why;
     assert!(why.contains("expected.audience is not set"), "{why}");
-    // Signed by nobody, by a shared secret, by what the key is not for; and a signature that was cut off or moved.
+    // Unsigned, signed with a shared secret or the wrong algorithm, and with a truncated or transplanted
+    // signature.
     let unsigned = format!("{}.{}.", part(&json!({"alg": "none"})), part(&claims()));
     let (body, signature) = good.rsplit_once('.').unwrap();
     let moved = format!("{}.{}.{signature}", part(&head), part(&with("sub", json!("admin"))));
@@ -160,8 +161,8 @@ fn unsigned_tokens_are_for_tests_and_checked_all_the_same() {
     let client = entry("unsecuredLoginStringClaim_sub=\"alice\" unsecuredLoginListClaim_scope=\",a,b\"");
     let (token, lifetime_ms) = unsecured(&client, NOW_MS).unwrap();
     assert_eq!(lifetime_ms, 3_600_000);
-    let rules = |options: &str| Unsecured::of(Some(&entry(options))).unwrap();
-    let who = Unsecured::of(None).unwrap().verify(&token, NOW_MS).unwrap();
+    let rules = |options: &str| Unsecured::from_jaas(Some(&entry(options))).unwrap();
+    let who = Unsecured::from_jaas(None).unwrap().verify(&token, NOW_MS).unwrap();
     assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some(NOW_MS + 3_600_000)));
     assert!(rules("unsecuredValidatorRequiredScope=\"a b\"").verify(&token, NOW_MS).is_ok());
     let lacking = rules("unsecuredValidatorRequiredScope=\"a c\"").verify(&token, NOW_MS).unwrap_err();

@@ -1,19 +1,19 @@
-//! What a token says, and whether that will do: signature, issuer, audience, times, names (Kafka's `BrokerJwtValidator`).
-//! Whatever is not known to be right is refused.
+//! JWT validation: signature, issuer, audience, times and subject (Kafka's `BrokerJwtValidator`). A token is
+//! rejected unless every check passes.
 
 use serde_json::{Map, Value};
 
 use super::jws::{self, KeySet};
 use crate::sasl::Identity;
 
-/// Why a token is refused.
+/// The reason an OAUTHBEARER token was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// For this node's log. The token is not in it.
+    /// The cause, for the server log. It never contains the token.
     pub why: String,
-    /// The scope that it lacks.
+    /// The required scope, if the token lacks it.
     pub scope: Option<String>,
-    /// The key that it names and nobody here knows: perhaps a new one.
+    /// Whether the token's key ID is missing from the JWKS, which may need a refresh after a key rotation.
     pub unknown_key: bool,
 }
 
@@ -22,7 +22,7 @@ impl Refused {
         Refused { why: why.into(), scope: None, unknown_key: false }
     }
 
-    /// What the client is told.
+    /// Returns the JSON error for the client (RFC 7628, 3.2.2).
     #[must_use]
     pub fn json(&self) -> String {
         match &self.scope {
@@ -34,12 +34,13 @@ impl Refused {
     }
 }
 
-/// How tokens are checked that an issuer has signed.
+/// The validation settings for signed JWTs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signed {
     /// `sasl.oauthbearer.expected.issuer`
     pub issuer: Option<String>,
-    /// `sasl.oauthbearer.expected.audience`: it must name one of them. Without any, a token for an audience is not for here.
+    /// `sasl.oauthbearer.expected.audience`: the token must name one of these. If the list is empty, a token
+    /// that has an audience is rejected.
     pub audiences: Vec<String>,
     /// `sasl.oauthbearer.sub.claim.name`
     pub subject_claim: String,
@@ -50,15 +51,15 @@ pub struct Signed {
 }
 
 impl Signed {
-    /// Who the token is for, at `now_ms` since 1970.
+    /// Validates a token at Unix time `now_ms` and returns its identity.
     ///
     /// # Errors
-    /// [`Refused`].
+    /// Returns [`TokenError`] if the signature or a claim is invalid.
     pub fn verify(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Identity, Refused> {
         let claims = jws::claims(token, keys)?;
         let expires_ms = times(&claims, now_ms, self.skew_ms)?;
         if millis(&claims, "iat")?.is_none() {
-            return Err(Refused::because("the token does not say when it was issued (iat)"));
+            return Err(Refused::because("the token has no issued-at time (iat)"));
         }
         if let Some(wanted) = &self.issuer
             && claims.get("iss").and_then(Value::as_str) != Some(wanted)
@@ -84,38 +85,38 @@ impl Signed {
     }
 }
 
-/// The user whom the claim names.
+/// Returns the identity whose user name is in `claim`.
 pub(super) fn identity(
     claims: &Map<String, Value>,
     claim: &str,
     expires_ms: i64,
 ) -> Result<Identity, Refused> {
     let user = claims.get(claim).and_then(Value::as_str).map(str::trim).filter(|user| !user.is_empty());
-    let user = user.ok_or_else(|| Refused::because(format!("the token names nobody ({claim})")))?;
+    let user = user.ok_or_else(|| Refused::because(format!("the token has no subject ({claim})")))?;
     Ok(Identity { user: user.to_owned(), expires_ms: Some(expires_ms), by_token: false })
 }
 
-/// A time in seconds, perhaps with a fraction, as milliseconds.
+/// Reads a time claim, given in possibly fractional seconds, as milliseconds.
 pub(super) fn millis(claims: &Map<String, Value>, claim: &str) -> Result<Option<i64>, Refused> {
     match claims.get(claim) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => {
             let seconds = value.as_f64().filter(|seconds| (0.0..1e12).contains(seconds));
-            let seconds =
-                seconds.ok_or_else(|| Refused::because(format!("the token's {claim} is no time")))?;
+            let seconds = seconds
+                .ok_or_else(|| Refused::because(format!("the token's {claim} claim is not a valid time")))?;
             Ok(Some((seconds * 1_000.0) as i64))
         }
     }
 }
 
-/// Whether now lies between the times of the token; when it ends.
+/// Checks `exp`, `iat` and `nbf` against the current time, and returns the expiry time.
 pub(super) fn times(claims: &Map<String, Value>, now_ms: i64, skew_ms: i64) -> Result<i64, Refused> {
     let Some(expires_ms) = millis(claims, "exp")? else {
-        return Err(Refused::because("the token never ends (exp)"));
+        return Err(Refused::because("the token has no expiry time (exp)"));
     };
     if expires_ms.saturating_add(skew_ms) <= now_ms {
         return Err(Refused::because(format!(
-            "the token has ended {} s ago (exp)",
+            "the token expired {} s ago (exp)",
             (now_ms - expires_ms) / 1_000
         )));
     }
@@ -124,17 +125,17 @@ pub(super) fn times(claims: &Map<String, Value>, now_ms: i64, skew_ms: i64) -> R
         if from_ms.saturating_sub(skew_ms) > now_ms {
             let ahead = (from_ms - now_ms) / 1_000;
             return Err(Refused::because(format!(
-                "the token counts only in {ahead} s ({claim}): is a clock wrong?"
+                "the token is not valid for another {ahead} s ({claim}): check the clocks of this node and the issuer"
             )));
         }
         if from_ms > expires_ms {
-            return Err(Refused::because(format!("the token ends before it begins ({claim})")));
+            return Err(Refused::because(format!("the token expires before it becomes valid ({claim})")));
         }
     }
     Ok(expires_ms)
 }
 
-/// A claim with one text, or several.
+/// Reads a claim that is a string or an array of strings.
 pub(super) fn texts(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, Refused> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let found = match claims.get(claim) {
@@ -142,5 +143,7 @@ pub(super) fn texts(claims: &Map<String, Value>, claim: &str) -> Result<Vec<Stri
         Some(Value::Array(all)) => all.iter().map(text).collect(),
         Some(one) => text(one).map(|one| vec![one]),
     };
-    found.ok_or_else(|| Refused::because(format!("the token's {claim} is no text")))
+    found.ok_or_else(|| {
+        Refused::because(format!("the token's {claim} claim is not a string or an array of strings"))
+    })
 }

@@ -1,5 +1,5 @@
-//! Tokens that nobody has signed, for tests (Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`): whoever can write one
-//! is whom it names.
+//! Unsigned JWTs, for testing only (Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`). Any client can
+//! forge one for any user.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,7 +9,13 @@ use super::token::{Refused, identity, texts, times};
 use crate::jaas::Entry;
 use crate::sasl::Identity;
 
-/// How such tokens are checked: the options `unsecuredValidator...` of the login module.
+/// The error for an `unsecuredValidatorAllowableClockSkewMs` that is not a non-negative integer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unsecuredValidatorAllowableClockSkewMs={0} is not a valid number of milliseconds")]
+#[non_exhaustive]
+pub struct InvalidClockSkew(String);
+
+/// The validation settings for unsigned JWTs: the login module's `unsecuredValidator...` options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsecured {
     principal_claim: String,
@@ -19,11 +25,20 @@ pub struct Unsecured {
 }
 
 impl Unsecured {
-    /// What the options say.
+    /// Like [`Self::from_jaas`], with the error as a string.
     ///
     /// # Errors
-    /// A skew that is no number.
+    /// See [`Self::from_jaas`].
+    #[deprecated(note = "use `from_jaas`, which returns a typed error")]
     pub fn of(entry: Option<&Entry>) -> Result<Unsecured, String> {
+        Self::from_jaas(entry).map_err(|error| error.to_string())
+    }
+
+    /// Reads the settings from the login module's options.
+    ///
+    /// # Errors
+    /// Fails if `unsecuredValidatorAllowableClockSkewMs` is not a non-negative integer.
+    pub fn from_jaas(entry: Option<&Entry>) -> Result<Unsecured, InvalidClockSkew> {
         let option = |name: &str| entry?.option(&format!("unsecuredValidator{name}")).map(str::to_owned);
         let skew = option("AllowableClockSkewMs").unwrap_or_else(|| "0".to_owned());
         Ok(Unsecured {
@@ -34,16 +49,19 @@ impl Unsecured {
                 .split_whitespace()
                 .map(str::to_owned)
                 .collect(),
-            skew_ms: skew.trim().parse().ok().filter(|skew: &i64| *skew >= 0).ok_or_else(|| {
-                format!("unsecuredValidatorAllowableClockSkewMs={skew} is no number of milliseconds")
-            })?,
+            skew_ms: skew
+                .trim()
+                .parse()
+                .ok()
+                .filter(|skew: &i64| *skew >= 0)
+                .ok_or(InvalidClockSkew(skew))?,
         })
     }
 
-    /// Whom the token names, at `now_ms` since 1970.
+    /// Validates an unsigned token at Unix time `now_ms` and returns its identity.
     ///
     /// # Errors
-    /// [`Refused`].
+    /// Returns [`TokenError`] if the token is signed or malformed, or if a claim is invalid.
     pub fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
         let parts: Vec<&str> = token.split('.').collect();
         let [head, claims, ""] = parts[..] else {
@@ -55,10 +73,10 @@ impl Unsecured {
             serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
         };
         let (Some(head), Some(claims)) = (read(head), read(claims)) else {
-            return Err(Refused::because("the token is none"));
+            return Err(Refused::because("the token is not a valid JWT"));
         };
         if head.get("alg").and_then(Value::as_str) != Some("none") {
-            return Err(Refused::because("the token says that it is signed, and is not"));
+            return Err(Refused::because("the token has no signature, but its algorithm (alg) is not none"));
         }
         let expires_ms = times(&claims, now_ms, self.skew_ms)?;
         let scopes = texts(&claims, &self.scope_claim)?;
@@ -67,14 +85,17 @@ impl Unsecured {
         };
         if !self.required.iter().all(has) {
             let scope = self.required.join(" ");
-            return Err(Refused { scope: Some(scope), ..Refused::because("the token lacks a scope") });
+            return Err(Refused {
+                scope: Some(scope),
+                ..Refused::because("the token lacks a required scope")
+            });
         }
         identity(&claims, &self.principal_claim, expires_ms)
     }
 }
 
-/// A token that nobody signs, from the options `unsecuredLogin...` of a client's login module; nothing where these name
-/// nobody. With it comes for how many milliseconds it counts.
+/// Builds an unsigned token from the `unsecuredLogin...` options of a client's login module, and returns it
+/// with its lifetime in milliseconds. Returns `None` if the options name no principal or are invalid.
 #[must_use]
 pub fn unsecured(entry: &Entry, now_ms: i64) -> Option<(String, i64)> {
     let option = |name: &str| entry.option(&format!("unsecuredLogin{name}"));
@@ -86,7 +107,7 @@ pub fn unsecured(entry: &Entry, now_ms: i64) -> Option<(String, i64)> {
         claims.insert(name.to_owned(), json!(value.trim().parse::<f64>().ok()?));
     }
     for (name, value) in entry.beginning("unsecuredLoginListClaim_") {
-        // The first character divides the others.
+        // The first character is the list's delimiter.
         let divider = value.chars().next()?;
         let all: Vec<&str> = value[divider.len_utf8()..].split(divider).collect();
         claims.insert(name.to_owned(), json!(all));

@@ -1,4 +1,4 @@
-//! The client's side.
+//! The client side of SCRAM.
 
 use std::num::NonZeroU32;
 
@@ -8,10 +8,11 @@ use super::message::{self, MALFORMED, NO_BINDING, ServerFirst};
 use super::{DEFAULT_ITERATIONS, Hash, xor};
 use crate::sasl::Denied;
 
-/// More rounds than any server asks for; one that asks for more only wants this side to be busy.
+/// The iteration limit. It exceeds any real server's count, and stops a malicious server from exhausting the
+/// client's CPU.
 const MOST_ITERATIONS: i32 = 1 << 20;
 
-/// One login.
+/// The client state of one SCRAM exchange.
 pub struct Client {
     hash: Hash,
     password: String,
@@ -19,36 +20,37 @@ pub struct Client {
     bare: String,
 }
 
-/// A login that waits for the server's proof that it knows the user, too.
+/// A SCRAM exchange that is waiting for the server's signature.
 pub struct Proven {
     signature: Vec<u8>,
 }
 
 impl Client {
-    /// `nonce` is letters and digits that nobody can guess, other ones for every login.
+    /// Starts an exchange. `nonce` must be alphanumeric, unpredictable and never reused.
     #[must_use]
     pub fn new(hash: Hash, user: &str, password: &str, nonce: &str) -> Client {
         let bare = format!("n={},r={nonce}", message::escaped(user));
         Client { hash, password: password.to_owned(), nonce: nonce.to_owned(), bare }
     }
 
-    /// The user is the id of a delegation token, and the password its HMAC in base64.
+    /// Uses a delegation token: the user name is the token ID, and the password is its base64 HMAC.
     #[must_use]
     pub fn by_token(mut self) -> Client {
         self.bare.push_str(",tokenauth=true");
         self
     }
 
-    /// What the client sends first.
+    /// Returns the client-first message.
     #[must_use]
     pub fn first(&self) -> Vec<u8> {
         format!("n,,{}", self.bare).into_bytes()
     }
 
-    /// Answers the server's challenge.
+    /// Processes the server-first message and returns the client-final message.
     ///
     /// # Errors
-    /// [`Denied`] for a challenge that is none.
+    /// Returns [`AuthenticationError`] if the challenge is malformed, or has an invalid nonce or iteration
+    /// count.
     pub fn answer(self, challenge: &[u8]) -> Result<(Vec<u8>, Proven), Denied> {
         let first = ServerFirst::parse(challenge).ok_or(MALFORMED)?;
         if !first.nonce.starts_with(&self.nonce) || first.nonce.len() == self.nonce.len() {
@@ -74,10 +76,11 @@ impl Client {
 }
 
 impl Proven {
-    /// Checks the server's last message: a server that does not know the user's keys cannot write it.
+    /// Verifies the server-final message, which only a server that has the user's keys can produce.
     ///
     /// # Errors
-    /// [`Denied`]: whoever answers is not the server that knows the user.
+    /// Returns [`AuthenticationError`] if the server reports an error or its signature is invalid. Do not
+    /// trust the connection then.
     pub fn verify(&self, last: &[u8]) -> Result<(), Denied> {
         let signature = message::signature(last)?;
         if bool::from(signature.ct_eq(&self.signature)) {

@@ -8,7 +8,7 @@ use crate::sasl::Denied;
 /// `n,,` in base64: no channel binding.
 pub(super) const NO_BINDING: &str = "biws";
 
-pub(super) const MALFORMED: Denied = Denied::Kept("a malformed SCRAM message");
+pub(super) const MALFORMED: Denied = Denied::Kept("malformed SCRAM message");
 
 /// `n,[a=id],n=user,r=nonce[,extension=value]*`.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(super) struct ClientFirst<'a> {
     pub(super) user: String,
     pub(super) nonce: &'a str,
     pub(super) by_token: bool,
-    /// What is signed of it.
+    /// The `client-first-message-bare`, which is part of the signed AuthMessage.
     pub(super) bare: &'a str,
 }
 
@@ -65,7 +65,7 @@ impl<'a> ServerFirst<'a> {
 pub(super) struct ClientFinal<'a> {
     pub(super) nonce: &'a str,
     pub(super) proof: Vec<u8>,
-    /// What is signed of it.
+    /// The `client-final-message-without-proof`, which is part of the signed AuthMessage.
     pub(super) without_proof: &'a str,
 }
 
@@ -82,27 +82,27 @@ impl<'a> ClientFinal<'a> {
     }
 }
 
-/// `v=signature`, or `e=error`.
+/// Parses the server-final message: `v=signature` or `e=error`.
 pub(super) fn signature(message: &[u8]) -> Result<Vec<u8>, Denied> {
     let text = ascii(message).ok_or(MALFORMED)?;
     if let Some(error) = text.strip_prefix("e=") {
-        return Err(Denied::Told(format!("the server says {error}")));
+        return Err(Denied::Told(format!("the server reported the SCRAM error {error}")));
     }
     let first = text.split(',').next().unwrap_or_default();
     first.strip_prefix("v=").and_then(|value| STANDARD.decode(value).ok()).ok_or(MALFORMED)
 }
 
-/// The server's last message.
+/// Builds the server-final message.
 pub(super) fn told_signature(signature: &[u8]) -> Vec<u8> {
     format!("v={}", STANDARD.encode(signature)).into_bytes()
 }
 
-/// The client's last message.
+/// Builds the client-final message.
 pub(super) fn told_proof(without_proof: &str, proof: &[u8]) -> Vec<u8> {
     format!("{without_proof},p={}", STANDARD.encode(proof)).into_bytes()
 }
 
-/// A user's name as messages write it.
+/// Escapes a user name as a `saslname`.
 pub(super) fn escaped(name: &str) -> String {
     name.replace('=', "=3D").replace(',', "=2C")
 }

@@ -1,5 +1,5 @@
-//! SCRAM (RFC 5802, RFC 7677): keys, credentials, and the two sides of the conversation. Neither side sends a password,
-//! and a server does not keep one.
+//! SCRAM (RFC 5802, RFC 7677): keys, credentials, and the client and server state machines. The password is
+//! never sent, and the server does not store it.
 
 mod client;
 mod message;
@@ -13,7 +13,7 @@ use std::num::NonZeroU32;
 
 use aws_lc_rs::{digest, hmac, pbkdf2};
 
-/// Rounds of the password hash where nobody says how many.
+/// The default PBKDF2 iteration count.
 pub const DEFAULT_ITERATIONS: i32 = 4_096;
 
 /// The hash of a mechanism.
@@ -36,13 +36,13 @@ impl Hash {
         }
     }
 
-    /// The number of the mechanism in requests and records.
+    /// Returns the mechanism's code in requests and metadata records.
     #[must_use]
     pub fn code(self) -> i8 {
         self as i8
     }
 
-    /// The mechanism of that number.
+    /// Returns the mechanism with this code.
     #[must_use]
     pub fn of_code(code: i8) -> Option<Hash> {
         [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| hash.code() == code)
@@ -64,7 +64,7 @@ impl Hash {
         hmac::sign(&hmac::Key::new(algorithm, key), data).as_ref().to_vec()
     }
 
-    /// The password after so many rounds. Its bytes are taken as they are, as Kafka does.
+    /// Computes `SaltedPassword` with PBKDF2. As in Kafka, the password is not normalized.
     #[must_use]
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let (algorithm, bytes) = match self {
@@ -76,7 +76,7 @@ impl Hash {
         out
     }
 
-    /// What a server keeps of a salted password.
+    /// Derives the keys that a server stores from a salted password.
     #[must_use]
     pub fn keys(self, salted_password: &[u8]) -> Keys {
         let client_key = self.hmac(salted_password, b"Client Key");
@@ -84,23 +84,23 @@ impl Hash {
     }
 }
 
-/// What a server keeps of a salted password: neither the password nor a proof of it can be made from this.
+/// The keys that a server stores. They are not enough to recover the password or to compute a client proof.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keys {
-    /// Hash of the client's key.
+    /// `StoredKey`: the hash of the client key.
     pub stored: Vec<u8>,
-    /// The server's own key.
+    /// `ServerKey`, which signs the server-final message.
     pub server: Vec<u8>,
 }
 
-/// What verifies a user.
+/// A user's stored SCRAM credential.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credential {
-    /// Salt of the password hash.
+    /// The PBKDF2 salt.
     pub salt: Vec<u8>,
-    /// The keys.
+    /// The stored key and the server key.
     pub keys: Keys,
-    /// Rounds of the password hash.
+    /// The PBKDF2 iteration count.
     pub iterations: i32,
 }
 
@@ -116,11 +116,11 @@ impl fmt::Debug for Credential {
     }
 }
 
-/// Letters and digits of the salts that Kafka makes, and how many of them.
+/// The alphabet and length of Kafka's salts.
 const BASE_36: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 const SALT_BYTES: usize = 25;
 
-/// A salt like those that Kafka makes, from bytes that nobody can guess.
+/// Builds a salt in Kafka's format from cryptographically random bytes.
 #[must_use]
 pub fn salt(random: &[u8]) -> Vec<u8> {
     random.iter().take(SALT_BYTES).map(|byte| BASE_36[usize::from(*byte) % BASE_36.len()]).collect()

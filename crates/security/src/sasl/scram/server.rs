@@ -1,4 +1,4 @@
-//! The server's side (Kafka's `ScramSaslServer`).
+//! The server side of SCRAM (Kafka's `ScramSaslServer`).
 
 use subtle::ConstantTimeEq;
 
@@ -8,23 +8,23 @@ use crate::sasl::{Denied, Users};
 
 const INVALID: Denied = Denied::Kept("Authentication failed: Invalid user credentials");
 
-/// What comes of a client's message.
+/// The result of processing a client message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The answer; the client has one more message.
+    /// Send this server-first message; the client replies with one more message.
     Challenge(Vec<u8>),
-    /// The last answer: the client is `user`.
+    /// The client is authenticated as `user`.
     Done {
-        /// The answer.
+        /// The server-final message to send.
         answer: Vec<u8>,
-        /// Who it is.
+        /// The authenticated user.
         user: String,
-        /// Where a delegation token said so: for how many milliseconds that counts.
+        /// The remaining lifetime in milliseconds, if the client used a delegation token.
         token_ms: Option<i64>,
     },
 }
 
-/// One login.
+/// The server state of one SCRAM exchange.
 #[derive(Debug)]
 pub struct Server {
     hash: Hash,
@@ -33,7 +33,7 @@ pub struct Server {
 
 #[derive(Debug)]
 enum State {
-    /// Nothing has come. The server's part of the nonce.
+    /// Waiting for the client-first message. Holds the server's part of the nonce.
     First(String),
     Final(Challenged),
     Over,
@@ -41,30 +41,32 @@ enum State {
 
 #[derive(Debug)]
 struct Challenged {
-    /// Who it will be.
+    /// The user that the client is authenticated as if its proof is valid.
     user: String,
     token_ms: Option<i64>,
-    /// Of somebody who is not known: one that nobody can meet.
+    /// For an unknown user, a fake credential that no proof satisfies.
     credential: Credential,
     is_known: bool,
-    /// Both nonces.
+    /// The client and server nonces, concatenated.
     nonce: String,
-    /// The first two messages as they are signed.
+    /// The first two messages, which start the signed AuthMessage.
     signed: String,
 }
 
 impl Server {
-    /// `nonce` is letters and digits that nobody can guess, other ones for every login.
+    /// Starts an exchange. `nonce` must be alphanumeric, unpredictable and never reused.
     #[must_use]
     pub fn new(hash: Hash, nonce: String) -> Server {
         Server { hash, state: State::First(nonce) }
     }
 
-    /// Takes the next message. Who is not known is asked for a proof like everybody else, so that a stranger does not
-    /// learn who is a user; their salts are made from `decoy`, a secret of this process.
+    /// Processes the next client message.
+    ///
+    /// To prevent user enumeration, an unknown user is challenged like any other and fails only at the proof.
+    /// Its salt is derived from `decoy`, a per-process secret.
     ///
     /// # Errors
-    /// [`Denied`]; the login is over then.
+    /// Returns [`AuthenticationError`] if authentication fails, which ends the exchange.
     pub fn receive(&mut self, message: &[u8], users: &dyn Users, decoy: &[u8]) -> Result<Step, Denied> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::First(own) => {
@@ -113,7 +115,8 @@ impl Server {
         Ok((Challenged { user, token_ms, credential, is_known, nonce, signed }, answer))
     }
 
-    /// The same for the same name, as long as the process lives.
+    /// Returns a fake credential for an unknown user. It is stable for the life of the process, so repeated
+    /// attempts see the same salt.
     fn unmeetable(&self, user: &str, decoy: &[u8]) -> Credential {
         let secret = self.hash.hmac(decoy, user.as_bytes());
         let keys = Keys { stored: secret.clone(), server: secret.clone() };

@@ -1,4 +1,4 @@
-//! Vectors of the RFCs and of Apache Kafka, and both sides against each other.
+//! Test vectors from the RFCs and Apache Kafka, and client-server round trips.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -63,7 +63,7 @@ fn the_conversation_of_the_rfc() {
     assert!(proven.verify(b"v=AAAA").is_err() && proven.verify(b"e=other-error").is_err());
 }
 
-/// Logs in, with extensions that are signed and otherwise nobody's concern.
+/// Authenticates with extensions that are signed but otherwise ignored.
 fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, Denied> {
     let users = One("a,b", hash, credential(hash, "right", b"salt", 4096));
     let mut server = Server::new(hash, "server".to_owned());
@@ -116,7 +116,7 @@ fn secrets_are_not_shown() {
     assert_eq!(format!("{credential:?} {:?}", credential.keys), "[hidden] [hidden]");
 }
 
-/// Somebody whose token is `id`, and who is no user of that name.
+/// A credential store with the delegation token `id`, and no user of that name.
 struct Holder;
 
 impl Users for Holder {
