@@ -1,27 +1,28 @@
-//! Guesses at passwords, by the address that they come from: a few are free, each one after them has to wait twice as long.
+//! Rate limiting of failed logins by client address: after a few failures, each further one doubles the
+//! delay.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Wrong passwords that nobody has to wait after.
+/// The number of failures at which the delay starts.
 const FREE: u32 = 5;
-/// The first wait, and the longest.
+/// The initial and the maximum delay.
 const FIRST: Duration = Duration::from_secs(2);
 const LONGEST: Duration = Duration::from_secs(60);
-/// What lies back so long is forgotten.
+/// An address is forgotten after this long without a failure.
 const MEMORY: Duration = Duration::from_secs(600);
-/// Addresses that are remembered.
+/// The maximum number of tracked addresses.
 const MOST: usize = 4_096;
-/// Wrong passwords of an address that a right one can make good.
+/// The number of failures per address that a later successful login can cancel.
 const FORGIVEN: usize = 16;
 
-/// Who guessed wrong. Times count from any moment.
+/// Failed logins per address. Times are measured from an arbitrary fixed origin.
 #[derive(Debug, Default)]
 pub(crate) struct Attempts {
     by_address: HashMap<IpAddr, Guesses>,
-    /// Names may be long: their hashes are kept.
+    /// User names are stored as hashes, because a client can make them long.
     hasher: RandomState,
 }
 
@@ -29,11 +30,11 @@ pub(crate) struct Attempts {
 struct Guesses {
     count: u32,
     last: Duration,
-    /// For whom the first ones were.
+    /// The hashed user names of the first failures.
     users: Vec<u64>,
 }
 
-/// Whoever has an address of IPv6 has all of its network.
+/// Maps an IPv6 address to its /64 network, because one client usually controls all of it.
 fn network(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V6(ip) => IpAddr::V6(((ip.to_bits() >> 64) << 64).into()),
@@ -42,7 +43,7 @@ fn network(from: IpAddr) -> IpAddr {
 }
 
 impl Attempts {
-    /// How long the next attempt from there has to wait yet.
+    /// Returns how long this address must still wait before its next attempt.
     pub(crate) fn wait(&self, from: IpAddr, now: Duration) -> Option<Duration> {
         let Guesses { count, last, .. } = self.by_address.get(&network(from))?;
         let over = count.checked_sub(FREE)?;
@@ -50,7 +51,7 @@ impl Attempts {
         (*last + wait).checked_sub(now).filter(|left| !left.is_zero())
     }
 
-    /// A password was wrong.
+    /// Records a failed login.
     pub(crate) fn failed(&mut self, from: IpAddr, user: &str, now: Duration) {
         let all = &mut self.by_address;
         all.retain(|_, guesses| now.saturating_sub(guesses.last) < MEMORY);
@@ -66,7 +67,8 @@ impl Attempts {
         }
     }
 
-    /// A password was right, which makes good the wrong ones for that user, and no guess at another's.
+    /// Records a successful login. It cancels only this user's failures, so one valid account cannot reset
+    /// the limit for guessing other passwords.
     pub(crate) fn succeeded(&mut self, from: IpAddr, user: &str) {
         let Some(guesses) = self.by_address.get_mut(&network(from)) else { return };
         let user = self.hasher.hash_one(user);

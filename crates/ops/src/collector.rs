@@ -1,4 +1,4 @@
-//! Sends on what clients push of their metrics: to an OpenTelemetry collector, by OTLP over gRPC, one push after the other.
+//! Forwards client telemetry (KIP-714) to an OpenTelemetry collector by OTLP over gRPC, one push at a time.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -22,16 +22,17 @@ use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
 use tracing::{debug, info, warn};
 
-/// Pushes that wait; more are refused.
+/// The queue capacity. Further pushes are rejected.
 const WAITING: usize = 64;
-/// A collector has this long to answer, and a push is given up when it was refused for so long.
+/// The timeout of one export call, and (next) the total time for which a push is retried.
 const ANSWER: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The first pause after a collector was not reached; each one after it is twice as long.
+/// The initial retry backoff. It doubles after each attempt.
 const PAUSE: Duration = Duration::from_millis(200);
 const EXPORT: &str = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
 
-/// A collector that is sent metrics, until this is dropped. What waits by then is not sent.
+/// A background exporter to an OpenTelemetry collector. Dropping it stops the thread and discards queued
+/// pushes.
 #[derive(Debug)]
 pub struct Collector {
     pushes: mpsc::Sender<Bytes>,
@@ -40,10 +41,10 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// Begins to send to `address`, which is `host:port`. A collector that is not there is waited for.
+    /// Starts exporting to `address` (`host:port`). The collector need not be reachable yet.
     ///
     /// # Errors
-    /// No thread, or no event loop for it.
+    /// Fails if the thread or its runtime cannot be created.
     pub fn start(address: String) -> io::Result<Collector> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
@@ -59,13 +60,14 @@ impl Collector {
                     _ = stopped => {}
                 }
             });
-            // A name that is being looked up is not waited for.
+            // Do not wait for a DNS lookup in progress.
             runtime.shutdown_background();
         })?;
         Ok(Collector { pushes, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// Where `MetricsData` may be put; false: too many wait already.
+    /// Returns a function that queues an encoded `MetricsData` without blocking. It returns false if the
+    /// queue is full.
     pub fn intake(&self) -> impl Fn(Vec<u8>) -> bool + Send + Sync + use<> {
         let pushes = self.pushes.clone();
         move |metrics| pushes.try_send(metrics.into()).is_ok()
@@ -78,12 +80,12 @@ impl Drop for Collector {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            warn!("the thread that sends metrics to a collector had panicked");
+            warn!("the telemetry exporter thread panicked");
         }
     }
 }
 
-/// Its parts were written by clients and are passed on as they are.
+/// The OTLP export request. Its elements come from clients and are forwarded unchanged.
 #[derive(Clone, PartialEq, Message)]
 struct ExportMetricsServiceRequest {
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -104,11 +106,11 @@ struct PartialSuccess {
     error_message: String,
 }
 
-/// The way to a collector.
+/// The exporter's connection state.
 struct Way {
     address: String,
     grpc: Option<Grpc<Connection>>,
-    /// It did not take the last push, which was said.
+    /// Whether the last push failed. A failure is logged once, until a push succeeds again.
     is_silent: bool,
 }
 
@@ -118,9 +120,11 @@ impl Way {
             let Ok(push) = ExportMetricsServiceRequest::decode(push) else { continue };
             let sent = self.send(push).await;
             match &sent {
-                Ok(()) if self.is_silent => info!("the collector at {} takes metrics again", self.address),
+                Ok(()) if self.is_silent => {
+                    info!("the collector at {} is accepting client metrics again", self.address)
+                }
                 Err(status) if !self.is_silent => warn!(
-                    "metrics of clients are lost: the collector at {} says {}: {}; next: see that OTLP over gRPC is served there, or take away ottla.telemetry.collector",
+                    "failed to export client metrics to the collector at {}, dropping them: {}: {}; next: check that it serves OTLP over gRPC, or remove ottla.telemetry.collector",
                     self.address,
                     status.code(),
                     status.message()
@@ -131,20 +135,22 @@ impl Way {
         }
     }
 
-    /// Sends a push, again and again where that may help.
+    /// Sends a push, retrying on retriable errors.
     async fn send(&mut self, push: ExportMetricsServiceRequest) -> Result<(), Status> {
         let (since, mut pause) = (Instant::now(), PAUSE);
         loop {
             let sent = timeout(ANSWER, self.export(push.clone())).await;
-            let Err(status) = sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))) else {
+            let Err(status) = sent
+                .unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the collector")))
+            else {
                 return Ok(());
             };
-            // Whatever it was, the next attempt takes a new connection.
+            // Reconnect after any error.
             self.grpc = None;
             if !may_help(status.code()) || since.elapsed() + pause > PATIENCE {
                 return Err(status);
             }
-            debug!("metrics are sent again: {status}");
+            debug!("retrying the export of client metrics: {status}");
             sleep(pause).await;
             pause *= 2;
         }
@@ -164,13 +170,13 @@ impl Way {
             answer.into_inner().partial_success.filter(|partly| partly.rejected_data_points > 0)
         {
             let PartialSuccess { rejected_data_points, error_message } = partly;
-            debug!("the collector left out {rejected_data_points} figures: {error_message}");
+            debug!("the collector rejected {rejected_data_points} data points: {error_message}");
         }
         Ok(())
     }
 }
 
-/// Whether the same push may be taken later, as OTLP has it.
+/// Returns whether OTLP defines this status as retriable.
 fn may_help(code: Code) -> bool {
     use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
     matches!(code, Aborted | Cancelled | DataLoss | DeadlineExceeded | OutOfRange | Unavailable)
@@ -183,7 +189,7 @@ async fn connect(address: &str) -> Result<Grpc<Connection>, Failed> {
     Ok(Grpc::with_origin(Connection::open(address).await?, origin))
 }
 
-/// A connection, in the form in which tonic asks over it.
+/// An HTTP/2 connection, adapted to tonic's `Service` interface.
 pub(crate) struct Connection(SendRequest<Body>);
 
 impl Connection {
@@ -196,7 +202,7 @@ impl Connection {
         let (sender, connection) = http2.await?;
         tokio::spawn(async move {
             if let Err(error) = connection.await {
-                debug!("a connection broke: {error}");
+                debug!("the connection to the collector failed: {error}");
             }
         });
         Ok(Connection(sender))

@@ -1,4 +1,5 @@
-//! gRPC on the same port, and under the same rules: whether a node is well everybody may ask, and the cluster those who may see it.
+//! gRPC on the operations port, with the same access rules as HTTP: health checks are public, and everything
+//! else requires the same authentication as the JSON API.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,10 +30,10 @@ use health::Health;
 /// The descriptors of `proto/`, for reflection.
 const DESCRIPTORS: &[u8] = include_bytes!("messages/descriptors.bin");
 
-/// The largest message that is taken: nobody has much to ask here.
+/// The maximum request size. All requests here are small.
 const MOST_BYTES: usize = 64 * 1024;
 
-/// Whether a request is one of gRPC.
+/// Returns whether a request is a gRPC call.
 pub(crate) fn is_asked(request: &Request<Incoming>) -> bool {
     request.version() == hyper::Version::HTTP_2
         && request
@@ -41,7 +42,7 @@ pub(crate) fn is_asked(request: &Request<Incoming>) -> bool {
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Answers it.
+/// Handles a gRPC call.
 pub(crate) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>, from: Peer) -> Response<Body> {
     let (mut head, body) = request.into_parts();
     let name = head.uri.path().split('/').nth(1).unwrap_or_default().to_owned();
@@ -69,13 +70,15 @@ pub(crate) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>, fro
             Ok(service) => answered(service.max_decoding_message_size(MOST_BYTES), request).await,
             Err(error) => unreadable(error),
         },
-        // What older programs ask for.
+        // Older clients use v1alpha.
         "grpc.reflection.v1alpha.ServerReflection" => match reflection().build_v1alpha() {
             Ok(service) => answered(service.max_decoding_message_size(MOST_BYTES), request).await,
             Err(error) => unreadable(error),
         },
-        _ => Status::unimplemented(format!("there is no service '{name}' here; reflection lists them"))
-            .into_http(),
+        _ => Status::unimplemented(format!(
+            "unknown service '{name}'; use server reflection to list the services"
+        ))
+        .into_http(),
     }
 }
 
@@ -87,7 +90,7 @@ where
     answer
 }
 
-/// Who asks, if he may.
+/// Checks the Host and Origin headers, then authenticates the caller.
 async fn admitted(shared: &Shared, head: &Parts, from: Peer) -> Result<Arc<Visitor>, Status> {
     guard::check_host(head, &shared.names).map_err(|refused| Status::permission_denied(refused.why))?;
     shared.visitors.of(head, from).await.map_err(|stranger| {
@@ -112,7 +115,7 @@ impl From<Problem> for Status {
     }
 }
 
-/// Tells of the cluster.
+/// The `Cluster` gRPC service.
 struct Watched(Arc<Shared>);
 
 #[tonic::async_trait]
@@ -124,7 +127,7 @@ impl Cluster for Watched {
         request: tonic::Request<WatchRequest>,
     ) -> Result<tonic::Response<Self::WatchStream>, Status> {
         let visitor = request.extensions().get::<Arc<Visitor>>();
-        let visitor = visitor.ok_or_else(|| Status::unauthenticated("nobody asks"))?;
+        let visitor = visitor.ok_or_else(|| Status::unauthenticated("the call is not authenticated"))?;
         let place = self.0.place()?;
         let seen = Watches::join(&self.0.node, visitor).await?;
         Ok(tonic::Response::new(watch::tell(seen, place, Ok)))

@@ -1,6 +1,8 @@
-//! Who may ask. A password is not always needed, and a browser may have a cookie, so what it is made to ask by a page of
-//! somebody else must not get an answer: a name that was made to point here (DNS rebinding) is not one of this node's, and a
-//! page of another origin says so.
+//! Request checks against CSRF and DNS rebinding.
+//!
+//! The port does not always require a password, and a browser may hold a session cookie, so another site must
+//! not be able to make a browser send requests here. The Host header must name this node, which defeats DNS
+//! rebinding, and the Origin and `Sec-Fetch-*` headers must not indicate another site.
 
 use std::net::IpAddr;
 
@@ -11,21 +13,23 @@ use hyper::{Method, StatusCode};
 use crate::query::Target;
 use crate::visitors::Peer;
 
-/// Paths for programs that probe and scrape; they tell nothing of what is in the cluster's records, and are reached by
-/// whatever name a machine has.
+/// Probe and scrape paths, which are exempt from the Host and Origin checks. They expose no record data, and
+/// monitoring systems may use any host name.
 const OPEN: [&str; 3] = ["/livez", "/metrics", "/readyz"];
 
-/// What the console's own questions carry. A page of another origin cannot send it without asking first, which is refused.
+/// The header that marks the console's own requests. A cross-origin page cannot set it without a CORS
+/// preflight, which is rejected.
 pub(crate) const CONSOLE: &str = "x-ottla-console";
 
-/// What a path stands for. It is looked at decoded, as those see it who answer: `%6Fffsets` is `offsets`.
+/// The kind of operation that a URL path selects. The path is percent-decoded first, as in the router, so
+/// `%6Fffsets` cannot bypass the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Deed {
-    /// It is asked, and nothing is done.
+    /// A read-only route.
     None,
-    /// A visit begins or ends.
+    /// Login or logout.
     Visit,
-    /// Something in the cluster is changed: a group is moved.
+    /// A route that changes the cluster: resetting a group's offsets.
     Change,
 }
 
@@ -40,16 +44,17 @@ impl Deed {
     }
 }
 
-/// Headers by which a proxy says that somebody else asks.
+/// Headers that show that a request came through a proxy.
 const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "via"];
 
-/// Whether somebody asks at the machine itself. A proxy on that machine which adds none of these headers passes for that.
+/// Returns whether the request comes from loopback and not through a proxy. A local proxy that adds none of
+/// these headers looks like a local client.
 pub(crate) fn is_near(head: &Parts, from: Peer) -> bool {
     from.address.to_canonical().is_loopback()
         && !FORWARDED.iter().any(|name| head.headers.contains_key(*name))
 }
 
-/// The names by which this node may be asked, in lower case, besides addresses and `localhost`.
+/// The lower-case host names accepted in the Host header, in addition to IP addresses and `localhost`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names(Vec<String>);
 
@@ -58,7 +63,7 @@ impl Names {
         Names(names.into_iter().map(|name| canonical(&name)).filter(|name| !name.is_empty()).collect())
     }
 
-    /// Whether `host` is this node's: an address cannot be rebound, a name can.
+    /// Returns whether `host` is accepted. Any IP address is, because DNS rebinding needs a name.
     fn has(&self, host: &str) -> bool {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let name = canonical(bare);
@@ -73,7 +78,7 @@ fn canonical(name: &str) -> String {
     name.trim_end_matches('.').to_ascii_lowercase()
 }
 
-/// Why a request is not answered.
+/// A rejected request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub(crate) status: StatusCode,
@@ -84,34 +89,40 @@ fn refused(status: StatusCode, why: impl Into<String>) -> Result<(), Refused> {
     Err(Refused { status, why: why.into() })
 }
 
-/// Looks at the head of a request.
+/// Checks a request's method, body, CSRF header, Host and Origin.
 pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Refused> {
     let deed = Deed::of(head.uri.path());
     if deed != Deed::None && head.method != Method::POST {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "only POST: a link must not do anything");
+        return refused(StatusCode::METHOD_NOT_ALLOWED, "this route accepts only POST");
     }
     if deed == Deed::None && !matches!(head.method, Method::GET | Method::HEAD) {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD: this is read only");
+        return refused(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "this route is read-only and accepts only GET and HEAD",
+        );
     }
     let has_body = head.headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
     if has_body || head.headers.contains_key(TRANSFER_ENCODING) {
-        return refused(StatusCode::PAYLOAD_TOO_LARGE, "a request here has no body");
+        return refused(StatusCode::PAYLOAD_TOO_LARGE, "requests to this port must not have a body");
     }
     if OPEN.contains(&head.uri.path()) {
         return Ok(());
     }
     if deed == Deed::Change && !head.headers.contains_key(CONSOLE) {
-        return refused(StatusCode::FORBIDDEN, "what changes something needs the header x-ottla-console: 1");
+        return refused(
+            StatusCode::FORBIDDEN,
+            "requests that change the cluster require the header x-ottla-console: 1",
+        );
     }
     check_host(head, names)
 }
 
-/// Looks at who is asked, and from where.
+/// Checks that the Host header names this node and that the request is same-origin.
 pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Refused> {
     let host = asked_host(head)?;
     if !names.has(name_of(&host)) {
         let why = format!(
-            "{} is no name of this node: ask by address, by localhost, or by a name in ottla.ops.listener or advertised.listeners",
+            "{} is not a host name of this node: use an IP address, localhost, or a name in ottla.ops.listener or advertised.listeners",
             name_of(&host)
         );
         return refused(StatusCode::MISDIRECTED_REQUEST, why);
@@ -119,24 +130,27 @@ pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Refused> {
     same_origin(&head.headers, &host)
 }
 
-/// The host that is asked, with its port where there is one: that of the target, else the one Host header.
+/// Returns the requested host, with its port if any, from the single Host header or the URI authority.
 fn asked_host(head: &Parts) -> Result<String, Refused> {
     let mut hosts = head.headers.get_all(HOST).iter();
     let host = match (hosts.next(), hosts.next()) {
         (Some(one), None) => one.to_str().ok().map(str::to_owned),
-        // In HTTP/2 the target has it.
+        // HTTP/2 sends it as the URI authority.
         (None, _) => head.uri.authority().map(|authority| authority.as_str().to_owned()),
         _ => None,
     };
     let host = match head.uri.authority() {
-        // Whoever names both must mean the same.
+        // If both are present, they must agree.
         Some(authority) => host.filter(|host| host == authority.as_str()),
         None => host,
     };
-    host.ok_or(Refused { status: StatusCode::BAD_REQUEST, why: "one Host header is needed".to_owned() })
+    host.ok_or(Refused {
+        status: StatusCode::BAD_REQUEST,
+        why: "exactly one Host header is required".to_owned(),
+    })
 }
 
-/// A host without its port.
+/// Strips the port from a host.
 fn name_of(host: &str) -> &str {
     if host.starts_with('[') {
         return host.find(']').map_or(host, |end| &host[..=end]);
@@ -152,13 +166,13 @@ fn same_origin(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
             .ok()
             .and_then(|origin| origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://")));
         if bare.is_none_or(|bare| !bare.eq_ignore_ascii_case(host)) {
-            return refused(StatusCode::FORBIDDEN, "a page of another origin may not ask");
+            return refused(StatusCode::FORBIDDEN, "cross-origin requests are not allowed");
         }
     }
-    // A link from elsewhere may lead here; what a page from elsewhere loads may not.
+    // Another site may link here, but may not load resources from here.
     let is_foreign = matches!(text("sec-fetch-site"), Some(site) if site != "same-origin" && site != "none");
     if is_foreign && text("sec-fetch-mode") != Some("navigate") {
-        return refused(StatusCode::FORBIDDEN, "a page of another site may not ask");
+        return refused(StatusCode::FORBIDDEN, "cross-site requests are not allowed");
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Whether a node lives and whether it is ready, for whoever probes it. Neither asks another node: probes that wait for
-//! others keep a cluster from starting.
+//! Liveness and readiness probes. Neither contacts another node, because probes that depend on other nodes
+//! can keep a cluster from starting.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use crate::observed::NodeStatus;
 
-/// `/readyz`: 200 or 503, and the reasons a line each. The first line is `ready` or `not ready`.
+/// Builds the `/readyz` response: 200 or 503, with `ready` or `not ready` on the first line and then one
+/// reason per line.
 pub(crate) fn ready(standing: &NodeStatus) -> (StatusCode, String) {
     let is_ready = standing.obstacles.is_empty();
     let mut text = String::from(if is_ready { "ready\n" } else { "not ready\n" });
@@ -21,14 +22,14 @@ pub(crate) fn ready(standing: &NodeStatus) -> (StatusCode, String) {
     (if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text)
 }
 
-/// The same with more about the node, as `/api/node` tells it.
+/// The node's detailed status, as returned by `/api/node`.
 #[derive(Debug, Serialize)]
 pub(crate) struct Node {
     node_id: i32,
     cluster_id: String,
     roles: Vec<&'static str>,
     state: &'static str,
-    /// The state's number in Kafka.
+    /// The numeric value of Kafka's `BrokerState`.
     broker_state: u8,
     is_ready: bool,
     obstacles: Vec<String>,
@@ -37,7 +38,7 @@ pub(crate) struct Node {
     version: &'static str,
 }
 
-/// The quorum as the node sees it.
+/// This node's view of the metadata quorum.
 #[derive(Debug, Serialize)]
 struct Quorum {
     leader: Option<i32>,

@@ -1,30 +1,30 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Modules
 //!
-//! | file | holds |
+//! | Module | Contents |
 //! |---|---|
-//! | `observed` | what a node shows of itself: the seam between it and this crate |
+//! | `observed` | the trait through which this crate reads a node's status and metrics |
 //! | `port` | the socket, connections and their limits |
 //! | `connections` | which connection is closed when there are too many |
-//! | `guard` | who may ask, and who may change something: Host, Origin, method, address |
-//! | `visitors` | who looks, where clients have to say who they are |
-//! | `attempts` | how long somebody waits who guesses passwords |
-//! | `route` | paths, and the heads of answers |
+//! | `guard` | CSRF and DNS rebinding checks: Host, Origin, method, address |
+//! | `auth` | authentication and sessions |
+//! | `login_throttle` | rate limiting of failed logins |
+//! | `route` | HTTP routing and response headers |
 //! | `health` | `/livez`, `/readyz`, `/healthz`, `/v1/broker-state` |
-//! | `metrics` | figures in the two text formats of Prometheus |
-//! | `survey` | what `/metrics` tells of the whole cluster |
-//! | `watch` | the cluster as it changes |
-//! | `grpc` | the same for programs, with health and reflection; its messages are in `messages/` |
-//! | `reach` | a client of the cluster, kept while somebody looks |
-//! | `api/` | the JSON API, one file for each subject |
-//! | `collector` | sends on what clients push of their metrics |
-//! | `page/` | the console: one page, a style sheet, a script; nothing from elsewhere |
+//! | `metrics` | the Prometheus and OpenMetrics text formats |
+//! | `offset_metrics` | cluster-wide offset and consumer lag metrics |
+//! | `watch` | the stream of cluster changes |
+//! | `grpc` | the gRPC watch, health and reflection services; the generated code is in `messages/` |
+//! | `cluster_client` | a Kafka client per console user, closed when idle |
+//! | `api/` | the JSON API, one module per resource |
+//! | `collector` | forwards client telemetry to an OpenTelemetry collector |
+//! | `page/` | the web console: HTML, CSS and scripts, with no external resources |
 //!
-//! Only `api/groups/reset` changes something. Nothing here is on the way of a record: one thread of its own, a few connections, bounded
-//! requests and answers, deadlines.
+//! Only `api/groups/reset` changes the cluster. Nothing here is on the produce or fetch path: the port has its
+//! own thread, and limits connections, request and response sizes, and time.
 
-// Where another crate of the build asks hyper for HTTP/2, a connection's type is nested deeper than the compiler looks.
+// With hyper's HTTP/2 feature, the connection future's type exceeds the default recursion limit.
 #![recursion_limit = "256"]
 
 mod api;
@@ -51,5 +51,6 @@ pub use collector::Collector;
 pub use observed::{Door, Figure, Kind, NodeStatus, Observed, Open, State, WayIn};
 pub use port::{Bound, Ops};
 
-/// The former name of [`NodeStatus`].
+/// Deprecated alias of [`NodeStatus`].
+#[deprecated(note = "renamed to `NodeStatus`")]
 pub type Standing = NodeStatus;

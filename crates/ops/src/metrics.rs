@@ -1,6 +1,7 @@
-//! Figures in the two text formats that scrapers read: Prometheus 0.0.4, and OpenMetrics 1.0 where it is asked for.
-//! Written here and not by a library: figures are read from where they are counted when somebody asks, so that there is
-//! no registry, and both formats have the names that dashboards of Apache Kafka know.
+//! Renders metrics as Prometheus text 0.0.4, or as OpenMetrics 1.0 if the scraper requests it.
+//!
+//! No metrics library is used: values are read from their source on each scrape, so there is no registry, and
+//! both formats keep the names that Apache Kafka dashboards expect.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -14,17 +15,17 @@ use crate::survey::Survey;
 /// and could not have the negative values that a client may send.
 const CLIENT_TOTALS: &str = "ottla_client_metric_total";
 
-/// How figures are written.
+/// A metrics exposition format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// Prometheus' own.
+    /// Prometheus text format 0.0.4.
     Text,
     /// OpenMetrics.
     OpenMetrics,
 }
 
 impl Format {
-    /// What the scraper would have: OpenMetrics if it names it.
+    /// Selects OpenMetrics if the Accept header names it, and Prometheus text otherwise.
     pub(crate) fn wanted(headers: &HeaderMap) -> Format {
         let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         match accepted.any(|value| value.contains("application/openmetrics-text")) {
@@ -41,7 +42,8 @@ impl Format {
     }
 }
 
-/// Whose figures are wanted. Those of the cluster are the same on every node: whoever adds up all nodes wants them once.
+/// The metrics that a scrape selects. Cluster metrics are identical on every node, so a scraper that sums
+/// over nodes should collect them only once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Whose {
     All,
@@ -50,17 +52,18 @@ pub(crate) enum Whose {
 }
 
 impl Whose {
-    /// Reads the value of `only`.
+    /// Parses the `only` query parameter.
     pub(crate) fn read(only: Option<&str>) -> Result<Whose, String> {
         match only {
             None => Ok(Whose::All),
             Some("node") => Ok(Whose::Node),
             Some("cluster") => Ok(Whose::Cluster),
-            Some(other) => Err(format!("only={other}: node or cluster; without it, both\n")),
+            Some(other) => Err(format!("invalid only={other}: use node or cluster, or omit it for both\n")),
         }
     }
 
-    /// The cluster's families have the names of kafka_exporter, but for one on what is left out of them.
+    /// Returns whether a family is in this scope. Cluster families have kafka_exporter's names, except the
+    /// one that counts omitted groups.
     fn has(self, family: &str) -> bool {
         let of_cluster = family == "kafka_brokers"
             || ["kafka_broker_", "kafka_topic_", "kafka_consumergroup_", "ottla_metrics_groups_"]
@@ -70,7 +73,8 @@ impl Whose {
     }
 }
 
-/// Every figure that the node tells, and those of a survey among the brokers; of the topics in `seen` alone, if that says.
+/// Renders the node's metrics and the cluster's offset metrics. If `visible_topics` is set, the node's
+/// metrics of other topics are omitted.
 pub(crate) fn text(
     node: &dyn Observed,
     survey: Option<&Survey>,
@@ -154,7 +158,7 @@ impl Page {
     }
 }
 
-/// The value of a label, as it stands between its quotes.
+/// Escapes a label value.
 fn escape(value: &str, out: &mut String) {
     for c in value.chars() {
         match c {

@@ -1,30 +1,30 @@
-//! What a node shows of itself.
+//! The interface between a node and its operations port.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::ServerConfig;
 
-/// Where a node is in its life; the numbers are those of Kafka's `BrokerState`.
+/// A node's lifecycle state. The discriminants are those of Kafka's `BrokerState`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum State {
-    /// There is a process, and nothing else yet.
+    /// The process exists, but the node has not started.
     NotRunning = 0,
-    /// Its logs are opened, and it waits for a quorum.
+    /// The node is opening its logs and waiting for a quorum.
     Starting = 1,
-    /// It catches up with the metadata and registers.
+    /// The node is catching up with the metadata log and registering.
     Recovery = 2,
-    /// It serves.
+    /// The node is serving requests.
     Running = 3,
-    /// It hands over what it leads.
+    /// The node is transferring partition leadership for a controlled shutdown.
     PendingControlledShutdown = 6,
-    /// It closes its connections and logs.
+    /// The node is closing its connections and logs.
     ShuttingDown = 7,
 }
 
 impl State {
-    /// Kafka's name of it.
+    /// Returns Kafka's name for the state.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -38,22 +38,22 @@ impl State {
     }
 }
 
-/// How a node is at one moment.
+/// A snapshot of a node's status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus {
     /// `node.id`.
     pub node_id: i32,
-    /// The cluster's id; empty before it is known.
+    /// The cluster ID, or empty until it is known.
     pub cluster_id: String,
-    /// Whether it serves clients.
+    /// Whether the node has the broker role.
     pub is_broker: bool,
-    /// Whether it takes part in the metadata quorum.
+    /// Whether the node has the controller role.
     pub is_controller: bool,
-    /// Where it is in its life.
+    /// The lifecycle state.
     pub state: State,
-    /// Why it is not ready, a sentence each; empty when it is.
+    /// The reasons that the node is not ready, one sentence each. Empty if it is ready.
     pub obstacles: Vec<String>,
-    /// What is worth knowing although it may be ready, a sentence each.
+    /// Warnings that do not affect readiness, one sentence each.
     pub notices: Vec<String>,
     /// The leader of the metadata quorum, if this node knows one.
     pub leader: Option<i32>,
@@ -63,94 +63,101 @@ pub struct NodeStatus {
     pub voters: Vec<i32>,
 }
 
-/// What kind of figures a family has.
+/// The type of a metric family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// They only grow; the name ends with `_total`.
+    /// A value that only increases. Its name ends with `_total`.
     Counter,
-    /// They go up and down.
+    /// A value that can increase and decrease.
     Gauge,
 }
 
-/// One figure.
+/// One sample of a metric family.
 #[derive(Debug, Clone, Copy)]
 pub struct Figure<'a> {
-    /// The name of its family.
+    /// The family name.
     pub name: &'static str,
-    /// One line on the family.
+    /// The family's one-line help text.
     pub help: &'static str,
-    /// The family's kind.
+    /// The family's type.
     pub kind: Kind,
-    /// What tells it from the others of its family.
+    /// The labels that distinguish this sample within its family.
     pub labels: &'a [(&'a str, &'a str)],
-    /// The figure.
+    /// The sample's value.
     pub value: f64,
 }
 
-/// Where a client in this process reaches the cluster.
+/// A listener through which an in-process client can reach the cluster without credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WayIn {
-    /// A listener of the node.
+    /// The listener's address.
     pub address: SocketAddr,
-    /// Whether it is one for controllers, which know nothing of offsets and groups.
+    /// Whether it is a controller listener, which serves no offset or group APIs.
     pub is_controller: bool,
 }
 
-/// A listener where people can prove who they are by a password or a token.
+/// A SASL listener against which console users' passwords or tokens are verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Door {
-    /// `host:port`, as clients are told it.
+    /// The advertised `host:port`.
     pub address: String,
-    /// Whether it is one for controllers.
+    /// Whether it is a controller listener.
     pub is_controller: bool,
     /// The SASL mechanism: PLAIN, one of SCRAM, or OAUTHBEARER.
     pub mechanism: &'static str,
-    /// What a client's configuration needs besides: `security.protocol`, and `ssl.*` to trust the listener.
+    /// Further client settings: `security.protocol`, and the `ssl.*` keys needed to trust the listener.
     pub settings: Vec<(String, String)>,
 }
 
-/// What a node that asks people who they are tells without that.
+/// The information that is available without a login when authentication is required (`ottla.ops.open`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Open {
-    /// Why it is not ready, and what is worth knowing. Whether it lives and is ready it tells always.
+    /// The readiness reasons and warnings. Plain liveness and readiness are always public.
     pub health: bool,
-    /// Its own figures.
+    /// The node's own metrics.
     pub metrics: bool,
 }
 
-/// A node, as far as its operations port sees it. Called on the port's thread: none of it may wait.
+/// A node, as seen by its operations port. All methods are called on the port's single thread and must not
+/// block.
 pub trait Observed: Send + Sync + 'static {
-    /// How it is.
+    /// Returns the node's current status.
+    #[doc(alias = "status")]
     fn standing(&self) -> NodeStatus;
 
-    /// Tells every figure, those of a family one after the other.
+    /// Passes every metric sample to `emit`. Samples of one family must be consecutive.
+    #[doc(alias = "collect_metrics")]
     fn measure(&self, tell: &mut dyn FnMut(Figure<'_>));
 
-    /// Where a client in this process reaches the cluster; nothing before the node serves.
+    /// Returns a listener for an in-process client, or `None` if there is none or the node is not serving yet.
+    #[doc(alias = "local_endpoint")]
     fn way_in(&self) -> Option<WayIn>;
-    /// Whether people have to say who they are, because clients have to.
+    /// Returns whether console users must authenticate, because Kafka clients must.
+    #[doc(alias = "requires_authentication")]
     fn asks(&self) -> bool {
         false
     }
 
-    /// What is told without that.
+    /// Returns the information that is available without a login.
     fn open(&self) -> Open {
         Open { health: true, metrics: true }
     }
 
-    /// The listeners where `user` may prove a password: those that know the name, else any one, so that a stranger does not
-    /// learn who is a user. None where no listener takes passwords.
+    /// Returns the listeners that can verify `user`'s password: those that know the user, or else any one, so
+    /// that the result does not reveal which users exist. Empty if no listener accepts passwords.
+    #[doc(alias = "sasl_listeners")]
     fn doors(&self, _user: &str) -> Vec<Door> {
         Vec::new()
     }
 
-    /// The listeners where a token may be shown. Without doors of either kind nobody is told more than what is
-    /// [open](Observed::open).
+    /// Returns the listeners that accept OAUTHBEARER tokens. If no listener accepts passwords or tokens, only
+    /// the [public information](Observed::open) is available.
+    #[doc(alias = "oauthbearer_listeners")]
     fn doors_for_tokens(&self) -> Vec<Door> {
         Vec::new()
     }
 
-    /// The name of whom a token vouches for that one of them has taken.
+    /// Returns the user name in a token that one of those listeners has already accepted.
     fn holder_of(&self, _token: &str) -> Option<String> {
         None
     }
@@ -161,7 +168,7 @@ pub trait Observed: Send + Sync + 'static {
         false
     }
 
-    /// By which the port speaks TLS with those who begin with it; nothing: it does not.
+    /// Returns the TLS configuration for clients that start a TLS handshake, or `None` to disable HTTPS.
     fn tls(&self) -> Option<Arc<ServerConfig>> {
         None
     }

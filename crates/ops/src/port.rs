@@ -1,4 +1,4 @@
-//! The socket and its connections: few, bounded, and on a thread of their own.
+//! The operations port's socket and connections. They run on a dedicated thread, with bounded resources.
 
 use std::convert::Infallible;
 use std::io;
@@ -29,22 +29,22 @@ use crate::visitors::Peer;
 
 /// The most open connections. One more closes the least important of them.
 const CONNECTIONS: usize = 256;
-/// The head of a request has this long to come, and a connection may idle as long.
+/// The timeout for reading request headers, which is also the idle timeout.
 const HEAD: Duration = Duration::from_secs(15);
-/// Bytes and fields that a head may have.
+/// The limits on the size and the number of request headers.
 const HEAD_BYTES: usize = 16 * 1024;
 const HEAD_FIELDS: usize = 64;
-/// Requests of one connection at a time, where it may have several.
+/// The maximum number of concurrent HTTP/2 streams per connection.
 const STREAMS: u32 = 32;
-/// Its name in a handshake.
+/// The ALPN identifier of HTTP/2.
 const HTTP2: &[u8] = b"h2";
-/// A connection ends after this, when the answer under way is out, at the latest after that much more.
+/// The lifetime of a connection, and (next) the extra time allowed for a response in progress.
 const LIFE: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(30);
-/// After a connection that could not be accepted.
+/// The backoff after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A socket that listens, and that nobody serves yet.
+/// A listening socket that is not being served yet. Pass it to [`Ops::serve`].
 #[derive(Debug)]
 pub struct Bound(TcpListener);
 
@@ -52,7 +52,7 @@ impl Bound {
     /// Binds the first address that is free.
     ///
     /// # Errors
-    /// That of the last address, where none is.
+    /// Returns the error of the last address if none can be bound.
     pub fn first_of(addresses: impl IntoIterator<Item = SocketAddr>) -> io::Result<Bound> {
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for address in addresses {
@@ -64,16 +64,16 @@ impl Bound {
         Err(last)
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     ///
     /// # Errors
-    /// What the system says.
+    /// Returns the operating system's error.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 }
 
-/// A port that is served, until this is dropped.
+/// A running operations port. Dropping it stops the server and joins its thread.
 #[derive(Debug)]
 pub struct Ops {
     address: SocketAddr,
@@ -82,10 +82,11 @@ pub struct Ops {
 }
 
 impl Ops {
-    /// Serves the port. `names` are those by which the node may be asked, besides addresses and `localhost`.
+    /// Starts serving on a new thread. `names` are the host names accepted in the Host header, in addition to
+    /// IP addresses and `localhost`.
     ///
     /// # Errors
-    /// No thread, or no event loop for it.
+    /// Fails if the socket cannot be configured, or the thread or its runtime cannot be created.
     pub fn serve(
         bound: Bound,
         names: impl IntoIterator<Item = String>,
@@ -107,13 +108,13 @@ impl Ops {
                     _ = stopped => {}
                 }
             });
-            // A name that is being looked up is not waited for.
+            // Do not wait for a DNS lookup in progress.
             runtime.shutdown_background();
         })?;
         Ok(Ops { address, stop: Some(stop), thread: Some(thread) })
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -126,7 +127,7 @@ impl Drop for Ops {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            warn!("the thread of the operations port had panicked");
+            warn!("the operations port thread panicked");
         }
     }
 }
@@ -134,7 +135,7 @@ impl Drop for Ops {
 async fn accept(socket: TcpListener, shared: Arc<Shared>) {
     let socket = match tokio::net::TcpListener::from_std(socket) {
         Ok(socket) => socket,
-        Err(error) => return warn!("the operations port cannot be served: {error}"),
+        Err(error) => return warn!("failed to serve the operations port: {error}"),
     };
     let mut connections = Connections::new(CONNECTIONS);
     loop {
@@ -145,14 +146,14 @@ async fn accept(socket: TcpListener, shared: Arc<Shared>) {
                 tokio::task::yield_now().await;
             }
             Err(error) => {
-                debug!("the operations port cannot accept: {error}");
+                debug!("failed to accept a connection on the operations port: {error}");
                 sleep(PAUSE).await;
             }
         }
     }
 }
 
-/// How a connection begins.
+/// The protocol detected from a connection's first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Beginning {
     Tls,
@@ -171,7 +172,7 @@ async fn serve(stream: TcpStream, shared: Arc<Shared>, activity: Arc<Activity>) 
                     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
                     talk(TokioIo::new(stream), is_http2, shared, from(true), activity).await;
                 }
-                Ok(Err(error)) => debug!("no TLS with a client of the operations port: {error}"),
+                Ok(Err(error)) => debug!("TLS handshake failed on the operations port: {error}"),
                 Err(_) => {}
             }
         }
@@ -179,14 +180,15 @@ async fn serve(stream: TcpStream, shared: Arc<Shared>, activity: Arc<Activity>) 
     }
 }
 
-/// The node's certificate, for clients of either HTTP.
+/// Builds a TLS acceptor that offers HTTP/2 and HTTP/1.1 by ALPN.
 fn for_both(tls: &ServerConfig) -> TlsAcceptor {
     let mut tls = tls.clone();
     tls.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
     TlsAcceptor::from(Arc::new(tls))
 }
 
-/// Looks at the first bytes. Nothing in HTTP begins as a handshake of TLS, and no request as HTTP/2 does.
+/// Peeks at the first bytes to detect the protocol. No HTTP/1 request starts like a TLS handshake or the
+/// HTTP/2 preface.
 async fn beginning(stream: &TcpStream) -> io::Result<Beginning> {
     const HANDSHAKE: u8 = 0x16;
     const PREFACE: [u8; 3] = *b"PRI";
@@ -236,7 +238,7 @@ where
             .max_concurrent_streams(STREAMS)
             .max_header_list_size(HEAD_BYTES as u32)
             .max_send_buf_size(HEAD_BYTES)
-            // Who is gone without a word is found out.
+            // Detect peers that vanish without closing the connection.
             .keep_alive_interval(HEAD)
             .keep_alive_timeout(HEAD)
             .serve_connection(stream, answers);
@@ -251,11 +253,12 @@ where
         live(connection, &activity, http1::Connection::graceful_shutdown).await
     };
     if let Err(error) = ended {
-        debug!("a connection to the operations port broke: {error}");
+        debug!("a connection to the operations port failed: {error}");
     }
 }
 
-/// Serves a connection to its end. After a time it takes no more requests; what is under way may end, and who watches may stay.
+/// Drives a connection until it closes. After its lifetime it accepts no new requests: those in progress get
+/// a grace period, and watches continue indefinitely.
 async fn live<C: Future<Output = hyper::Result<()>>>(
     connection: C,
     activity: &Activity,

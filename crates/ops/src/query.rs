@@ -1,17 +1,17 @@
-//! What stands in a target: the parts of its path, and the pairs behind the question mark.
+//! Parses a request target into path segments and query parameters.
 
 use std::borrow::Cow;
 
-/// A target taken apart and decoded.
+/// A percent-decoded request target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
-    /// The parts of the path between its slashes.
+    /// The path segments.
     pub(crate) path: Vec<String>,
     pairs: Vec<(String, String)>,
 }
 
 impl Target {
-    /// Reads a path and a query; nothing where a part of them is no UTF-8 behind its `%`.
+    /// Parses a path and query. Returns `None` if percent-decoding fails or yields invalid UTF-8.
     pub(crate) fn read(path: &str, query: Option<&str>) -> Option<Target> {
         let parts = path.split('/').skip(1).map(|part| decoded(part, false).map(Cow::into_owned));
         let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()).map(|pair| {
@@ -21,30 +21,31 @@ impl Target {
         Some(Target { path: parts.collect::<Option<_>>()?, pairs: pairs.collect::<Option<_>>()? })
     }
 
-    /// The first value of `key`, if it is not empty.
+    /// Returns the first value of `key`, unless it is empty.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         let found = self.pairs.iter().find(|(known, _)| known == key);
         found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
     }
 
-    /// Whether `key` stands there, with or without a value.
+    /// Returns whether `key` is present, with or without a value.
     pub(crate) fn has(&self, key: &str) -> bool {
         self.pairs.iter().any(|(known, _)| known == key)
     }
 
-    /// A number, brought into the bounds; `otherwise` where there is none. The error names the key.
+    /// Parses a number and clamps it to the bounds, or returns `default` if it is absent. The error names the
+    /// key.
     pub(crate) fn number(&self, key: &str, otherwise: i64, least: i64, most: i64) -> Result<i64, String> {
         match self.text(key) {
             None => Ok(otherwise),
             Some(text) => match text.parse::<i64>() {
                 Ok(number) => Ok(number.clamp(least, most)),
-                Err(_) => Err(format!("{key}={text} is no number")),
+                Err(_) => Err(format!("{key}={text} is not a number")),
             },
         }
     }
 }
 
-/// `%XX`, and in queries `+`, decoded.
+/// Decodes `%XX`, and `+` if `plus` is set.
 fn decoded(text: &str, plus: bool) -> Option<Cow<'_, str>> {
     let is_plain = !text.contains(['%', '+']);
     if is_plain || !plus && !text.contains('%') {

@@ -1,4 +1,4 @@
-//! A client of the cluster, kept while somebody looks: made with the first question, closed when nobody asks any more.
+//! The console's Kafka client. It connects on first use and is closed when idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use tokio::time::{Instant, sleep};
 use crate::api::Problem;
 use crate::observed::{Door, Observed, State};
 
-/// How long a call to the cluster may take, in milliseconds; less than an answer may.
+/// The timeout of a Kafka request, in milliseconds. It is shorter than the HTTP request timeout.
 const PATIENCE_MS: &str = "5000";
-/// A client that nobody used for this long is closed.
+/// The idle time after which a client is closed.
 const IDLE: Duration = Duration::from_secs(60);
-/// So many questions that read records are answered at a time.
+/// The maximum number of concurrent record browser requests.
 const READERS: usize = 2;
 
-/// Who comes by a certificate has no password to show.
-pub(crate) const NO_LOGIN: &str = "the listeners of this node take no password, and the console cannot show a certificate: where they take an issuer's tokens send one as `Authorization: Bearer`, else use the commands, with --command-config. ottla.ops.open says what is told without a login";
+/// The error when no listener accepts passwords, as on an mTLS-only node.
+pub(crate) const NO_LOGIN: &str = "no listener of this node accepts passwords, and the console cannot authenticate with a client certificate: send a token as `Authorization: Bearer` if a listener uses OAUTHBEARER, or use the command-line tools with --command-config. ottla.ops.open sets what is available without a login";
 
-/// Leave to read records, for all who look together.
+/// Permits to browse records, shared by all users.
 #[derive(Clone)]
 pub(crate) struct Readers(Arc<Semaphore>);
 
@@ -38,7 +38,7 @@ impl Readers {
     }
 }
 
-/// Somebody's own way into the cluster, which was just taken.
+/// A user's newly authenticated client, with the settings needed to reconnect.
 pub(crate) struct Entered {
     pub(crate) cluster: Cluster,
     pub(crate) address: String,
@@ -46,14 +46,14 @@ pub(crate) struct Entered {
     pub(crate) properties: Properties,
 }
 
-/// By what somebody shows who he is.
+/// A console user's credentials.
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub(crate) enum Proof {
     Password { user: String, password: String },
     Token(String),
 }
 
-/// The configuration of a client that logs in by `proof`.
+/// Builds the client configuration that authenticates with these credentials.
 pub(crate) fn login(door: &Door, proof: &Proof) -> Properties {
     let mut properties = match proof {
         Proof::Password { user, password } => properties().with_login(door.mechanism, user, password),
@@ -65,7 +65,7 @@ pub(crate) fn login(door: &Door, proof: &Proof) -> Properties {
     properties
 }
 
-/// A new client, by a listener for clients or one for controllers.
+/// Connects a new client through a broker or controller listener.
 pub(crate) async fn connect(
     address: &str,
     is_controller: bool,
@@ -77,10 +77,10 @@ pub(crate) async fn connect(
     }
 }
 
-/// The client.
+/// A lazily connected Kafka client.
 pub(crate) struct Reach {
     node: Arc<dyn Observed>,
-    /// Where it leads, for somebody in particular.
+    /// The address, controller flag and settings of a logged-in user. `None` for the anonymous client.
     own: Option<(String, bool, Properties)>,
     held: Arc<Mutex<Option<Held>>>,
     pub(crate) readers: Readers,
@@ -92,12 +92,12 @@ struct Held {
 }
 
 impl Reach {
-    /// For everybody, where nobody is asked.
+    /// Creates the anonymous client, which is shared when authentication is disabled.
     pub(crate) fn new(node: Arc<dyn Observed>, readers: Readers) -> Reach {
         Reach { node, own: None, held: Arc::default(), readers }
     }
 
-    /// For somebody who has logged in.
+    /// Creates the client of a logged-in user.
     pub(crate) fn of(node: Arc<dyn Observed>, readers: Readers, entered: Entered) -> Reach {
         let Entered { cluster, address, is_controller, properties } = entered;
         let held = Arc::new(Mutex::new(Some(Held { cluster, used: Instant::now() })));
@@ -105,7 +105,7 @@ impl Reach {
         Reach { node, own: Some((address, is_controller, properties)), held, readers }
     }
 
-    /// The cluster as this node's own listener leads to it.
+    /// Returns the client, connecting through this node's listener if necessary.
     pub(crate) async fn cluster(&self) -> Result<Cluster, Problem> {
         let standing = self.node.standing();
         let (address, is_controller, properties) = match &self.own {
@@ -116,7 +116,10 @@ impl Reach {
                 let Some(way_in) = way_in else {
                     let why = match standing.state {
                         State::Running => NO_LOGIN,
-                        _ => standing.obstacles.first().map_or("this node does not serve", String::as_str),
+                        _ => standing
+                            .obstacles
+                            .first()
+                            .map_or("this node is not serving requests", String::as_str),
                     };
                     return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why));
                 };
@@ -134,7 +137,7 @@ impl Reach {
         Ok(cluster)
     }
 
-    /// Logs in on a connection that serves nothing else; for everybody there is nothing to do.
+    /// Verifies the credentials again on a new, temporary connection. Does nothing for the anonymous client.
     pub(crate) async fn log_in_anew(&self) -> Result<(), ClusterError> {
         if let Some((address, is_controller, properties)) = &self.own {
             connect(address, *is_controller, properties).await?.close();
@@ -142,31 +145,31 @@ impl Reach {
         Ok(())
     }
 
-    /// The next question begins with a connection of its own.
+    /// Discards the client, so that the next request reconnects.
     pub(crate) async fn forget(&self) {
-        // Others may still wait for answers: the connections close with the last of them.
+        // Other requests may still be using it. Its connections close when the last one finishes.
         *self.held.lock().await = None;
     }
 
-    /// As [`Reach::cluster`], for what only brokers know.
+    /// Like [`Reach::cluster`], but fails on a controller-only node.
     pub(crate) async fn brokers(&self) -> Result<Cluster, Problem> {
         let cluster = self.cluster().await?;
         if cluster.of_controllers() {
             let why =
-                "this node is a controller alone: the console of a broker shows topics, records and groups";
+                "this node is only a controller: use a broker's console to see topics, records and groups";
             return Err(Problem::new(StatusCode::NOT_IMPLEMENTED, why));
         }
         Ok(cluster)
     }
 }
 
-/// The configuration of everything that asks on behalf of the console.
+/// Returns the base configuration of all the console's clients.
 pub(crate) fn properties() -> Properties {
     Properties::new()
         .with("client.id", "ottla-console")
         .with("default.api.timeout.ms", PATIENCE_MS)
         .with("request.timeout.ms", PATIENCE_MS)
-        // What a look at records may take of this process's memory.
+        // Bound the memory used by the record browser.
         .with("fetch.max.bytes", "1048576")
         .with("max.partition.fetch.bytes", "262144")
         .with("enable.auto.commit", "false")

@@ -1,4 +1,4 @@
-//! Paths, and the heads of answers.
+//! HTTP routing and response headers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,19 +27,19 @@ use crate::visitors::{Peer, Stranger, Visitor, Visitors};
 use crate::watch::{self, Watches};
 use crate::{health, metrics};
 
-/// An answer takes at most this long.
+/// The timeout of an API request.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// So many may stay and watch at a time.
+/// The maximum number of concurrent watch streams.
 const WATCHERS: usize = 24;
 
-/// To who would change something from elsewhere.
-const FAR: &str = "nobody logs in at this node, so that only its own machine may change something here: `ottla group reset` does it from elsewhere";
+/// The error for a remote change request when authentication is disabled.
+const FAR: &str = "this node has no authentication, so changes are accepted only from its own machine: use `ottla group reset` from other hosts";
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
-/// The console, as it lies in the binary.
+/// The console's static files, embedded in the binary.
 const PAGE: &[(&str, &str, &str)] = &[
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/console.css", "text/css; charset=utf-8", include_str!("page/console.css")),
@@ -49,11 +49,12 @@ const PAGE: &[(&str, &str, &str)] = &[
     ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
 ];
 
-/// What the page may do: load its own files and ask its own origin, and nothing else; nobody may frame it.
+/// The Content Security Policy: the page may load only its own files and call only its own origin, and may
+/// not be framed.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// What all connections share.
+/// The state shared by all connections.
 pub(crate) struct Shared {
     pub(crate) names: Names,
     pub(crate) node: Arc<dyn Observed>,
@@ -67,16 +68,16 @@ impl Shared {
         Arc::new(Shared { names, visitors: Visitors::new(node.clone()), node, places })
     }
 
-    /// A place for somebody who stays and watches.
+    /// Acquires a permit for a watch stream, or fails with 429.
     pub(crate) fn place(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        let why = format!("{WATCHERS} watch this node already");
+        let why = format!("too many watch streams: this node allows {WATCHERS}");
         self.places.clone().try_acquire_owned().map_err(|_| Problem::new(StatusCode::TOO_MANY_REQUESTS, why))
     }
 }
 
 pub(crate) type HttpResponse = Response<Body>;
 
-/// Answers one request, always and in time.
+/// Handles one HTTP request. Every failure, including a timeout, becomes a response.
 pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpResponse {
     if let Err(refused) = guard::check(head, &shared.names) {
         let mut answer = with(refused.status, TEXT, refused.why + "\n");
@@ -91,7 +92,11 @@ pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         return with(StatusCode::OK, kind, *body);
     }
     let Some(target) = Target::read(path, head.uri.query()) else {
-        return with(StatusCode::BAD_REQUEST, TEXT, "this target is no text\n");
+        return with(
+            StatusCode::BAD_REQUEST,
+            TEXT,
+            "the request target is not valid percent-encoded UTF-8\n",
+        );
     };
     let parts: Vec<&str> = target.path.iter().map(String::as_str).collect();
     let asked = Asked { shared, head, from, target: &target };
@@ -105,12 +110,12 @@ pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         ["metrics"] => asked.metrics().await,
         ["api", "watch"] => asked.watch().await,
         ["api", ref rest @ ..] => asked.api(rest).await,
-        _ => return with(StatusCode::NOT_FOUND, TEXT, "nothing is here; / is the console\n"),
+        _ => return with(StatusCode::NOT_FOUND, TEXT, "not found; the console is at /\n"),
     };
     answered.unwrap_or_else(|stranger| turned_away(&shared.visitors, head, &stranger))
 }
 
-/// One question.
+/// The context of one HTTP request.
 struct Asked<'a> {
     shared: &'a Shared,
     head: &'a Parts,
@@ -123,10 +128,10 @@ impl Asked<'_> {
         self.shared.visitors.of(self.head, self.from).await
     }
 
-    /// Whether it lives and is ready everybody hears: probes have no password.
+    /// Liveness and readiness need no login, because probes have no credentials. The details may.
     async fn health(&self, parts: &[&str]) -> Result<HttpResponse, Stranger> {
         let node = &self.shared.node;
-        // A node whose state cannot be read hangs here, and is found out by the prober's patience.
+        // If the node is stuck, this blocks and the probe times out, as intended.
         let standing = node.standing();
         let is_open = !node.asks() || node.open().health;
         let is_verbose = parts == ["healthz"] && self.target.has("verbose");
@@ -160,7 +165,7 @@ impl Asked<'_> {
             Err(why) => return Ok(with(StatusCode::BAD_REQUEST, TEXT, why)),
         };
         let visitor = match self.visitor().await {
-            // Its own figures it may tell everybody.
+            // The node's own metrics are public here.
             Err(Stranger::Unnamed | Stranger::NoDoor | Stranger::Early) if node.open().metrics => {
                 self.shared.visitors.everybody().clone()
             }
@@ -175,7 +180,7 @@ impl Asked<'_> {
             metrics::Whose::Node => None,
             _ => visitor.surveys.newest(&visitor.reach).await,
         };
-        // Of topics that somebody may not see there are no figures, either.
+        // Hide the metrics of topics that the user may not describe.
         let seen = match visitor.seen().await {
             Ok(seen) => seen,
             Err(problem) => return Ok(with(problem.status, TEXT, problem.why + "\n")),
@@ -184,7 +189,7 @@ impl Asked<'_> {
         Ok(with(StatusCode::OK, format.content_type(), text))
     }
 
-    /// The cluster as it changes, a line of JSON for each change.
+    /// Streams cluster changes, one JSON object per line.
     async fn watch(&self) -> Result<HttpResponse, Stranger> {
         let visitor = self.visitor().await?;
         let place = match self.shared.place() {
@@ -202,7 +207,8 @@ impl Asked<'_> {
 
     async fn api(&self, rest: &[&str]) -> Result<HttpResponse, Stranger> {
         let visitor = self.visitor().await?;
-        // Where nobody is asked who he is, the port may be open to more people than the brokers are.
+        // Without authentication, more hosts may reach this port than can reach the brokers, so only local
+        // clients may make changes.
         let is_change = Deed::of(self.head.uri.path()) == Deed::Change;
         if is_change && visitor.user.is_none() && !guard::is_near(self.head, self.from) {
             return Ok(json(StatusCode::FORBIDDEN, &Refused { error: FAR.to_owned() }));
@@ -210,7 +216,7 @@ impl Asked<'_> {
         if is_change {
             self.shared.visitors.confirm(&visitor).await?;
         }
-        let late = || Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time"));
+        let late = || Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster"));
         let answer = timeout(DEADLINE, api::answer(self.shared, &visitor, rest, self.target)).await;
         Ok(match answer.unwrap_or_else(|_| late()) {
             Ok(value) => json(StatusCode::OK, &value),
@@ -219,11 +225,11 @@ impl Asked<'_> {
     }
 }
 
-/// A visit began or ended.
+/// Builds the login or logout response, which sets the session cookie.
 fn visit(cookie: &str) -> HttpResponse {
     let mut answer = with(StatusCode::NO_CONTENT, TEXT, "");
     let cookie =
-        HeaderValue::from_str(cookie).expect("OPS-1 letters, digits and signs that a header may have");
+        HeaderValue::from_str(cookie).expect("OPS-1 the cookie contains only valid header characters");
     answer.headers_mut().insert(SET_COOKIE, cookie);
     answer
 }
@@ -238,7 +244,8 @@ fn turned_away(visitors: &Visitors, head: &Parts, stranger: &Stranger) -> HttpRe
     };
     let mut answer = json(status, &Refused { error: stranger.to_string() });
     let headers = answer.headers_mut();
-    // The console has a form of its own; a browser that asked by itself would never forget the password.
+    // The console has its own login form. With a challenge, the browser would prompt for the password itself
+    // and keep it after logout.
     if status == StatusCode::UNAUTHORIZED && !head.headers.contains_key(CONSOLE) {
         for challenge in visitors.challenges() {
             headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
@@ -250,7 +257,7 @@ fn turned_away(visitors: &Visitors, head: &Parts, stranger: &Stranger) -> HttpRe
     answer
 }
 
-/// Why there is no answer.
+/// The JSON body of an error response.
 #[derive(Serialize)]
 struct Refused {
     error: String,
@@ -276,7 +283,7 @@ fn with_body(status: StatusCode, kind: &'static str, body: Body) -> HttpResponse
     let headers = answer.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
-    // What is told is true for a moment; the page changes with the program.
+    // Data is valid only momentarily, and the console's files change with each release.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     for (name, value) in [
         ("x-content-type-options", "nosniff"),

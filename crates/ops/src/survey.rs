@@ -1,6 +1,7 @@
-//! What no node knows alone, for `/metrics`: where every partition begins and ends, and how far groups are, under the names
-//! of kafka_exporter. It costs a few requests to each broker, so that one survey at a time goes on beside the answers:
-//! whoever scrapes waits for it a moment, and is told the one before when a broker is silent.
+//! Cluster-wide metrics for `/metrics`, with kafka_exporter's names: partition offsets and consumer lag.
+//!
+//! Collecting them takes a few requests to every broker, so one collection at a time runs in the background.
+//! A scrape waits for it briefly, and gets the previous snapshot if a broker is slow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,26 +21,27 @@ use crate::api::{Problem, extents};
 use crate::observed::{Figure, Kind};
 use crate::reach::Reach;
 
-/// A survey younger than this is as good as a new one.
+/// A snapshot younger than this is reused.
 const FRESH: Duration = Duration::from_secs(2);
-/// An answer waits for a survey at most this long.
+/// How long a scrape waits for a new snapshot.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Questions that a broker leaves open for this long are given up.
+/// The timeout for the requests to one broker.
 const SILENCE: Duration = Duration::from_secs(5);
-/// What is older is no news any more.
+/// A snapshot older than this is not reported.
 const STALE: Duration = Duration::from_secs(60);
-/// Partitions whose offsets are asked for; in a larger cluster each node tells of those that it leads.
+/// The maximum number of partitions whose offsets are fetched. In a larger cluster, each node reports only
+/// the partitions that it leads.
 const MOST_PARTITIONS: usize = 10_000;
-/// Groups of one coordinator that are asked for.
+/// The maximum number of groups per coordinator.
 const MOST_GROUPS: usize = 1_000;
 /// The longest group id that has metrics. Any client chooses its group's id, which is repeated for each partition.
 const MAX_GROUP_ID_BYTES: usize = 1_024;
 
-/// What the brokers told at one time.
+/// The cluster's offsets and groups at one point in time.
 #[derive(Debug)]
 pub(crate) struct Survey {
     at: Instant,
-    /// The first and the next offset.
+    /// The earliest and latest offset of each partition.
     extents: BTreeMap<TopicPartition, (i64, i64)>,
     groups: BTreeMap<String, Group>,
     left_out: usize,
@@ -51,13 +53,13 @@ struct Group {
     committed: BTreeMap<TopicPartition, i64>,
 }
 
-/// The last survey, and the one under way.
+/// The latest snapshot, and a lock held during a refresh.
 pub(crate) struct Surveys {
     last: watch::Sender<Option<Arc<Survey>>>,
     turn: Arc<Mutex<()>>,
 }
 
-/// Takes a figure: its name, what it says, its labels, its value.
+/// A callback that receives a gauge's name, help text, labels and value.
 type Gauge<'a> = dyn FnMut(&'static str, &'static str, &[(&str, &str)], i64) + 'a;
 
 impl Surveys {
@@ -65,7 +67,7 @@ impl Surveys {
         Surveys { last: watch::Sender::new(None), turn: Arc::default() }
     }
 
-    /// The newest survey that can be had in a moment; nothing where the cluster does not answer.
+    /// Returns the latest snapshot, waiting briefly for a refresh. Returns `None` if no recent one exists.
     pub(crate) async fn newest(&self, reach: &Arc<Reach>) -> Option<Arc<Survey>> {
         let mut last = self.last.subscribe();
         if self.begin(reach) {
@@ -74,7 +76,7 @@ impl Surveys {
         self.known()
     }
 
-    /// The last survey, without a wait; the next one begins where it is old.
+    /// Returns the latest snapshot without waiting, and starts a refresh if it is old.
     pub(crate) fn begun(&self, reach: &Arc<Reach>) -> Option<Arc<Survey>> {
         self.begin(reach);
         self.known()
@@ -85,7 +87,8 @@ impl Surveys {
         known.filter(|survey| survey.at.elapsed() < STALE)
     }
 
-    /// Has a new survey made, unless the last one is fresh; then there is nothing to wait for.
+    /// Starts a refresh unless one is running or the snapshot is fresh. Returns whether there is a refresh to
+    /// wait for.
     fn begin(&self, reach: &Arc<Reach>) -> bool {
         if self.last.borrow().as_ref().is_some_and(|survey| survey.at.elapsed() < FRESH) {
             return false;
@@ -106,7 +109,7 @@ impl Surveys {
     }
 }
 
-/// Asks every broker, side by side. Who is silent is left out.
+/// Queries all brokers concurrently. Brokers that do not respond are omitted.
 async fn make(reach: &Reach) -> Result<Survey, Problem> {
     let cluster = reach.brokers().await?;
     let known = Arc::new(Known::of(&cluster.metadata(None).await?));
@@ -130,14 +133,14 @@ async fn make(reach: &Reach) -> Result<Survey, Problem> {
     Ok(Survey { at: Instant::now(), extents: extents.unwrap_or_default(), groups, left_out })
 }
 
-/// The groups that a broker coordinates, in a few requests; and how many it has beyond those.
+/// Fetches the groups that one broker coordinates. Also returns how many were omitted because of the limits.
 async fn coordinated(
     cluster: &Cluster,
     node: i32,
     known: &Known,
 ) -> Result<(BTreeMap<String, Group>, usize), ClusterError> {
     let listed = cluster.node(node, &ListGroupsRequest::default()).await?.groups;
-    // Share groups have no offsets of this kind.
+    // Share groups have no committed offsets.
     let mut listed: Vec<_> = listed.into_iter().filter(|group| group.group_type != "share").collect();
     let count = listed.len();
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
@@ -185,12 +188,12 @@ const CURRENT: &str = "kafka_topic_partition_current_offset";
 const OLDEST: &str = "kafka_topic_partition_oldest_offset";
 
 impl Survey {
-    /// Whether it tells a family that the node tells of what it leads, too.
+    /// Returns whether this snapshot supersedes a family that the node also reports for its own partitions.
     pub(crate) fn replaces(&self, family: &str) -> bool {
         !self.extents.is_empty() && [CURRENT, OLDEST].contains(&family)
     }
 
-    /// How far groups are behind, by topic; those alone whose ends are known.
+    /// Returns each group's lag by topic, counting only partitions whose end offset is known.
     pub(crate) fn lags(&self) -> BTreeMap<String, BTreeMap<String, i64>> {
         let of = |group: &Group| {
             let mut lags: BTreeMap<String, i64> = BTreeMap::new();
@@ -204,7 +207,7 @@ impl Survey {
         self.groups.iter().map(|(id, group)| (id.clone(), of(group))).collect()
     }
 
-    /// Tells every figure, those of a family one after the other.
+    /// Emits every sample, grouped by family.
     pub(crate) fn tell(&self, tell: &mut dyn FnMut(Figure<'_>)) {
         let mut gauge = |name, help, labels: &[(&str, &str)], value: i64| {
             tell(Figure { name, help, kind: Kind::Gauge, labels, value: value as f64 });
@@ -235,13 +238,13 @@ impl Survey {
         let name = "ottla_metrics_groups_without_figures";
         gauge(
             name,
-            "Groups that have no figures because there are too many, or their ids are too long.",
+            "Groups omitted from the metrics because there are too many or their IDs are too long.",
             &[],
             self.left_out as i64,
         );
     }
 
-    /// A figure of every partition that a group has committed in, then the sums by topic.
+    /// Emits one sample per group and committed partition, then the sums by topic.
     fn by_topic(
         &self,
         (name, help): (&'static str, &'static str),
@@ -270,7 +273,7 @@ impl Survey {
 pub(crate) mod tests {
     use super::*;
 
-    /// Two partitions of which a group has read one in part; the leader of a third is silent.
+    /// Two partitions, one partly consumed by a group. The leader of a third did not respond.
     pub(crate) fn survey() -> Survey {
         let at = |partition| TopicPartition::new("t", partition);
         let committed = BTreeMap::from([(at(0), 7), (at(1), 2), (at(2), 5)]);

@@ -1,5 +1,8 @@
-//! Who looks, on a node that asks its clients who they are: whoever can show a password or a token to one of its listeners, and
-//! then that person's own client of the cluster, so that the brokers themselves decide what is shown.
+//! Console authentication and sessions.
+//!
+//! If the node requires Kafka clients to authenticate, console users must too. A password or token is
+//! verified by authenticating to one of the node's SASL listeners. Each user then gets a Kafka client with
+//! those credentials, so the brokers' ACLs decide what the user sees.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -24,34 +27,35 @@ use crate::reach::{Entered, NO_LOGIN, Proof, Reach, Readers, connect, login};
 use crate::survey::Surveys;
 use crate::watch::Watches;
 
-/// Passwords that are tried at a time.
+/// The maximum number of concurrent credential checks.
 const TURNS: usize = 4;
-/// A wrong password is answered after this, whoever the user is and however many listeners were asked.
+/// The minimum duration of a failed login, so that timing does not reveal whether the user exists or how many
+/// listeners were tried.
 const SLOW: Duration = Duration::from_millis(500);
-/// Visitors that are known at a time.
+/// The maximum number of sessions.
 const MOST: usize = 256;
-/// A visit without a question for this long is over; and every one after a day's work.
+/// The idle timeout of a session, and (next) its maximum lifetime.
 const IDLE: Duration = Duration::from_secs(30 * 60);
 const LONGEST: Duration = Duration::from_secs(12 * 60 * 60);
-/// That a password or a token is right is believed for this long; then it is shown to a listener again.
+/// How long verified credentials are trusted before they are checked against a listener again.
 const BELIEVED: Duration = Duration::from_secs(60);
 
-/// Where a request comes from.
+/// The source of a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
-    /// Whether nobody on the way can read it.
+    /// Whether the connection uses TLS.
     pub(crate) is_encrypted: bool,
 }
 
-/// Somebody who looks.
+/// A user of the console or API.
 pub(crate) struct Visitor {
-    /// Nobody in particular, where nobody is asked.
+    /// The user name, or `None` for the anonymous user.
     pub(crate) user: Option<String>,
     pub(crate) reach: Arc<Reach>,
     pub(crate) surveys: Surveys,
     pub(crate) watches: Watches,
-    /// Until when it is believed who it is.
+    /// The time at which the credentials must be verified again.
     pub(crate) believed: Mutex<Instant>,
 }
 
@@ -61,7 +65,8 @@ impl Visitor {
         Arc::new(Visitor { user, reach, surveys: Surveys::new(), watches: Watches::default(), believed })
     }
 
-    /// Shows the password or the token once more: connections outlive their user, and so would a visit.
+    /// Verifies the credentials again. Kafka connections survive the deletion of their user, so without this
+    /// a session would too.
     async fn show_again(&self) -> Result<(), Stranger> {
         self.reach.log_in_anew().await.map_err(|error| match is_denial(&error) {
             true => Stranger::Denied,
@@ -69,7 +74,7 @@ impl Visitor {
         })
     }
 
-    /// Whether it is still who it was, as far as [`BELIEVED`] ago.
+    /// Verifies the credentials again if the last check is older than [`BELIEVED`].
     pub(crate) async fn still_counts(&self) -> Result<(), Stranger> {
         if *self.believed.lock().await <= Instant::now() {
             self.show_again().await?;
@@ -78,7 +83,7 @@ impl Visitor {
         Ok(())
     }
 
-    /// The topics that the brokers show somebody in particular; nothing where everybody sees all.
+    /// Returns the topics that the user may describe, or `None` (no filtering) for the anonymous user.
     pub(crate) async fn seen(&self) -> Result<Option<HashSet<String>>, Problem> {
         if self.user.is_none() {
             return Ok(None);
@@ -88,24 +93,24 @@ impl Visitor {
     }
 }
 
-/// Why somebody is not let in.
+/// The reason a request is not admitted.
 #[derive(Debug)]
 pub(crate) enum Stranger {
-    /// Nobody said who it is, or not any more.
+    /// The request has no credentials, or its session has expired.
     Unnamed,
-    /// No listener takes a password: they ask for certificates, or for tokens.
+    /// No listener accepts passwords; they require certificates or tokens.
     NoDoor,
-    /// The node does not know its listeners yet.
+    /// The node has not started its listeners yet.
     Early,
-    /// No user with that password or token.
+    /// The password or token is invalid.
     Denied,
-    /// Too many of those.
+    /// There were too many failed logins from this address. Retry after the delay.
     Wait(Duration),
-    /// A password came over a connection that others can read.
+    /// Credentials arrived from a remote host in clear text although the port supports TLS.
     Overheard,
     /// ACLs restrict the user by host, and brokers would see the node's address instead of the client's.
     RestrictedHost(IpAddr),
-    /// The cluster cannot be asked.
+    /// The credentials could not be checked because the cluster is unavailable.
     Trouble(String),
 }
 
@@ -113,18 +118,18 @@ impl fmt::Display for Stranger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Stranger::Unnamed => {
-                f.write_str("this node asks who you are: a user and a password of the cluster, or a token")
+                f.write_str("authentication required: provide a Kafka user name and password, or a token")
             }
             Stranger::NoDoor => f.write_str(NO_LOGIN),
             Stranger::Early => {
-                f.write_str("this node asks who you are, and cannot check it before it has started")
+                f.write_str("authentication is required, but unavailable until this node has started")
             }
-            Stranger::Denied => f.write_str("no user has this name and this password, or this token"),
+            Stranger::Denied => f.write_str("invalid user name, password or token"),
             Stranger::Wait(wait) => {
-                write!(f, "too many wrong passwords: the next one in {} s", wait.as_secs() + 1)
+                write!(f, "too many failed logins: try again in {} s", wait.as_secs() + 1)
             }
             Stranger::Overheard => {
-                f.write_str("others can read a password or a token on this connection: ask by https")
+                f.write_str("credentials are not accepted over an unencrypted connection: use https")
             }
             Stranger::RestrictedHost(address) => write!(
                 f,
@@ -137,9 +142,9 @@ impl fmt::Display for Stranger {
 
 #[derive(PartialEq, Eq, Hash)]
 enum Key {
-    /// What stands in a browser's cookie.
+    /// The session ID in a browser's cookie.
     Session(String),
-    /// What stands in the Authorization header of a script.
+    /// The value of a script's Authorization header.
     Password(String),
 }
 
@@ -149,7 +154,7 @@ struct Visit {
     used: Instant,
 }
 
-/// Everybody who is known.
+/// The authenticator and session store.
 pub(crate) struct Visitors {
     node: Arc<dyn Observed>,
     readers: Readers,
@@ -175,7 +180,7 @@ impl Visitors {
         }
     }
 
-    /// What those are shown who do not say who they are; on a node that asks, that is nothing of the cluster.
+    /// Returns the anonymous user. On a node that requires authentication, it has no access to the cluster.
     pub(crate) fn everybody(&self) -> &Arc<Visitor> {
         &self.everybody
     }
@@ -209,14 +214,14 @@ impl Visitors {
             self.end_if_denied(&visitor, visitor.still_counts().await).await?;
             return Ok(visitor);
         }
-        // Nobody is asked for what no listener would take.
+        // Do not prompt for credentials if no listener could verify them.
         if self.node.doors_for_tokens().is_empty() {
             self.doors("")?;
         }
         Err(Stranger::Unnamed)
     }
 
-    /// Makes sure now of who a visitor is, before something is changed.
+    /// Verifies the user's credentials immediately. Call this before any change to the cluster.
     pub(crate) async fn confirm(&self, visitor: &Arc<Visitor>) -> Result<(), Stranger> {
         self.end_if_denied(visitor, visitor.show_again().await).await
     }
@@ -232,13 +237,13 @@ impl Visitors {
         shown
     }
 
-    /// How somebody may say who he is, as HTTP tells it.
+    /// Returns the `WWW-Authenticate` challenges for the supported schemes.
     pub(crate) fn challenges(&self) -> impl Iterator<Item = &'static str> + use<> {
         let basic = self.node.doors("").first().map(|_| "Basic realm=\"Ottla\", charset=\"UTF-8\"");
         basic.into_iter().chain(self.node.doors_for_tokens().first().map(|_| "Bearer realm=\"Ottla\""))
     }
 
-    /// Where `user` may prove a password: at one listener at least.
+    /// Returns the listeners that can verify `user`'s password. The list is never empty.
     fn doors(&self, user: &str) -> Result<Vec<Door>, Stranger> {
         let doors = self.node.doors(user);
         if !doors.is_empty() {
@@ -247,7 +252,7 @@ impl Visitors {
         Err(if self.node.standing().state == State::NotRunning { Stranger::Early } else { Stranger::NoDoor })
     }
 
-    /// Begins a visit of a browser's; what comes back is its cookie.
+    /// Starts a browser session and returns its `Set-Cookie` value.
     pub(crate) async fn log_in(&self, head: &Parts, from: Peer) -> Result<String, Stranger> {
         let authorization = text(&head.headers, AUTHORIZATION.as_str()).ok_or(Stranger::Unnamed)?;
         let visitor = self.prove(authorization, from).await?;
@@ -257,7 +262,7 @@ impl Visitors {
         Ok(cookie)
     }
 
-    /// Ends it; what comes back takes the cookie away.
+    /// Ends the session and returns a `Set-Cookie` value that clears the cookie.
     pub(crate) async fn log_out(&self, head: &Parts, from: Peer) -> String {
         if let Some(session) = self.session(&head.headers) {
             self.visits.lock().await.remove(&Key::Session(session));
@@ -265,7 +270,8 @@ impl Visitors {
         self.cookie("", from, Duration::ZERO)
     }
 
-    /// Browsers give a cookie to every port of a host: nodes of one machine have cookies of their own.
+    /// Returns the cookie name. Browsers send cookies to every port of a host, so the name includes the node
+    /// ID.
     fn name(&self) -> String {
         format!("ottla-{}", self.node.standing().node_id)
     }
@@ -309,7 +315,8 @@ impl Visitors {
         visits.insert(key, Visit { visitor, began, used });
     }
 
-    /// Shows the password or the token to the listeners where the user may be known.
+    /// Verifies the credentials against each candidate listener, subject to the TLS requirement and the rate
+    /// limit.
     async fn prove(&self, authorization: &str, from: Peer) -> Result<Arc<Visitor>, Stranger> {
         let proof = proof(authorization).ok_or(Stranger::Denied)?;
         let (user, doors) = match &proof {
@@ -366,13 +373,13 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// What stands in an Authorization header.
+/// Parses an Authorization header.
 fn proof(authorization: &str) -> Option<Proof> {
     let password = basic(authorization).map(|(user, password)| Proof::Password { user, password });
     password.or_else(|| bearer(authorization).map(|token| Proof::Token(token.to_owned())))
 }
 
-/// The token in `Bearer ...`, of the signs that RFC 6750 allows.
+/// Parses `Bearer ...`, accepting only the characters that RFC 6750 allows.
 fn bearer(authorization: &str) -> Option<&str> {
     let (scheme, token) = authorization.split_once(' ')?;
     let token = token.trim();
@@ -381,7 +388,7 @@ fn bearer(authorization: &str) -> Option<&str> {
         .then_some(token)
 }
 
-/// The name and the password in `Basic ...`.
+/// Parses `Basic ...` into a user name and password.
 fn basic(authorization: &str) -> Option<(String, String)> {
     let (scheme, encoded) = authorization.split_once(' ')?;
     let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;

@@ -1,5 +1,7 @@
-//! The cluster as it changes: nodes, leaders, replicas in sync, lag. It is asked for while somebody watches, once for all who are shown
-//! the same, and each is told what has changed for him.
+//! Streams cluster changes: brokers, leaders, ISRs and lag.
+//!
+//! The cluster is polled while a watch is open, once for all watchers of the same session. Each watcher
+//! receives the differences from its last snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,15 +17,16 @@ use crate::messages::{Group, Lag, Node, Partition, Topic, WatchResponse};
 use crate::observed::Observed;
 use crate::visitors::{Stranger, Visitor};
 
-/// How often the cluster is asked; and it rests for so many times as long as its answer took.
+/// The minimum poll interval. The actual interval is at least the next constant times the duration of the
+/// last poll.
 const PERIOD: Duration = Duration::from_millis(250);
 const REST: u32 = 10;
-/// Who is told nothing for this long is told that there is nothing.
+/// An empty keep-alive message is sent after this long without a change.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Partitions in one message.
+/// The maximum number of partitions per message.
 const MOST_PARTITIONS: usize = 5_000;
 
-/// The cluster at one moment.
+/// A snapshot of the cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Seen {
     cluster_id: String,
@@ -65,7 +68,7 @@ impl Seen {
         }
     }
 
-    /// What is new or different since `before`; all of it, where there was nothing.
+    /// Returns the changes since `before`, or the full state if it is `None`.
     pub(crate) fn since(&self, before: Option<&Seen>) -> Vec<WatchResponse> {
         let nothing = Seen::default();
         let is_first = before.is_none();
@@ -106,7 +109,7 @@ impl Seen {
     }
 }
 
-/// What `now` has and `before` had not, or otherwise.
+/// Returns the entries of `now` that are new or changed.
 fn changed<'a, K: Ord, V: PartialEq>(
     before: &BTreeMap<K, V>,
     now: &'a BTreeMap<K, V>,
@@ -118,12 +121,12 @@ fn gone<K: Ord + Clone, V>(before: &BTreeMap<K, V>, now: &BTreeMap<K, V>) -> Vec
     before.keys().filter(|key| !now.contains_key(*key)).cloned().collect()
 }
 
-/// What those see who are shown the same, while any of them watches.
+/// The snapshot channel shared by one user's watchers. It exists only while a watch is open.
 #[derive(Default)]
 pub(crate) struct Watches(Mutex<Weak<watch::Sender<Arc<Seen>>>>);
 
 impl Watches {
-    /// Begins to watch.
+    /// Subscribes to the user's snapshots, and starts polling if necessary.
     pub(crate) async fn join(
         node: &Arc<dyn Observed>,
         visitor: &Arc<Visitor>,
@@ -147,7 +150,8 @@ async fn ask(node: &Arc<dyn Observed>, visitor: &Visitor) -> Result<Seen, Proble
     Ok(Seen::of(metadata, node.standing().leader, lags))
 }
 
-/// Asks until nobody watches any more, or the visitor is no user any more. While there is no answer, nothing changes.
+/// Polls until the last watcher leaves or the user's credentials are rejected. A failed poll leaves the
+/// snapshot unchanged.
 async fn ask_on(node: Arc<dyn Observed>, visitor: Arc<Visitor>, seen: Arc<watch::Sender<Arc<Seen>>>) {
     let mut pause = PERIOD;
     while timeout(pause, seen.closed()).await.is_err() {
@@ -171,7 +175,7 @@ async fn ask_on(node: Arc<dyn Observed>, visitor: Arc<Visitor>, seen: Arc<watch:
     }
 }
 
-/// Tells one who watches, in the form that `write` gives it, for as long as he listens. He holds `place` meanwhile.
+/// Streams changes to one watcher, encoded by `write`, until it disconnects. Holds `permit` until then.
 pub(crate) fn tell<T: Send + 'static>(
     mut seen: watch::Receiver<Arc<Seen>>,
     place: OwnedSemaphorePermit,

@@ -1,4 +1,5 @@
-//! Clients that push their metrics to this node (KIP-714), read from its figures.
+//! The `/api/clients` routes: clients that push telemetry to this node (KIP-714), read from the node's
+//! metrics.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,7 +9,7 @@ use super::{Problem, page};
 use crate::observed::{Figure, Observed};
 use crate::query::Target;
 
-/// Every client is told by this figure, which has its attributes as labels.
+/// The metric that has one sample per client, with the client's attributes as labels.
 const CLIENT: &str = "ottla_client_info";
 const AGE: &str = "ottla_client_metrics_age_seconds";
 const TOTAL: &str = "ottla_client_metric_total";
@@ -16,7 +17,7 @@ const GAUGE: &str = "ottla_client_metric";
 const ID: &str = "client_instance_id";
 const TOPIC: &str = "topic";
 
-/// A page of the clients.
+/// One page of the client list.
 #[derive(Debug, Serialize)]
 pub(super) struct Clients {
     all: usize,
@@ -30,12 +31,12 @@ struct Client {
     name: String,
     software: String,
     address: String,
-    /// Since it pushed last.
+    /// The time since the client's last push.
     age_seconds: f64,
     metrics: usize,
 }
 
-/// One client, with what it told last.
+/// A client and its most recently pushed metrics.
 #[derive(Debug, Serialize)]
 pub(super) struct ClientPage {
     client: Client,
@@ -46,7 +47,7 @@ pub(super) struct ClientPage {
 struct Metric {
     name: String,
     labels: BTreeMap<String, String>,
-    /// Whether it only grows.
+    /// Whether the metric is a sum rather than a gauge.
     is_total: bool,
     value: f64,
 }
@@ -73,7 +74,8 @@ pub(super) fn one(
     read(node, seen, Some(id)).remove(id).ok_or_else(gone)
 }
 
-/// The clients, with the metrics of `whole`; of topics in `seen` alone, if that says.
+/// Collects all clients, with metric details only for the client `detail_id`. If `visible_topics` is set,
+/// metrics of other topics are omitted.
 fn read(
     node: &dyn Observed,
     seen: Option<&HashSet<String>>,

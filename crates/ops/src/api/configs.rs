@@ -1,4 +1,4 @@
-//! Configurations of topics and nodes.
+//! The topic and broker config routes.
 
 use ottla_client::{Cluster, exception};
 use ottla_protocol::ErrorCode;
@@ -13,11 +13,11 @@ use super::topics::found;
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 
-/// A key as it is set.
+/// A config entry with its effective value.
 #[derive(Debug, Serialize)]
 pub(super) struct Config {
     name: String,
-    /// Null for what is secret.
+    /// Null for a sensitive value.
     value: Option<String>,
     source: &'static str,
     is_default: bool,
@@ -26,7 +26,7 @@ pub(super) struct Config {
     meaning: Option<String>,
 }
 
-/// Where a value comes from: the numbers of Kafka's `ConfigSource`.
+/// Returns the name of a Kafka `ConfigSource` code.
 fn source(number: i8) -> &'static str {
     match number {
         1 => "topic",
@@ -46,11 +46,11 @@ pub(super) async fn of_topic(cluster: &Cluster, name: &str) -> Result<Vec<Config
 }
 
 pub(super) async fn of_node(cluster: &Cluster, id: &str) -> Result<Vec<Config>, Problem> {
-    let number: i32 = id.parse().map_err(|_| Problem::not_found(format!("{id} is no node id")))?;
+    let number: i32 = id.parse().map_err(|_| Problem::not_found(format!("{id} is not a valid node ID")))?;
     if !cluster.describe(true, false).await?.brokers.iter().any(|broker| broker.broker_id == number) {
         return Err(Problem::not_found(format!("there is no broker {number}")));
     }
-    // Only the node itself knows what its file says.
+    // Only the broker itself knows its static configuration.
     let request = request(BROKER, &number.to_string());
     told(cluster.node(number, &request).await?.results.pop())
 }
@@ -64,7 +64,8 @@ fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
 fn told(
     result: Option<ottla_protocol::messages::describe_configs_response::DescribeConfigsResult>,
 ) -> Result<Vec<Config>, Problem> {
-    let result = result.ok_or_else(|| Problem::not_found("the cluster told nothing of it"))?;
+    let result = result
+        .ok_or_else(|| Problem::not_found("the DescribeConfigs response has no result for this resource"))?;
     match ErrorCode::from_i16(result.error_code) {
         Some(ErrorCode::None) => {}
         code => {

@@ -1,4 +1,4 @@
-//! Groups: who is in them, and how far they are behind.
+//! The `/api/groups` routes: group members and consumer lag.
 
 mod described;
 mod reset;
@@ -23,15 +23,15 @@ use crate::query::Target;
 use described::{GroupPage, Held, Partition, described};
 pub(super) use reset::reset;
 
-/// The type of groups whose members share partitions.
+/// The group type of share groups.
 const SHARE: &str = "share";
 
-/// A page of the groups.
+/// One page of the group list.
 #[derive(Debug, Serialize)]
 pub(super) struct Groups {
     all: usize,
     groups: Vec<Group>,
-    /// Coordinators that did not answer.
+    /// One message for each coordinator that did not respond.
     notices: Vec<String>,
 }
 
@@ -43,13 +43,13 @@ struct Group {
     protocol: String,
     coordinator: i32,
     topics: BTreeSet<String>,
-    /// Over all partitions.
+    /// The total lag over all partitions.
     lag: i64,
-    /// Of the partition that is furthest behind.
+    /// The largest lag of any partition.
     most_lag: Option<i64>,
 }
 
-/// Groups with their lag, a page of them by name.
+/// Lists one page of groups with their lag, sorted by name.
 pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, Problem> {
     let request = ListGroupsRequest { states_filter: Vec::new(), types_filter: Vec::new() };
     cluster.refresh().await?;
@@ -60,8 +60,8 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, P
             Ok(answer) => {
                 groups.extend(answer.groups.into_iter().map(|g| (g.group_id.clone(), (node.id, g))));
             }
-            // The groups of the others are worth showing.
-            Err(error) => silent.push(format!("node {} did not tell its groups: {error}", node.id)),
+            // Still list the groups of the other coordinators.
+            Err(error) => silent.push(format!("failed to list the groups of node {}: {error}", node.id)),
         }
     }
     let search = target.text("search").unwrap_or_default().to_lowercase();
@@ -134,7 +134,7 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, Prob
     Ok(group.page)
 }
 
-/// How far a group is, whatever its kind.
+/// Returns a group's committed offsets, or a share group's start offsets.
 async fn standing(
     cluster: &Cluster,
     page: &GroupPage,
@@ -147,12 +147,12 @@ async fn standing(
     }
 }
 
-/// What a group is behind in a partition; nothing where the end is not known.
+/// Returns the lag in one partition, or `None` if its end offset is unknown.
 pub(crate) fn lag(end: Option<&i64>, committed: i64) -> Option<i64> {
     end.map(|end| (end - committed).max(0))
 }
 
-/// What is known of topics: their names, and which of their partitions can say where they end.
+/// Topic names by ID, and the partitions that have a leader.
 pub(crate) struct Known {
     names: BTreeMap<Uuid, Arc<str>>,
     pub(crate) led: BTreeSet<TopicPartition>,
@@ -171,7 +171,7 @@ impl Known {
     }
 }
 
-/// What a group has committed, in topics that there are.
+/// Fetches a group's committed offsets in existing topics.
 async fn offsets(
     cluster: &Cluster,
     group: &str,
@@ -183,7 +183,8 @@ async fn offsets(
     let mut found = BTreeMap::new();
     for told in answer.groups {
         if told.error_code != 0 && told.error_code != ErrorCode::GroupIdNotFound.code() {
-            let why = format!("{group}: its offsets are not told (error {})", told.error_code);
+            let code = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            let why = format!("failed to fetch the offsets of group {group}: {code}");
             return Err(Problem::new(StatusCode::BAD_GATEWAY, why));
         }
         found.extend(committed(told, known));
@@ -191,16 +192,16 @@ async fn offsets(
     Ok(found)
 }
 
-/// The question for all that a group has committed.
+/// Builds the OffsetFetch entry that requests all offsets of a group.
 pub(crate) fn every_offset_of(group: &str) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: group.to_owned(), member_id: None, member_epoch: -1, topics: None }
 }
 
-/// The offsets in a group's answer, in topics that there are.
+/// Extracts a group's committed offsets in existing topics from an OffsetFetch response.
 pub(crate) fn committed(told: OffsetFetchResponseGroup, known: &Known) -> BTreeMap<TopicPartition, i64> {
     let mut found = BTreeMap::new();
     for topic in told.topics {
-        // From version 10 on topics have ids in place of names.
+        // From version 10 on, topics are identified by ID instead of by name.
         let name = match topic.name.is_empty() {
             true => known.names.get(&topic.topic_id).cloned(),
             false => Some(topic.name.into()),
@@ -214,7 +215,8 @@ pub(crate) fn committed(told: OffsetFetchResponseGroup, known: &Known) -> BTreeM
     found
 }
 
-/// Where partitions end; those that are gone or have no leader are left out, they would be waited for.
+/// Fetches end offsets. Deleted and leaderless partitions are skipped, because the request would wait for
+/// them.
 async fn ends<'a>(
     cluster: &Cluster,
     partitions: impl Iterator<Item = &'a TopicPartition>,

@@ -1,4 +1,5 @@
-//! A look at records: bounded in number, bytes and time, without a group, so that nobody notices.
+//! The record browser. Each request is limited in records, bytes and time, and uses no consumer group, so it
+//! does not affect other consumers.
 
 mod seen;
 
@@ -17,25 +18,25 @@ use super::{Problem, extents};
 use crate::query::Target;
 use crate::reach::{Reach, properties};
 
-/// A look takes at most this long; what was seen by then is told.
+/// The time limit for reading. Records found by then are returned.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// It reads at most so many bytes of batches.
+/// The limit on fetched bytes per request.
 const READ_BYTES: usize = 16 << 20;
-/// A batch that becomes larger than this is not opened.
+/// The limit on a batch's decompressed size.
 const OPENED_BYTES: usize = 8 << 20;
-/// Records that are shown at most.
+/// The maximum number of records returned.
 const MOST: i64 = 500;
-/// Partitions that are looked at together.
+/// The maximum number of partitions read per request.
 const PARTITIONS: usize = 256;
 
-/// A place in a log.
+/// A position in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// So that the newest are seen.
+    /// The end of the log. Browsing from here shows the newest records.
     Latest,
     Earliest,
     Offset(i64),
-    /// Milliseconds since 1970.
+    /// A Unix timestamp in milliseconds.
     Time(i64),
 }
 
@@ -43,7 +44,7 @@ impl Origin {
     pub(super) fn read(key: &str, text: Option<&str>) -> Result<Origin, Problem> {
         let wrong = || {
             let what = "latest, earliest, an offset, or @ and milliseconds since 1970";
-            Problem::asked_wrongly(format!("{key}={}: it takes {what}", text.unwrap_or_default()))
+            Problem::asked_wrongly(format!("invalid {key}={}: use {what}", text.unwrap_or_default()))
         };
         match text {
             None | Some("latest") => Ok(Origin::Latest),
@@ -56,7 +57,7 @@ impl Origin {
     }
 }
 
-/// What is wanted.
+/// The parameters of a browse request.
 struct Wanted {
     from: Origin,
     limit: usize,
@@ -64,11 +65,11 @@ struct Wanted {
 }
 
 impl Wanted {
-    /// The offset to begin at in a partition with these first and next offsets, of which `found` is the one of the time
-    /// that is asked for.
+    /// Returns the start offset, given the partition's earliest and latest offsets. `found` is the result of
+    /// the timestamp lookup, if any.
     fn start(&self, (first, next): (i64, i64), found: Option<i64>) -> i64 {
         let from = match self.from {
-            // A filter looks further back than what it may show.
+            // With a filter, scan further back than the number of records to return.
             Origin::Latest if !self.contains.is_empty() => next - 20 * MOST,
             Origin::Latest => next - self.limit as i64,
             Origin::Earliest => first,
@@ -79,7 +80,7 @@ impl Wanted {
     }
 }
 
-/// Records of a topic.
+/// Reads records of a topic.
 pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<Messages, Problem> {
     let wanted = Wanted {
         from: Origin::read("from", target.text("from"))?,
@@ -90,10 +91,10 @@ pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<M
         None => None,
         Some(text) => Some(
             text.parse::<i32>()
-                .map_err(|_| Problem::asked_wrongly(format!("partition={text} is no number")))?,
+                .map_err(|_| Problem::asked_wrongly(format!("partition={text} is not a number")))?,
         ),
     };
-    // Whoever looks at the same time waits: what a look takes of the memory is bounded by this.
+    // Limit concurrent readers, to bound memory use.
     let _leave = reach.readers.leave().await;
     let cluster = reach.brokers().await?;
     let topic = found(&cluster, name).await?;
@@ -119,7 +120,7 @@ pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<M
     let led = topic.partitions.iter().filter(|at| only.is_none_or(|only| only == at.partition_index));
     let leaderless = led.filter(|at| at.leader_id < 0).count();
     if !silent.is_empty() {
-        seen.troubles.push(format!("the leaders of partitions {} do not answer", silent.join(", ")));
+        seen.troubles.push(format!("the leaders of partitions {} did not respond", silent.join(", ")));
     }
     if leaderless > 0 {
         seen.troubles.push(format!("{leaderless} partitions have no leader"));
@@ -128,7 +129,7 @@ pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<M
     Ok(seen.told(!wanted.contains.is_empty(), left_out))
 }
 
-/// Whether a record's key, value or a header has these bytes.
+/// Returns whether a record's key, value or any header contains these bytes.
 fn contains(record: &Record<'_>, wanted: &[u8]) -> bool {
     let has = |bytes: &[u8]| bytes.windows(wanted.len()).any(|window| window == wanted);
     wanted.is_empty()
@@ -137,7 +138,8 @@ fn contains(record: &Record<'_>, wanted: &[u8]) -> bool {
         || record.headers.iter().any(|header| has(header.key) || header.value.is_some_and(has))
 }
 
-/// Reads from where it is wanted to where the partitions ended when the look began, as far as the bounds allow.
+/// Reads from the start offsets to the end offsets observed at the start of the request, or until a limit is
+/// reached.
 async fn read(
     cluster: &Cluster,
     wanted: &Wanted,
@@ -197,7 +199,7 @@ async fn read(
     Ok(seen)
 }
 
-/// The offset to begin at in each partition.
+/// Returns the start offset of each partition.
 async fn starts(
     cluster: &Cluster,
     wanted: &Wanted,

@@ -1,4 +1,4 @@
-//! The JSON API: one file for each subject. What the console shows is what is told here.
+//! The JSON API, with one module per resource. The console gets all its data from here.
 
 mod clients;
 mod configs;
@@ -18,11 +18,11 @@ use crate::query::Target;
 use crate::route::Shared;
 use crate::visitors::Visitor;
 
-/// Why a question has no answer.
+/// A failed API request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
-    /// What is wrong, in a sentence for people.
+    /// A human-readable message.
     pub(crate) why: String,
 }
 
@@ -40,23 +40,20 @@ impl Problem {
     }
 }
 
-/// A question that can be asked.
+/// An entry of the API index.
 #[derive(Serialize)]
 struct Question {
     path: &'static str,
     what: &'static str,
 }
 
-/// What there is to ask, for people who ask for nothing.
+/// The routes listed by `GET /api`.
 const INDEX: &[(&str, &str)] = &[
-    ("/api/node", "this node: whether it is ready and why not"),
-    (
-        "/api/overview",
-        "the cluster: health, brokers, quorum, what needs somebody's eyes; this node's traffic",
-    ),
-    ("/api/watch", "nodes, leaders, replicas in sync and lag as they change, a line for each change"),
+    ("/api/node", "this node's readiness, with the reasons if it is not ready"),
+    ("/api/overview", "cluster health, brokers, quorum and unhealthy partitions; this node's traffic"),
+    ("/api/watch", "a stream of changes to brokers, leaders, ISRs and lag, one JSON object per line"),
     ("/api/topics?search=&sort=name&offset=0&limit=50", "topics"),
-    ("/api/topics/NAME?offset=0&limit=200", "partitions of a topic: leader, replicas, in sync, offsets"),
+    ("/api/topics/NAME?offset=0&limit=200", "partitions of a topic: leader, replicas, ISR, offsets"),
     ("/api/topics/NAME/configs", "the configuration of a topic"),
     (
         "/api/topics/NAME/messages?partition=&from=latest|earliest|OFFSET|@MILLISECONDS&contains=&limit=50",
@@ -65,15 +62,15 @@ const INDEX: &[(&str, &str)] = &[
     ("/api/nodes/ID/configs", "the configuration of a node"),
     ("/api/groups?search=&offset=0&limit=50", "groups with their lag"),
     ("/api/clients?search=&offset=0&limit=50", "clients that push their metrics to this node"),
-    ("/api/clients/ID", "what a client told last"),
+    ("/api/clients/ID", "the metrics that a client last pushed"),
     ("/api/groups/NAME", "members of a group, its lag by partition, and what a share group has in flight"),
     (
         "POST /api/groups/NAME/offsets?to=earliest|latest|OFFSET|@MILLISECONDS&topic=&dry_run",
-        "moves a group without members; who asks has logged in, or is at the node's machine where nobody logs in",
+        "resets the offsets of an empty group; requires a login or, without authentication, a request from the node's own machine",
     ),
 ];
 
-/// Answers a question: `path` is what stands behind `/api/`.
+/// Handles an API request. `path` holds the segments after `/api/`.
 pub(crate) async fn answer(
     shared: &Shared,
     visitor: &Visitor,
@@ -95,7 +92,7 @@ pub(crate) async fn answer(
         ["groups"] => told(groups::list(&reach.brokers().await?, target).await?),
         ["groups", name, "offsets"] => told(groups::reset(&reach.brokers().await?, name, target).await?),
         ["groups", name] => told(groups::one(&reach.brokers().await?, name).await?),
-        _ => Err(Problem::not_found("no such question; /api lists them")),
+        _ => Err(Problem::not_found("unknown API route; GET /api lists the routes")),
     }
 }
 
@@ -104,7 +101,7 @@ fn told(answer: impl Serialize) -> Result<Value, Problem> {
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
-/// A part of a list: `offset` and `limit` of the question, within bounds.
+/// Applies the request's `offset` and `limit` to a list. Returns the total count and the page.
 fn page<T>(target: &Target, most: i64, otherwise: i64, rows: Vec<T>) -> Result<(usize, Vec<T>), Problem> {
     let offset = target.number("offset", 0, 0, i64::MAX).map_err(Problem::asked_wrongly)?;
     let limit = target.number("limit", otherwise, 1, most).map_err(Problem::asked_wrongly)?;
@@ -113,7 +110,7 @@ fn page<T>(target: &Target, most: i64, otherwise: i64, rows: Vec<T>) -> Result<(
     Ok((all, rows.into_iter().skip(skip).take(usize::try_from(limit).unwrap_or(1)).collect()))
 }
 
-/// The first and the next offset of partitions; those that cannot tell are left out.
+/// Fetches the earliest and latest offset of each partition. Partitions that return an error are omitted.
 pub(crate) async fn extents(
     cluster: &Cluster,
     partitions: &[TopicPartition],

@@ -1,4 +1,4 @@
-//! The cluster on one screen.
+//! The `/api/overview` route: a summary of cluster health.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::reach::Reach;
 use crate::route::Shared;
 use crate::visitors::Visitor;
 
-/// A view that refreshes itself does not wait longer.
+/// The time limit for querying the cluster. It is short because the view refreshes periodically.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Partitions that need somebody's eyes are named up to this many.
+/// The maximum number of unhealthy partitions listed.
 const NAMED: usize = 100;
 
-/// What this node moved since it started, as `(name in the answer, name of the figure)`.
+/// The node's traffic metrics, as `(JSON field, metric name)`.
 const TRAFFIC: &[(&str, &str)] = &[
     ("messages_in", "kafka_server_brokertopicmetrics_messagesin_total"),
     ("bytes_in", "kafka_server_brokertopicmetrics_bytesin_total"),
@@ -28,19 +28,20 @@ const TRAFFIC: &[(&str, &str)] = &[
     ("connections", "kafka_server_socket_server_metrics_connection_count"),
 ];
 
-/// The node, what it moved, and the cluster.
+/// The node's status and traffic, and the cluster's health.
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {
-    /// Who looks; null where nobody is asked.
+    /// The logged-in user. Null if authentication is disabled.
     user: Option<String>,
     node: Node,
     traffic: BTreeMap<&'static str, u64>,
     cluster: Option<ClusterView>,
-    /// Why the cluster could not be asked.
+    /// The error, if the cluster could not be queried.
     error: Option<String>,
 }
 
-/// What a controller alone cannot say is null: it knows of no partitions.
+/// The cluster's health. On a controller-only node, which has no partition data, the fields that need it are
+/// null.
 #[derive(Debug, Serialize)]
 struct ClusterView {
     id: String,
@@ -72,7 +73,7 @@ struct Quorum {
     leader: i32,
     epoch: i32,
     high_watermark: i64,
-    /// How many more voters may fail.
+    /// The number of further voter failures that the quorum tolerates.
     survives: Option<usize>,
     members: Vec<Member>,
 }
@@ -93,8 +94,8 @@ struct PartitionTrouble {
     trouble: &'static str,
 }
 
-/// A cluster that cannot be asked is no error here: the console is for that
-/// moment, too.
+/// Builds the overview. An unreachable cluster is reported in the `error` field rather than as a failure,
+/// because the console must work during an outage.
 pub(super) async fn told(shared: &Shared, visitor: &Visitor) -> Overview {
     let mut sums = vec![0.0; TRAFFIC.len()];
     shared.node.measure(&mut |figure| {
@@ -110,18 +111,18 @@ pub(super) async fn told(shared: &Shared, visitor: &Visitor) -> Overview {
     Overview { user: visitor.user.clone(), node: shared.node.standing().into(), traffic, cluster, error }
 }
 
-/// Asks the cluster. What was asked of a quorum that was just lost holds up whatever else is asked on its connection: the
-/// next question takes another one.
+/// Queries the cluster. A request to a quorum that has just been lost blocks later requests on its
+/// connection, so the client is discarded after an incomplete result.
 async fn asked(shared: &Shared, reach: &Reach) -> Result<(Survey, bool), Problem> {
     let is_led = shared.node.standing().leader.is_some();
     let cluster = reach.cluster().await?;
     let view = timeout(PATIENCE, Survey::ask_of(&cluster, is_led)).await;
-    // Who may not know of the quorum is told of none, without a complaint.
+    // A user who may not describe the quorum gets neither a quorum nor an error.
     let is_whole = |view: &Survey| view.quorum.is_some() == is_led || view.no_quorum.is_none();
     if !matches!(&view, Ok(Ok(view)) if is_whole(view)) {
         reach.forget().await;
     }
-    let late = || Problem::new(StatusCode::GATEWAY_TIMEOUT, "the cluster did not answer in time");
+    let late = || Problem::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster");
     Ok((view.map_err(|_| late())??, cluster.of_controllers()))
 }
 

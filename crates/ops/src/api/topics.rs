@@ -1,4 +1,4 @@
-//! Topics and their partitions.
+//! The `/api/topics` routes: topics and their partitions.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use tokio::time::timeout;
 use super::{Problem, extents, page};
 use crate::query::Target;
 
-/// How long a list waits for the numbers of records in it.
+/// How long the topic list waits for record counts.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-/// Partitions whose offsets are asked for one list of topics.
+/// The maximum number of partitions for which one topic list fetches offsets.
 const COUNTED: usize = 2_000;
 
-/// A page of the topics.
+/// One page of the topic list.
 #[derive(Debug, Serialize)]
 pub(super) struct Topics {
     all: usize,
@@ -31,11 +31,11 @@ struct Topic {
     replication_factor: usize,
     offline: usize,
     under_replicated: usize,
-    /// Null where a leader did not answer in time.
+    /// Null if a leader did not respond in time.
     records: Option<i64>,
 }
 
-/// One topic, and a page of its partitions.
+/// A topic and one page of its partitions.
 #[derive(Debug, Serialize)]
 pub(super) struct TopicPage {
     name: String,
@@ -58,7 +58,7 @@ struct Partition {
     next_offset: Option<i64>,
 }
 
-/// Topics by name or by what they need, a page of them.
+/// Lists one page of topics, sorted by name, partition count or health.
 pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Topics, Problem> {
     let metadata = cluster.metadata(None).await?;
     let search = target.text("search").unwrap_or_default().to_lowercase();
@@ -72,10 +72,10 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Topics, P
         .collect();
     sort(&mut rows, target.text("sort").unwrap_or("name"))?;
     let (all, rows) = page(target, 500, 50, rows)?;
-    // A partition without a leader would be waited for.
+    // Skip topics with offline partitions, because the request would wait for a leader.
     let partitions: Vec<TopicPartition> =
         rows.iter().filter(|row| row.offline == 0).flat_map(Row::partitions).collect();
-    // A leader that does not answer is no reason not to show the list.
+    // If a leader does not respond, show the list without counts.
     let offsets = match partitions.len() {
         ..=COUNTED => timeout(PATIENCE, extents(cluster, &partitions)).await.ok().transpose()?,
         _ => None,
@@ -135,13 +135,15 @@ fn sort(rows: &mut [Row], by: &str) -> Result<(), Problem> {
             (b.offline, b.under_replicated).cmp(&(a.offline, a.under_replicated)).then(a.name.cmp(&b.name))
         }),
         other => {
-            return Err(Problem::asked_wrongly(format!("sort={other}: name, partitions or trouble")));
+            return Err(Problem::asked_wrongly(format!(
+                "invalid sort={other}: use name, partitions or trouble"
+            )));
         }
     }
     Ok(())
 }
 
-/// A topic as the cluster knows it.
+/// Fetches a topic's metadata, or fails with 404.
 pub(super) async fn found(cluster: &Cluster, name: &str) -> Result<MetadataResponseTopic, Problem> {
     let metadata = cluster.metadata(Some(&[name])).await?;
     let topic = metadata.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));

@@ -1,4 +1,4 @@
-//! A collector that takes pushes, refuses some, and is not always there.
+//! Tests against a collector that accepts pushes, rejects them or is unreachable.
 
 use std::net::SocketAddr;
 
@@ -9,13 +9,13 @@ use tonic::server::UnaryService;
 
 use super::*;
 
-/// For tests of what is served by gRPC: a connection, and what is asked over it.
+/// Opens a gRPC connection for a test, and returns it with its origin URI.
 pub(crate) async fn connection(address: SocketAddr) -> (Connection, Uri) {
     let connection = Connection::open(&address.to_string()).await.expect("a connection");
     (connection, format!("http://{address}/").parse().expect("an address"))
 }
 
-/// What a collector says to each push, after it was told.
+/// A collector that reports each push to the test and then returns a fixed result.
 #[derive(Clone)]
 struct Takes(mpsc::UnboundedSender<ExportMetricsServiceRequest>, Result<(), Code>);
 
@@ -54,7 +54,7 @@ fn push(text: &'static str) -> ExportMetricsServiceRequest {
 
 #[tokio::test]
 async fn a_collector_gets_what_clients_pushed_as_soon_as_it_is_there() {
-    // The port is taken, and refuses until somebody listens.
+    // The port is bound, but refuses connections until it listens.
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a port");
     let address = socket.local_addr().expect("its address");

@@ -1,4 +1,4 @@
-//! `grpc.health.v1`: what `/livez` and `/readyz` say, for those who probe by gRPC.
+//! `grpc.health.v1`: the gRPC equivalent of `/livez` and `/readyz`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use crate::messages::cluster_server::ClusterServer;
 use crate::observed::NodeStatus;
 use crate::route::Shared;
 
-/// How often a node is looked at while somebody watches.
+/// How often a health watch polls the node's status.
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// Says whether a node and its parts are well.
+/// The health service of the node and its roles.
 pub(super) struct Health(pub(super) Arc<Shared>);
 
-/// Whether a service is well; nothing where there is none of this name. The node itself has the empty name.
+/// Returns a service's status, or `None` for an unknown name. The empty name means the whole node.
 fn status(at: &NodeStatus, service: &str) -> Option<ServingStatus> {
     let is_well = match service {
         "liveness" => true,
@@ -48,7 +48,7 @@ impl health_server::Health for Health {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<HealthCheckResponse>, Status> {
         let service = &request.get_ref().service;
-        let unknown = || Status::not_found(format!("there is no service '{service}' here"));
+        let unknown = || Status::not_found(format!("unknown service '{service}'"));
         status(&self.0.node.standing(), service).map(|status| Response::new(told(status))).ok_or_else(unknown)
     }
 

@@ -1,4 +1,4 @@
-//! A port that is served, asked by gRPC.
+//! gRPC tests against a running operations port.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::messages::cluster_client::ClusterClient;
 use crate::observed::{Door, Figure, NodeStatus, Observed, WayIn};
 use crate::port::{Bound, Ops};
 
-/// A node whose clients may have to log in, and that leads nowhere.
+/// A node with no cluster behind it, which may require authentication.
 struct Node {
     at: std::sync::Mutex<NodeStatus>,
     asks: bool,

@@ -1,7 +1,7 @@
-// The frame of the console: asking, drawing, going from view to view. Text from the cluster only ever becomes text nodes.
+// The console shell: API calls, rendering and navigation. To prevent XSS, cluster data is only ever inserted as text nodes.
 import { views } from '/views.js';
 
-/** An element: el('td', {class: 'number'}, 7). Children are elements, text, or nothing. */
+/** Creates an element: el('td', {class: 'number'}, 7). Children are elements or text; null, undefined and false are skipped. */
 export function el(name, attributes = {}, ...children) {
   const made = document.createElement(name);
   for (const [key, value] of Object.entries(attributes)) {
@@ -12,7 +12,7 @@ export function el(name, attributes = {}, ...children) {
   return made;
 }
 
-/** A table. Columns are [heading, cell of a row, class]; on a narrow screen each row becomes a card. */
+/** Creates a table. Columns are [heading, row => cell, class]. On a narrow screen each row becomes a card. */
 export function table(columns, rows, empty) {
   if (rows.length === 0) return el('p', { class: 'empty' }, empty);
   const head = el('tr', {}, columns.map(([name, , kind]) => el('th', { class: kind, scope: 'col' }, name)));
@@ -21,18 +21,18 @@ export function table(columns, rows, empty) {
   return el('div', { class: 'scroll' }, el('table', { class: 'cards' }, el('thead', {}, head), el('tbody', {}, body)));
 }
 
-/** A number with thin spaces between its thousands; a dash for what is not known. */
+/** Formats a number with thin spaces between thousands, or a dash if it is unknown. */
 export const count = (value) =>
   value === null || value === undefined || value < 0 ? '-' : value.toLocaleString('en').replaceAll(',', '\u2009');
 
 export const link = (path, text) => el('a', { href: '#/' + path.map(encodeURIComponent).join('/') }, text);
 
-/** The node asks who looks. */
+/** Thrown on HTTP 401: the node requires a login. */
 class Unnamed extends Error {}
 
 const own = { accept: 'application/json', 'x-ottla-console': '1' };
 
-/** Asks the node, or with POST has it do something. An answer that is none throws what the node says. */
+/** Calls the JSON API. Throws the node's error message if the request fails. */
 export async function ask(path, pairs = {}, method = 'GET') {
   const query = new URLSearchParams(Object.entries(pairs).filter(([, value]) => value !== '' && value !== null && value !== undefined));
   const target = '/api/' + path.map(encodeURIComponent).join('/') + (query.size ? '?' + query : '');
@@ -43,7 +43,7 @@ export async function ask(path, pairs = {}, method = 'GET') {
   return told;
 }
 
-/** Where the address says to be: parts of the path, and pairs behind a question mark. */
+/** Parses the URL fragment into path segments and query parameters. */
 export function place() {
   const [path, query] = location.hash.replace(/^#\/?/, '').split('?');
   const parts = path === '' ? [] : path.split('/').map(decodeURIComponent);
@@ -57,12 +57,12 @@ export function go(parts, pairs = {}) {
 
 const main = document.getElementById('main');
 const every = document.getElementById('every');
-/** What was told of the node and the cluster, the last minutes of it. */
+/** The most recent overview responses, used to compute rates. */
 export const history = [];
 let turn = 0;
 let timer = 0;
 
-/** Draws the view that the address names; a later call makes an earlier one stop. */
+/** Renders the view that the URL selects. A later call cancels an earlier one. */
 async function draw(because) {
   clearTimeout(timer);
   const mine = ++turn;
@@ -81,7 +81,7 @@ async function draw(because) {
     if (because !== 'time' || (view.refreshes?.(at) ?? true)) {
       const drawn = await view.draw(at, told);
       if (mine !== turn) return;
-      // A form that somebody types in is left alone.
+      // Do not replace a form while the user is typing in it.
       const typing = main.contains(document.activeElement) && document.activeElement.matches('input, select');
       if (because !== 'time' || !typing) main.replaceChildren(drawn);
     }
@@ -91,12 +91,12 @@ async function draw(because) {
     if (error instanceof Unnamed) return welcome(error.message);
     document.body.classList.add('stale');
     if (because !== 'time') main.replaceChildren(el('p', { class: 'empty' }, error.message));
-    if (error instanceof TypeError) pill('no answer', 'bad');
+    if (error instanceof TypeError) pill('unreachable', 'bad');
   }
   if (every.value !== '0') timer = setTimeout(() => draw('time'), Number(every.value));
 }
 
-/** Begins a visit. The password or the token goes to the node once, and only a cookie is kept, which no script can read. */
+/** Shows the login form. Credentials are sent once; only an HttpOnly session cookie is kept. */
 function welcome(why) {
   const input = (name, kind, remembered) =>
     el('input', { name, type: kind, autocomplete: remembered, placeholder: name, 'aria-label': name, required: true });
@@ -131,7 +131,7 @@ function pill(text, kind) {
   health.className = 'pill ' + kind;
 }
 
-/** What stands above every view: which node this is, how the cluster is, what is in the way. */
+/** Renders the header: node identity, cluster health and warnings. */
 function frame({ user, node, cluster, error }) {
   document.getElementById('user').replaceChildren(...(user ? [user, ' ', el('button', { onclick: leave }, 'log out')] : []));
   document.getElementById('where').textContent =
@@ -147,7 +147,7 @@ function frame({ user, node, cluster, error }) {
   document.getElementById('notices').replaceChildren(...lines.filter(Boolean));
 }
 
-/** Draws anew as soon as the node tells of a change: a leader, a replica, a node, how far a group is. */
+/** Refreshes the view when the node reports a change to a leader, ISR, broker or lag. */
 async function watch() {
   const answer = await fetch('/api/watch', { headers: own });
   if (!answer.ok) return;
@@ -159,7 +159,7 @@ async function watch() {
   }
 }
 
-/** A page that is only glanced at leaves nothing open behind it; and a node that was gone may be back. */
+/** Starts the watch after a delay, so that a brief visit opens no stream, and reconnects after it ends. */
 const soon = () => setTimeout(() => watch().catch(() => {}).finally(soon), 10_000);
 soon();
 

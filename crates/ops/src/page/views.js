@@ -1,10 +1,10 @@
-// The views. Each draws one element from what it asks; only the page of a group changes something.
+// The console's views. Each renders one element from API data. Only the group page can change the cluster.
 import { ask, count, el, go, history, link, table } from '/console.js';
 import { messages } from '/records.js';
 
 const PAGE = 50;
 
-/** Bytes in the unit that fits. */
+/** Formats a byte count with a suitable unit. */
 function bytes(value) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let at = 0;
@@ -12,13 +12,13 @@ function bytes(value) {
   return `${value >= 100 || at === 0 ? Math.round(value) : value.toFixed(1)} ${units[at]}`;
 }
 
-/** How much of a figure came each second between two looks, over the last minutes. */
+/** Returns a counter's per-second rate between consecutive overview responses. */
 function rates(name) {
   const out = [];
   for (let at = 1; at < history.length; at += 1) {
     const seconds = (history[at].at - history[at - 1].at) / 1000;
     const grown = history[at].traffic[name] - history[at - 1].traffic[name];
-    // A node that was started anew counts from nothing.
+    // Counters restart from zero when the node restarts.
     if (seconds > 0.2) out.push(Math.max(0, grown) / seconds);
   }
   return out;
@@ -58,7 +58,7 @@ const overview = {
         cluster.quorum
           ? `quorum of ${voters}, leader ${cluster.quorum.leader}, `
             + (survives === null ? 'without a majority' : `survives ${survives} controller failure${survives === 1 ? '' : 's'}`)
-          : 'the quorum does not tell of itself'));
+          : 'quorum status unavailable'));
       const some = (value) => (value > 0 ? 'bad' : 'good');
       out.append(el('div', { class: 'tiles' },
         tile(count(up), 'brokers up', up < cluster.brokers.length ? 'warn' : null),
@@ -75,10 +75,10 @@ const overview = {
       rate('requests', 'requests', (value) => count(Math.round(value))),
       tile(count(traffic.connections), 'connections')));
     if (cluster?.troubles.length) {
-      out.append(el('h2', {}, 'Needs a look'), table([
+      out.append(el('h2', {}, 'Unhealthy partitions'), table([
         ['topic', (row) => link(['topics', row.topic, 'partitions'], row.topic)],
         ['partition', (row) => row.partition, 'number'],
-        ['trouble', (row) => row.trouble.replaceAll('_', ' '), 'bad'],
+        ['status', (row) => row.trouble.replaceAll('_', ' '), 'bad'],
       ], cluster.troubles, ''));
     }
     return out;
@@ -94,16 +94,16 @@ function ago(ms) {
 const nodes = {
   async draw({ parts }, { cluster }) {
     if (parts[1]) return configs(`Node ${parts[1]}`, await ask(['nodes', parts[1], 'configs']));
-    if (!cluster) return el('p', { class: 'empty' }, 'The cluster cannot be asked.');
+    if (!cluster) return el('p', { class: 'empty' }, 'The cluster is unreachable.');
     const out = el('section', {}, el('h1', {}, 'Nodes'), el('h2', {}, 'Brokers'), table([
       ['id', (row) => link(['nodes', row.id], row.id), 'number'],
       ['address', (row) => row.address, 'mono'],
       ['state', (row) => el('span', { class: row.is_fenced ? 'bad' : 'good' }, row.is_fenced ? 'fenced' : 'up')],
-      ['leads', (row) => count(row.leads), 'number'],
+      ['leaders', (row) => count(row.leads), 'number'],
       ['replicas', (row) => count(row.replicas), 'number'],
-      ['behind', (row) => count(row.behind), 'number'],
+      ['out of sync', (row) => count(row.behind), 'number'],
       ['rack', (row) => row.rack ?? '-'],
-    ], cluster.brokers, 'No broker is known.'));
+    ], cluster.brokers, 'No brokers.'));
     if (cluster.quorum) {
       out.append(el('h2', {}, 'Metadata quorum'),
         el('p', {}, `epoch ${cluster.quorum.epoch}, high watermark ${count(cluster.quorum.high_watermark)}`), table([
@@ -111,24 +111,24 @@ const nodes = {
           ['role', (row) => (row.leads ? 'leader' : row.votes ? 'voter' : 'observer')],
           ['lag', (row) => count(row.lag), 'number'],
           ['caught up', (row) => ago(row.caught_up_ms)],
-        ], cluster.quorum.members, 'No member is known.'));
+        ], cluster.quorum.members, 'No quorum members.'));
     }
     return out;
   },
 };
 
-/** Buttons to the part of a list before and after this one. */
+/** Renders the pagination buttons. */
 function pages(parts, pairs, all) {
   const offset = Number(pairs.offset ?? 0);
   const to = (value, text) => el('button', { type: 'button', onclick: () => go(parts, { ...pairs, offset: value || '' }) }, text);
   if (all <= PAGE) return null;
   return el('p', {},
-    offset > 0 ? to(Math.max(0, offset - PAGE), 'before') : null, ' ',
+    offset > 0 ? to(Math.max(0, offset - PAGE), 'previous') : null, ' ',
     `${offset + 1} to ${Math.min(all, offset + PAGE)} of ${count(all)}`, ' ',
-    offset + PAGE < all ? to(offset + PAGE, 'after') : null);
+    offset + PAGE < all ? to(offset + PAGE, 'next') : null);
 }
 
-/** A form whose fields become pairs of the address. */
+/** Creates a form whose fields become query parameters of the URL fragment. */
 export function filter(parts, ...fields) {
   const form = el('form', {}, fields, el('button', {}, 'show'));
   form.addEventListener('submit', (event) => {
@@ -141,23 +141,23 @@ export function filter(parts, ...fields) {
 export const field = (name, label, value, more = {}) => el('label', {}, label, el('input', { name, value: value ?? '', ...more }));
 
 const topics = {
-  // Records are read again when somebody asks for them, not with the time.
+  // Records are reloaded only on request, not by the refresh timer.
   refreshes: ({ parts }) => !(parts[1] && (parts[2] ?? 'messages') === 'messages'),
   async draw({ parts, pairs }) {
     if (parts[1]) return topic(parts, pairs);
     const told = await ask(['topics'], { ...pairs, limit: PAGE });
-    const internal = el('label', {}, 'internal ones', el('input', { type: 'checkbox', name: 'internal', value: 'yes', checked: pairs.internal }));
-    const sort = el('label', {}, 'order', el('select', { name: 'sort' }, ['name', 'partitions', 'trouble'].map((by) =>
-      el('option', { selected: pairs.sort === by }, by))));
+    const internal = el('label', {}, 'internal topics', el('input', { type: 'checkbox', name: 'internal', value: 'yes', checked: pairs.internal }));
+    const sort = el('label', {}, 'sort by', el('select', { name: 'sort' }, ['name', 'partitions', 'trouble'].map((by) =>
+      el('option', { value: by, selected: pairs.sort === by }, by === 'trouble' ? 'status' : by))));
     return el('section', {}, el('h1', {}, 'Topics'),
       filter(['topics'], field('search', 'name contains', pairs.search, { type: 'search' }), sort, internal), table([
         ['topic', (row) => link(['topics', row.name], row.name)],
         ['partitions', (row) => count(row.partitions), 'number'],
         ['replicas', (row) => count(row.replication_factor), 'number'],
-        ['records, about', (row) => count(row.records), 'number'],
-        ['trouble', (row) => row.offline ? el('span', { class: 'bad' }, `${row.offline} offline`)
+        ['records (approx.)', (row) => count(row.records), 'number'],
+        ['status', (row) => row.offline ? el('span', { class: 'bad' }, `${row.offline} offline`)
           : row.under_replicated ? el('span', { class: 'warn' }, `${row.under_replicated} under-replicated`) : '-'],
-      ], told.topics, pairs.search ? 'No topic has this in its name.' : 'No topics yet: ottla topic create orders'),
+      ], told.topics, pairs.search ? 'No matching topics.' : 'No topics yet: ottla topic create orders'),
       pages(['topics'], pairs, told.all));
   },
 };
@@ -178,20 +178,20 @@ async function topic(parts, pairs) {
 function partitions(told) {
   const chip = (row, id) => el('span', {
     class: 'chip ' + (id === row.leader ? 'leader' : row.in_sync.includes(id) ? '' : 'behind'),
-    title: id === row.leader ? 'leads' : row.in_sync.includes(id) ? 'in sync' : 'not in sync',
+    title: id === row.leader ? 'leader' : row.in_sync.includes(id) ? 'in sync' : 'not in sync',
   }, id);
   return table([
     ['partition', (row) => row.partition, 'number'],
     ['leader', (row) => (row.leader < 0 ? el('span', { class: 'bad' }, 'none') : row.leader), 'number'],
     ['replicas', (row) => row.replicas.map((id) => chip(row, id))],
-    ['in sync', (row) => row.in_sync.join(', '), 'mono'],
-    ['first offset', (row) => count(row.first_offset), 'number'],
-    ['next offset', (row) => count(row.next_offset), 'number'],
+    ['ISR', (row) => row.in_sync.join(', '), 'mono'],
+    ['start offset', (row) => count(row.first_offset), 'number'],
+    ['end offset', (row) => count(row.next_offset), 'number'],
     ['leader epoch', (row) => row.leader_epoch, 'number'],
   ], told.partitions, 'No partitions.');
 }
 
-/** A name that may go on in the next line behind each of its dots. */
+/** Allows a line break after each dot of a name. */
 const dotted = (name) => name.split(/(?<=\.)/).flatMap((part) => [part, el('wbr')]);
 
 function configs(title, rows) {
@@ -199,8 +199,8 @@ function configs(title, rows) {
   return el('section', {}, title ? el('h1', {}, title) : null, table([
     ['key', (row) => el('span', { class: row.is_default ? 'faint' : null, title: row.meaning }, dotted(row.name)), 'mono name'],
     ['value', (row) => (row.is_sensitive ? el('span', { class: 'faint' }, 'hidden') : row.value ?? '-'), 'mono wide'],
-    ['from', (row) => row.source],
-    ['meaning', (row) => el('span', { class: 'faint' }, row.meaning ?? '')],
+    ['source', (row) => row.source],
+    ['description', (row) => el('span', { class: 'faint' }, row.meaning ?? '')],
   ], sorted, 'Nothing is configured.'));
 }
 
@@ -217,24 +217,24 @@ const groups = {
         ['coordinator', (row) => row.coordinator, 'number'],
         ['topics', (row) => row.topics.join(', ')],
         ['lag', (row) => count(row.lag), 'number'],
-        ['most in one partition', (row) => count(row.most_lag), 'number'],
-      ], told.groups, 'No groups yet: a consumer with a group.id makes one.'),
+        ['max partition lag', (row) => count(row.most_lag), 'number'],
+      ], told.groups, 'No groups yet: a consumer with a group.id creates one.'),
       pages(['groups'], pairs, told.all));
   },
 };
 
-/** What members of a share group have: how many records, for how long, and how often the most tried one was handed out. */
+/** Share group columns: in-flight records, the age of the oldest, and the highest delivery count. */
 const held = [
   ['in flight', (row) => count(row.in_flight), 'number'],
-  ['held', (row) => (row.in_flight ? `${Math.round(row.held_ms / 1000)} s` : '-'), 'number'],
+  ['held for', (row) => (row.in_flight ? `${Math.round(row.held_ms / 1000)} s` : '-'), 'number'],
   ['deliveries', (row) => (row.in_flight ? row.deliveries : '-'), 'number'],
 ];
 
-/** Moves a group without members, once somebody has seen from where to where. */
+/** Creates the form that resets the offsets of an empty group, after the user confirms a dry run. */
 function reset(name) {
   const said = el('span', { role: 'status' });
   const form = el('form', {},
-    field('to', 'move to', 'earliest', { required: true, title: 'earliest, latest, an offset, or @ and milliseconds since 1970' }),
+    field('to', 'reset to', 'earliest', { required: true, title: 'earliest, latest, an offset, or @ and milliseconds since 1970' }),
     el('button', {}, 'reset offsets'), said);
   form.addEventListener('submit', async (event) => {
     event.preventDefault();
@@ -242,11 +242,11 @@ function reset(name) {
     const move = (more) => ask(['groups', name, 'offsets'], { ...pairs, ...more }, 'POST');
     try {
       const { partitions, left_out: without } = await move({ dry_run: 'yes' });
-      if (without.length > 0) throw new Error(`nobody leads ${without.join(', ')}`);
+      if (without.length > 0) throw new Error(`no leader for ${without.join(', ')}`);
       const lines = partitions.slice(0, 20).map((row) => `${row.topic}-${row.partition}: ${row.from} to ${row.to}`);
       const rest = partitions.length > lines.length ? [`and ${partitions.length - lines.length} more`] : [];
-      if (!confirm([`Move ${name}?`, ...lines, ...rest].join('\n'))) return;
-      said.textContent = `moved in ${(await move({})).partitions.length} partitions`;
+      if (!confirm([`Reset the offsets of ${name}?`, ...lines, ...rest].join('\n'))) return;
+      said.textContent = `offsets reset in ${(await move({})).partitions.length} partitions`;
     } catch (error) {
       said.textContent = error.message;
     }
@@ -255,7 +255,7 @@ function reset(name) {
 }
 
 function group(told) {
-  const epoch = told.epoch === null ? '' : `, epoch ${told.epoch} (assigned: ${told.assignment_epoch})`;
+  const epoch = told.epoch === null ? '' : `, epoch ${told.epoch} (assignment epoch ${told.assignment_epoch})`;
   const shared = told.protocol === 'share' ? held : [];
   return el('section', {}, el('h1', {}, told.name), el('p', {}, `${told.state}, ${told.assignor || 'no assignor'}${epoch}`),
     told.notices.map((line) => el('p', { class: 'warn' }, line)),
@@ -263,11 +263,11 @@ function group(told) {
       ['topic', (row) => link(['topics', row.topic], row.topic)],
       ['partition', (row) => row.partition, 'number'],
       ['committed', (row) => count(row.committed), 'number'],
-      ['next offset', (row) => count(row.next_offset), 'number'],
+      ['end offset', (row) => count(row.next_offset), 'number'],
       ['lag', (row) => count(row.lag), 'number'],
       ...shared,
       ['member', (row) => row.member ?? '-', 'mono'],
-    ], told.partitions, 'Nothing was committed.'),
+    ], told.partitions, 'No committed offsets.'),
     told.state === 'Empty' && told.partitions.length > 0 ? reset(told.name) : null,
     el('h2', {}, 'Members'), table([
       ['member', (row) => row.id, 'mono'],
@@ -284,14 +284,14 @@ const clients = {
     if (parts[1]) return client(await ask(['clients', parts[1]]));
     const told = await ask(['clients'], { ...pairs, limit: PAGE });
     return el('section', {}, el('h1', {}, 'Clients'),
-      el('p', {}, 'Those that push their metrics to this node; each pushes to one broker.'),
+      el('p', {}, 'Clients that push their metrics to this node (KIP-714). Each client pushes to one broker.'),
       filter(['clients'], field('search', 'name contains', pairs.search, { type: 'search' })), table([
         ['client', (row) => link(['clients', row.id], row.name || row.id)],
         ['software', (row) => row.software],
         ['address', (row) => row.address, 'mono'],
-        ['told', (row) => `${Math.round(row.age_seconds)} s ago`],
+        ['last push', (row) => `${Math.round(row.age_seconds)} s ago`],
         ['metrics', (row) => count(row.metrics), 'number'],
-      ], told.clients, 'None: bin/kafka-client-metrics.sh --alter --generate-name --metrics org.apache.kafka.producer. asks them to.'),
+      ], told.clients, 'No clients. To subscribe to their metrics, run: bin/kafka-client-metrics.sh --alter --generate-name --metrics org.apache.kafka.producer.'),
       pages(['clients'], pairs, told.all));
   },
 };
@@ -302,10 +302,10 @@ function client({ client, metrics }) {
   return el('section', {}, el('h1', {}, client.name || client.id),
     el('p', {}, `${client.software} at ${client.address}, instance ${client.id}`), table([
       ['metric', (row) => dotted(row.name), 'mono name'],
-      ['of', labels, 'mono'],
+      ['labels', labels, 'mono'],
       ['value', shown, 'number'],
-      ['', (row) => (row.is_total ? 'in all' : '')],
-    ], metrics, 'It has told nothing yet.'));
+      ['', (row) => (row.is_total ? 'total' : '')],
+    ], metrics, 'No metrics received yet.'));
 }
 
 const missing = { async draw() { return el('p', { class: 'empty' }, 'No such view.'); } };

@@ -1,4 +1,4 @@
-//! What is answered to whom, on a node whose state the test says.
+//! Routing and access control tests, against stub nodes.
 
 use http_body_util::BodyExt;
 use hyper::Request;
@@ -11,10 +11,10 @@ use listener::Listener;
 
 mod listener;
 
-/// A node that nobody can be asked of.
+/// A node with no reachable cluster.
 struct Alone(NodeStatus);
 
-/// A node whose clients have to say who they are, and where they can do so by a password.
+/// A node that requires authentication, with an optional SASL listener.
 struct Asking(Open, Option<Door>);
 
 const OPEN: Open = Open { health: true, metrics: true };
@@ -66,7 +66,7 @@ impl Observed for Alone {
         address == std::net::IpAddr::from([10, 0, 0, 2])
     }
 
-    /// Nobody listens there.
+    /// Nothing listens on this address.
     fn way_in(&self) -> Option<WayIn> {
         Some(WayIn { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
     }
@@ -320,7 +320,7 @@ async fn nothing_is_changed_by_a_password_that_counts_no_more() {
     let cookie = welcome.headers()[SET_COOKIE].to_str().expect("text");
     let look = || Request::get("/api/node").header("cookie", cookie);
     let change = || Request::post("/api/groups/g/offsets?to=earliest").header("cookie", cookie);
-    // It is let through, to a node that does not serve yet.
+    // The request is authorized, and fails only because the node is not serving yet.
     assert_eq!(ask(change()).await.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert_eq!(ask(look()).await.status(), StatusCode::OK);
     listener.delete_ann();
@@ -328,7 +328,7 @@ async fn nothing_is_changed_by_a_password_that_counts_no_more() {
     assert_eq!(ask(look()).await.status(), StatusCode::UNAUTHORIZED, "the visit is over");
 }
 
-/// A node that serves, and asks for a password.
+/// A running node that requires a password.
 struct Serving(Door);
 
 impl Observed for Serving {

@@ -1,4 +1,4 @@
-//! What is told between two moments.
+//! Tests of the differences between two snapshots.
 
 use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -6,7 +6,7 @@ use ottla_protocol::messages::metadata_response::{
 
 use super::*;
 
-/// Two nodes, a topic that `leader` leads, a group that is so far behind.
+/// Builds a snapshot with two nodes, one topic and one group.
 fn seen(leader: i32, in_sync: &[i32], lag: i64) -> Seen {
     let broker = |node_id| MetadataResponseBroker { node_id, host: "h".into(), port: 9092, rack: None };
     let partition = |partition_index, leader_id, isr: &[i32]| MetadataResponsePartition {

@@ -1,4 +1,4 @@
-//! What a group's coordinator says of it, whichever protocol its members speak.
+//! Describes a group of any type: classic, consumer, streams or share.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,24 @@ use serde::Serialize;
 
 use crate::api::Problem;
 
-/// One group: its members, and every partition that it has read or reads.
+/// A group's members, and every partition that is assigned or has a committed offset.
 #[derive(Debug, Serialize)]
 pub(in crate::api) struct GroupPage {
     name: String,
     state: String,
     protocol: String,
     assignor: String,
-    /// Of the group, and of what its members are to read; a classic group has none.
+    /// The group epoch and the target assignment epoch. Null for a classic group.
     epoch: Option<i32>,
     assignment_epoch: Option<i32>,
     pub(super) members: Vec<Member>,
     pub(super) partitions: Vec<Partition>,
-    /// Leaders that do not tell what is in flight.
+    /// One message for each leader that did not report its in-flight records.
     pub(super) notices: Vec<String>,
 }
 
-/// Records of a share group that were handed out and are not done with: how many, how long the oldest of them is held, and how often the
-/// one was handed out that was so most often.
+/// The unacknowledged records of a share group: their count, how long the oldest has been held, and the
+/// highest delivery count.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub(super) struct Held {
     in_flight: i64,
@@ -55,7 +55,7 @@ pub(super) struct Member {
     host: String,
     epoch: Option<i32>,
     partitions: Vec<String>,
-    /// Of share groups.
+    /// Share groups only.
     #[serde(flatten)]
     pub(super) held: Option<Held>,
 }
@@ -68,31 +68,31 @@ pub(super) struct Partition {
     pub(super) next_offset: Option<i64>,
     pub(super) lag: Option<i64>,
     pub(super) member: Option<String>,
-    /// Of share groups, where the leader tells.
+    /// Share groups only, if the partition leader reports it.
     #[serde(flatten)]
     pub(super) held: Option<Held>,
 }
 
 impl GroupPage {
-    /// Whether its members speak this protocol.
+    /// Returns whether the group uses this protocol.
     pub(super) fn is_of(&self, protocol: &str) -> bool {
         self.protocol == protocol
     }
 
-    /// Whether it has no members.
+    /// Returns whether the group has no members.
     pub(super) fn is_empty(&self) -> bool {
         self.state == "Empty"
     }
 }
 
-/// A group without its offsets.
+/// A group description without offsets.
 pub(super) struct Described {
     pub(super) page: GroupPage,
-    /// Which member has which partition.
+    /// The member ID assigned to each partition.
     pub(super) owners: BTreeMap<TopicPartition, String>,
 }
 
-/// What the coordinator says of a group; nothing where there is none of that name.
+/// Describes a group through its coordinator. Returns `None` if it does not exist.
 pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<Described>, Problem> {
     let names = || vec![name.to_owned()];
     let request = DescribeGroupsRequest { groups: names(), include_authorized_operations: false };
@@ -101,7 +101,7 @@ pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<De
     if let Some(group) = group.filter(|group| group.error_code == 0 && group.group_state != "Dead") {
         return Ok(Some(of_classic(group)));
     }
-    // A broker that does not serve a kind of groups has none of it.
+    // A broker that does not support a group type has no group of that type, so errors are ignored.
     let request = ConsumerGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
     if let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
         && let Some(group) = answer.groups.into_iter().find(|group| group.error_code == 0)
@@ -121,7 +121,7 @@ pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<De
     Ok(answer.groups.into_iter().find(|group| group.error_code == 0).map(of_shares))
 }
 
-/// Members with what they read, and whose each partition is.
+/// Fills in each member's partitions, and also returns the owner of each partition.
 fn with_owners(
     members: impl Iterator<Item = (Member, Vec<TopicPartition>)>,
 ) -> (Vec<Member>, BTreeMap<TopicPartition, String>) {
@@ -163,7 +163,7 @@ fn of_classic(group: classic::DescribedGroup) -> Described {
     Described { page, owners }
 }
 
-/// A group whose partitions are assigned by the broker.
+/// Builds the description of a group with broker-side assignment.
 fn by_broker(
     protocol: &str,
     name: String,
@@ -209,7 +209,7 @@ fn of_consumers(group: consumers::DescribedGroup) -> Described {
     by_broker("consumer", group.group_id, group.group_state, group.assignor_name, epochs, members)
 }
 
-/// The partitions of a member of Kafka Streams are those that its active tasks read.
+/// A streams member's partitions are the input partitions of its active tasks.
 fn of_streams(group: tasks::DescribedGroup) -> Described {
     let topology = group.topology;
     let members = group.members.into_iter().map(|member| {
@@ -229,7 +229,7 @@ fn of_streams(group: tasks::DescribedGroup) -> Described {
     by_broker("streams", group.group_id, group.group_state, "sticky".to_owned(), epochs, members)
 }
 
-/// Several members may have the same partition: the last one is shown with it.
+/// Several members may share a partition. The last one is shown as its owner.
 fn of_shares(group: shares::DescribedGroup) -> Described {
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();

@@ -1,4 +1,4 @@
-//! A group that is moved to other offsets, with the rights of who asks for it.
+//! Resets a group's offsets, authorized as the console user.
 
 use std::collections::BTreeMap;
 
@@ -20,12 +20,12 @@ use crate::api::messages::Origin;
 use crate::api::{Problem, extents};
 use crate::query::Target;
 
-/// What was done, or would be.
+/// The result of an offset reset, or of its dry run.
 #[derive(Debug, Serialize)]
 pub(in crate::api) struct Reset {
     done: bool,
     partitions: Vec<Move>,
-    /// Those that stay where they are, because nobody leads them.
+    /// Partitions that were not reset because they have no leader.
     left_out: Vec<String>,
 }
 
@@ -37,11 +37,13 @@ struct Move {
     to: i64,
 }
 
-/// Moves a group that has no members to where `to` says, in all partitions that it has read, or those of `topic`; with `dry_run` it says
-/// what it would do.
+/// Resets the offsets of an empty group to the position `to`, in every partition that has a committed offset
+/// or only in those of `topic`. With `dry_run`, only reports the new offsets.
 pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target) -> Result<Reset, Problem> {
     let Some(to) = target.text("to") else {
-        return Err(Problem::asked_wrongly("to= says where it is moved to"));
+        return Err(Problem::asked_wrongly(
+            "missing parameter to=: give the position to reset the offsets to",
+        ));
     };
     let to = Origin::read("to", Some(to))?;
     let Some(group) = described(cluster, name).await? else {
@@ -57,7 +59,7 @@ pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target
     if committed.is_empty() {
         let what = topic.map_or(String::new(), |topic| format!(" in {topic}"));
         return Err(Problem::not_found(format!(
-            "{name} has no offsets{what}: ottla group reset gives it some"
+            "{name} has no offsets{what}: set them with ottla group reset"
         )));
     }
     let led: Vec<TopicPartition> = committed.keys().filter(|at| known.led.contains(at)).cloned().collect();
@@ -81,7 +83,8 @@ pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// Where that is in each partition, never outside of its log; without those that cannot tell.
+/// Resolves the position in each partition, clamped to its log. Partitions whose offsets are unavailable are
+/// omitted.
 async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -> Result<Offsets, Problem> {
     let extents = extents(cluster, partitions).await?;
     let mut found = BTreeMap::new();
@@ -95,7 +98,7 @@ async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -
             Origin::Earliest => first,
             Origin::Latest => next,
             Origin::Offset(offset) => offset.clamp(first, next),
-            // Behind the last record there is none: then the end is meant.
+            // No record is at or after the timestamp, so use the end offset.
             Origin::Time(_) => found.get(&at).map(|found| if *found < 0 { next } else { *found })?,
         };
         Some((at, offset))
@@ -103,7 +106,7 @@ async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -
     Ok(extents.into_iter().filter_map(place).collect())
 }
 
-/// What each topic is asked, with its partitions.
+/// Groups offsets into one request entry per topic.
 fn by_topic<T, P>(
     offsets: &Offsets,
     topic: impl Fn(&str) -> T,
@@ -147,7 +150,7 @@ async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known
     };
     let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
     let each = answer.topics.iter().flat_map(|topic| {
-        // Newer versions answer by id alone.
+        // Newer versions identify topics by ID only.
         let name = known.names.get(&topic.topic_id).filter(|_| topic.name.is_empty());
         let name = name.map_or(topic.name.as_str(), |name| &**name);
         topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
@@ -177,7 +180,8 @@ async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), 
     all_done(each.collect())
 }
 
-/// The first refusal among the answers for partitions. Each is decided alone, so it says which ones were moved all the same.
+/// Fails with the first partition error. Partitions succeed or fail independently, so the message lists those
+/// that were reset anyway.
 fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), Problem> {
     let Some(code) = codes.values().find(|code| **code != 0) else { return Ok(()) };
     let code = ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError);
@@ -191,9 +195,12 @@ fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), Problem> {
         those.map(|(at, _)| at.to_string()).collect::<Vec<_>>().join(", ")
     };
     let why = match named(true) {
-        moved if moved.is_empty() => format!("no partition was moved: {code}"),
+        moved if moved.is_empty() => format!("failed to reset the offsets of any partition: {code}"),
         moved => {
-            format!("not every partition was moved: {code}; moved: {moved}; not moved: {}", named(false))
+            format!(
+                "failed to reset the offsets of some partitions: {code}; reset: {moved}; not reset: {}",
+                named(false)
+            )
         }
     };
     Err(Problem::new(status, why))

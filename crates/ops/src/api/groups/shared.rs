@@ -1,4 +1,4 @@
-//! Where share groups stand: the first record of each partition that they are not done with.
+//! Share group start offsets: the first record of each partition that is not yet acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShar
 
 use crate::api::Problem;
 
-/// As others have committed offsets.
+/// Fetches a share group's start offsets, which take the place of committed offsets.
 pub(super) async fn starts(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
@@ -17,7 +17,7 @@ pub(super) async fn starts(cluster: &Cluster, name: &str) -> Result<BTreeMap<Top
         answer.groups.into_iter().filter(|group| group.error_code == 0).flat_map(|group| group.topics);
     let mut starts = BTreeMap::new();
     for topic in topics {
-        // One that nobody has read yet has no beginning.
+        // A partition that has not been read yet has no start offset.
         let known = topic.partitions.iter().filter(|at| at.error_code == 0 && at.start_offset >= 0);
         starts.extend(
             known.map(|at| {

@@ -1,4 +1,4 @@
-//! What a look at records keeps, and how a record is shown: bounded, whatever the records are.
+//! Collects and formats the record browser's results, with a bounded size for any input.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -6,13 +6,13 @@ use std::collections::BinaryHeap;
 use ottla_client::ConsumerRecord;
 use serde::Serialize;
 
-/// So much of a key or a value is shown, and of all of them together.
+/// The display limit of one key or value, and (next) of the whole response.
 const SHOWN_BYTES: usize = 16 << 10;
 const TOLD_BYTES: usize = 2 << 20;
-/// Headers that are shown of a record.
+/// The maximum number of headers shown per record.
 const HEADERS: usize = 64;
 
-/// The answer to a look.
+/// The response to a browse request.
 #[derive(Debug, Serialize)]
 pub(in crate::api) struct Messages {
     messages: Vec<Shown>,
@@ -25,23 +25,24 @@ pub(in crate::api) struct Messages {
     note: &'static str,
 }
 
-/// What a look has seen.
+/// The records collected so far.
 pub(super) struct Seen {
     limit: usize,
-    /// The oldest first; with `newest`, older ones make room for newer ones, without it the first ones stay.
+    /// A min-heap by timestamp. With `newest`, newer records evict older ones; otherwise the first records
+    /// are kept.
     kept: BinaryHeap<Reverse<Shown>>,
     newest: bool,
     pub(super) scanned: u64,
     matched: u64,
     bytes: usize,
-    /// Whether everything that was there has been read.
+    /// Whether the whole requested range was read.
     pub(super) is_whole: bool,
-    /// What could not be read.
+    /// Errors that left the result incomplete.
     pub(super) troubles: Vec<String>,
 }
 
-/// One record as it is shown. Ordered by time, then place, which is the order of the answer and of nothing else: only
-/// within a partition does it say what came first.
+/// A record formatted for display. Sorted by timestamp, partition and offset. This is only a display order:
+/// Kafka orders records only within a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Shown {
     timestamp: i64,
@@ -67,22 +68,22 @@ enum Encoding {
     Hex,
 }
 
-/// Bytes as they are shown.
+/// Bytes formatted for display.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Text {
     text: String,
     encoding: Encoding,
-    /// How many bytes there are in all.
+    /// The size before truncation.
     size: usize,
     is_cut: bool,
 }
 
 impl Text {
-    /// UTF-8 as it is, everything else in hexadecimal digits; the beginning of what is long.
+    /// Formats printable UTF-8 as text and anything else as hexadecimal, truncating long values.
     fn of(bytes: &[u8]) -> Text {
         let cut = &bytes[..bytes.len().min(SHOWN_BYTES)];
         let is_cut = cut.len() < bytes.len();
-        // A cut may go through a character.
+        // Truncation may split a multi-byte character.
         let text = match std::str::from_utf8(cut) {
             Ok(text) => Some(text),
             Err(error) if is_cut && error.error_len().is_none() => {
@@ -141,7 +142,7 @@ impl Seen {
         }
     }
 
-    /// Takes one record; false when there are enough.
+    /// Adds a record. Returns false once the result is full.
     pub(super) fn take(&mut self, record: Shown) -> bool {
         self.matched += 1;
         self.bytes += record.bytes();

@@ -1,4 +1,4 @@
-//! A listener that knows one user, by PLAIN, and nothing of a cluster but itself.
+//! A stub SASL/PLAIN listener with one user, in a cluster of one broker.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::observed::Door;
 
-/// Ann and her password, as HTTP has them.
+/// Ann's credentials as an HTTP Authorization header.
 pub(super) const ANN: &str = "Basic YW5uOmE=";
 
 const SERVED: [ApiKey; 4] =
@@ -32,7 +32,7 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    /// It listens as long as the test's runtime lives.
+    /// Starts a listener that runs until the test's runtime ends.
     pub(super) async fn start() -> Listener {
         let socket = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("an address");
@@ -51,7 +51,7 @@ impl Listener {
         Door { address: self.address.to_string(), is_controller: false, mechanism: "PLAIN", settings }
     }
 
-    /// Her connections stay, as with a broker.
+    /// Deletes the user. As on a real broker, her connections stay open.
     pub(super) fn delete_ann(&self) {
         self.knows_ann.store(false, Ordering::Relaxed);
     }
