@@ -1,5 +1,5 @@
-//! The hot paths beside the `kafka-protocol` crate: reading Produce and Fetch requests, reading a Fetch response (a
-//! follower's and a client's part) and writing one with its records gathered.
+//! Compares the hot paths with the `kafka-protocol` crate: decoding Produce and Fetch requests, decoding a
+//! Fetch response (as followers and clients do), and encoding one without copying its records.
 //!
 //! `cargo bench -p ottla-protocol`: time and allocations of each.
 
@@ -237,7 +237,7 @@ mod fetch_response_v17_decode {
     }
 }
 
-/// 64 KiB of records in every partition: gathered by us, copied by them.
+/// 64 KiB of records per partition, which this crate gathers and `kafka-protocol` copies.
 #[divan::bench_group]
 mod fetch_response_v17_encode {
     use super::*;

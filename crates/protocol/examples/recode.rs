@@ -1,5 +1,5 @@
-//! Decodes and encodes again every value of a vectors file, and writes the table of APIs: our half of
-//! `cargo xtask compat wire`, whose other half is Apache Kafka's own classes.
+//! Decodes and re-encodes every value in a test vector file, and writes the API table. This is the Rust half
+//! of `cargo xtask compat wire`; the other half uses Apache Kafka's own classes.
 //!
 //! `recode VECTORS APIS`
 
@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use ottla_protocol::APIS;
 use ottla_protocol::registry::{Entry, MESSAGES};
 
-/// Failures that are shown.
+/// The maximum number of failures to print.
 const SHOWN: usize = 20;
 
 fn main() -> ExitCode {

@@ -1,13 +1,13 @@
-//! What an API is, and which versions of it are told to clients (KIP-511, KIP-896).
+//! API keys, and the version ranges that ApiVersions advertises (KIP-511, KIP-896).
 
 pub use crate::api_table::{APIS, ApiKey};
 
-/// What 4.4.0 knows of one API.
+/// The versions and listeners of one API in Apache Kafka 4.4.0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiInfo {
-    /// Its key.
+    /// The API key.
     pub key: ApiKey,
-    /// Its name, without `Request`.
+    /// The API's name, without the `Request` suffix.
     pub name: &'static str,
     /// The lowest version that can be decoded.
     pub min_version: i16,
@@ -23,7 +23,7 @@ pub struct ApiInfo {
     pub on_controller: bool,
 }
 
-/// A row of the table: an API that no listener serves, in versions none of which is flexible or unstable.
+/// Starts a row of the API table, with no listeners and no flexible or unstable versions.
 pub(crate) const fn row(key: ApiKey, name: &'static str, min_version: i16, max_version: i16) -> ApiInfo {
     ApiInfo {
         key,
@@ -47,35 +47,35 @@ pub enum Listener {
 }
 
 impl ApiKey {
-    /// The API of a request's first field, if 4.4.0 has one.
+    /// Returns the API with this key, or `None` if Kafka 4.4.0 has none.
     pub fn from_i16(key: i16) -> Option<ApiKey> {
         APIS.binary_search_by_key(&key, |api| api.key as i16).ok().map(|i| APIS[i].key)
     }
 
-    /// What is known of it.
+    /// Returns the API's versions and listeners.
     pub fn info(self) -> &'static ApiInfo {
         let at = APIS.binary_search_by_key(&(self as i16), |api| api.key as i16);
         &APIS[at.expect("every key has a row")]
     }
 
-    /// Its name, as Kafka writes it.
+    /// Returns the API's name as Kafka spells it, such as `Produce`.
     pub fn name(self) -> &'static str {
         self.info().name
     }
 
-    /// The version of the request header: 2 (flexible) or 1.
+    /// Returns the request header version: 2 for flexible versions, otherwise 1.
     pub fn request_header_version(self, version: i16) -> i16 {
         if version >= self.info().flexible_from { 2 } else { 1 }
     }
 
-    /// The version of the response header: 1 (flexible) or 0; always 0 for ApiVersions, which a client must be able
-    /// to read before it knows what the broker speaks.
+    /// Returns the response header version: 1 for flexible versions, otherwise 0. It is always 0 for
+    /// ApiVersions, which a client must decode before it knows the broker's versions.
     pub fn response_header_version(self, version: i16) -> i16 {
         if self != ApiKey::ApiVersions && version >= self.info().flexible_from { 1 } else { 0 }
     }
 }
 
-/// What the table says of a row besides.
+/// Builder methods for the generated API table.
 impl ApiInfo {
     pub(crate) const fn flexible(mut self, from: i16) -> ApiInfo {
         self.flexible_from = from;
@@ -99,7 +99,7 @@ impl ApiInfo {
 }
 
 impl ApiInfo {
-    /// Whether `listener` serves it.
+    /// Returns whether this type of listener serves the API.
     pub fn on(&self, listener: Listener) -> bool {
         match listener {
             Listener::Broker => self.on_broker,
@@ -107,20 +107,22 @@ impl ApiInfo {
         }
     }
 
-    /// The highest version that is told to clients.
+    /// Returns the highest version to advertise. `unstable` is `unstable.api.versions.enable`.
     pub fn highest(&self, unstable: bool) -> i16 {
         if self.unstable_max && !unstable { self.max_version - 1 } else { self.max_version }
     }
 
-    /// The range that ApiVersions tells. Produce is told from 0 on although 0-2 are refused: librdkafka takes a
-    /// missing 0 for a broker without message sets (KAFKA-18659).
+    /// Returns the inclusive version range that ApiVersions advertises.
+    ///
+    /// Produce is advertised from version 0 although versions 0 to 2 are rejected, because librdkafka
+    /// otherwise assumes that the broker does not support message sets (KAFKA-18659).
     pub fn advertised(&self, listener: Listener, unstable: bool) -> (i16, i16) {
         let low =
             if self.key == ApiKey::Produce && listener == Listener::Broker { 0 } else { self.min_version };
         (low, self.highest(unstable))
     }
 
-    /// Whether a request of `version` can be decoded and is served.
+    /// Returns whether requests of `version` are accepted. `unstable` is `unstable.api.versions.enable`.
     pub fn serves(&self, version: i16, unstable: bool) -> bool {
         (self.min_version..=self.highest(unstable)).contains(&version)
     }

@@ -1,20 +1,20 @@
-//! Kafka's error codes, as they stand in responses.
+//! Kafka's protocol error codes (the `Errors` enum).
 
 macro_rules! error_codes {
     ($($code:literal $variant:ident $name:literal;)*) => {
-        /// A Kafka error code.
+        /// A Kafka error code. `Display` prints Kafka's name for it.
         #[allow(missing_docs)]
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         pub enum ErrorCode { $($variant = $code,)* }
 
         impl ErrorCode {
-            /// The error of a response's code; `None` for codes that 4.4.0 does not know.
+            /// Returns the error with this code, or `None` if Kafka 4.4.0 does not define it.
             pub fn from_i16(code: i16) -> Option<ErrorCode> {
                 match code { $($code => Some(ErrorCode::$variant),)* _ => None }
             }
 
-            /// Kafka's name for it.
+            /// Returns Kafka's name for the error, such as `NOT_LEADER_OR_FOLLOWER`.
             pub fn name(self) -> &'static str {
                 match self { $(ErrorCode::$variant => $name,)* }
             }
@@ -23,7 +23,7 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
-    /// The number that stands in responses.
+    /// Returns the numeric code used on the wire.
     pub fn code(self) -> i16 {
         self as i16
     }

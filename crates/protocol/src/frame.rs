@@ -1,47 +1,54 @@
-//! The head of a request and of a response: which API, which version, which of the connection's requests.
+//! Request headers and response framing.
+//!
+//! On the wire, each request and response is a 4-byte big-endian length, followed by a header and a body.
 
 use thiserror::Error;
 
 use crate::api::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Gathered, Message, Reader, Writer};
 
-/// Bytes of a frame's own length, in front of every request and response.
+/// The size of the length prefix of every request and response.
 pub const LENGTH_BYTES: usize = 4;
 
-/// The head of a request, borrowed from its frame.
+/// A request header, borrowed from its frame. The generated `RequestHeader` message is the owned equivalent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RequestHead<'a> {
     /// The API.
     pub api: ApiKey,
     /// The version of the request.
     pub version: i16,
-    /// Given back in the response's head.
+    /// The ID that the response header echoes.
     pub correlation_id: i32,
-    /// The name the client gives itself; `None` when it gives none.
+    /// The client's `client.id`, or `None` if it is null.
     pub client_id: Option<&'a str>,
 }
 
-/// Why a frame has no head that a request could be answered by.
+/// An invalid request header. No response can be framed, so a server closes the connection.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeadError {
-    /// No API of 4.4.0 has this key.
+    /// Kafka 4.4.0 has no API with this key.
     #[error("unknown API key {key} (version {version})")]
     Key {
         /// The key.
         key: i16,
-        /// The version that came with it.
+        /// The requested API version.
         version: i16,
     },
-    /// The bytes are no head.
+    /// The header is truncated or malformed.
     #[error("malformed request header: {0}")]
     Malformed(#[from] DecodeError),
 }
 
 impl<'a> RequestHead<'a> {
-    /// Reads the head of `frame` (without its length); the body's bytes follow in the second value.
+    /// Parses the header of `frame`, which must not include the length prefix. Returns it with the body.
     ///
-    /// The tagged fields of a flexible head are skipped without being kept: their number costs nothing. An
-    /// ApiVersions request of a version that is not known is read as far as its correlation id (KIP-511).
+    /// Tagged fields are skipped without allocating. An ApiVersions request of an unknown version is read
+    /// only up to its correlation ID and returned with an empty body, so that the server can respond with its
+    /// supported versions (KIP-511). For other APIs the version is not checked; use
+    /// [`ApiInfo::serves`](crate::ApiInfo::serves).
+    ///
+    /// # Errors
+    /// Returns [`HeadError`] if the API key is unknown or the header is malformed.
     pub fn read(frame: &'a [u8]) -> Result<(RequestHead<'a>, &'a [u8]), HeadError> {
         let mut r = Reader::new(frame, 1, false);
         let (key, version, correlation_id) = (r.i16()?, r.i16()?, r.i32()?);
@@ -57,7 +64,11 @@ impl<'a> RequestHead<'a> {
         Ok((RequestHead { client_id, ..head }, r.rest()))
     }
 
-    /// Appends the head to `out`, in the header version that the API's version asks for.
+    /// Appends the header to `out`, in the header version that the API version requires. The caller writes
+    /// the length prefix.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError::Long`] if the client ID exceeds 32,767 bytes.
     pub fn write(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut w = Writer::new(std::mem::take(out), 1, false);
         w.i16(self.api as i16);
@@ -72,17 +83,25 @@ impl<'a> RequestHead<'a> {
     }
 }
 
-/// A whole response, ready for a vectored write: its length, head and body in `bytes`, with record data in between.
+/// A complete response, ready for a vectored write.
+///
+/// Send `bytes`, inserting each entry of `gathered` at its offset. The length prefix already counts the
+/// gathered data.
 #[derive(Debug, Default)]
 pub struct ResponseFrame {
-    /// Everything but the gathered record data.
+    /// The length prefix, header and body, without the gathered record data.
     pub bytes: Vec<u8>,
-    /// Record data and the places it belongs to.
+    /// The record data to insert, in offset order.
     pub gathered: Vec<Gathered>,
 }
 
 impl ResponseFrame {
-    /// Frames `body` as the answer to the request `correlation_id` of `version`; `buf` is an empty buffer to use.
+    /// Frames `body` as the response to the request with this API, version and correlation ID. `buf` is an
+    /// empty buffer to reuse. `version` must be one that `M` supports; it is not checked here.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError`] if `body` cannot be represented in `version`, or the frame exceeds `i32::MAX`
+    /// bytes.
     pub fn new<M: Message>(
         buf: Vec<u8>,
         api: ApiKey,

@@ -1,13 +1,15 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Modules
 //!
-//! * [`wire`]: reading with bounds, writing with gathered record data, lists walked in place.
+//! * [`wire`]: the encoding and decoding traits, and the primitive types.
 //! * [`messages`], [`metadata_records`], [`coordinator_records`], [`control_records`], [`consumer_protocol`]: the
-//!   generated messages, one file each. Every message has an owned form ([`wire::Message`]); every request has a
-//!   borrowed form too ([`wire::View`]), whose decoding allocates nothing.
-//! * [`schema`]: the text the messages were generated from, for readers that know messages by name only.
-//! * [`api`]: keys, versions, listeners. [`frame`]: the head of a request or response. [`error_code`]: error codes.
+//!   generated messages, one module each. Every message has an owned form ([`wire::Message`]). Every request
+//!   also has a borrowed form ([`wire::View`]), which decodes without allocating.
+//! * [`schema`]: the source of the generated messages, for tools that look messages up by name.
+//! * [`api`]: API keys, versions and listeners.
+//! * [`frame`]: request headers and response framing.
+//! * [`error_code`]: error codes.
 
 pub mod api;
 mod api_table;

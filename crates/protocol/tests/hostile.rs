@@ -1,5 +1,5 @@
-//! Bytes that lie: every message in every version, cut off, with lengths that promise too much, with bits turned over.
-//! Reading never panics, a view allocates nothing, and owned decoding allocates no more than its input justifies.
+//! Malformed input for every message and version: truncated, with oversized lengths, and with flipped bits.
+//! Decoding never panics, a view never allocates, and owned decoding stays within its budget.
 
 mod support;
 
@@ -17,7 +17,7 @@ use support::{each_value, hex};
 /// Values longer than this are cut and mutated at this many places only.
 const PLACES: usize = 100;
 
-/// Takes text and keeps nothing.
+/// A `fmt::Write` that discards its input.
 struct Nowhere;
 
 impl fmt::Write for Nowhere {
@@ -26,7 +26,7 @@ impl fmt::Write for Nowhere {
     }
 }
 
-/// Reads `bytes` in every form; whether they were a message after all.
+/// Decodes `bytes` in every form, and returns whether they were valid.
 fn read(entry: &Entry, version: i16, bytes: &[u8]) -> bool {
     let mut owned = false;
     let limit = 4 * bytes.len() + BUDGET_FLOOR_BYTES;
@@ -77,7 +77,7 @@ fn every_truncation_is_refused() {
     assert!(cut > 80_000, "{cut} truncations");
 }
 
-/// Whatever stands at a place is taken for a length and made to promise too much: in 16 bits, 32 bits and as a varint.
+/// Overwrites each position with an oversized length: 16-bit, 32-bit and varint.
 #[test]
 fn lying_lengths_never_cost_more_than_they_carry() {
     let mut lies = 0;
@@ -168,7 +168,7 @@ fn noise_in_front_of_a_request_or_a_metadata_record_never_panics() {
     }
 }
 
-/// A few bytes that promise gigabytes.
+/// Tiny inputs that declare gigabytes.
 #[test]
 fn bombs_cost_nothing() {
     let find = |name: &str| MESSAGES.iter().find(|entry| entry.name == name).expect("a message of that name");

@@ -16,7 +16,7 @@ const VALUES: usize = 20;
 const ONLY_IN_THEIR_TABLE: [(&str, i16); 3] =
     [("InitProducerIdRequest", 6), ("OffsetCommitRequest", 10), ("OffsetFetchRequest", 10)];
 
-/// What their code writes after it has read a value.
+/// The result of decoding and re-encoding a value with `kafka-protocol`.
 type Verdict = anyhow::Result<BytesMut>;
 
 #[test]
@@ -70,7 +70,8 @@ fn headers_and_records_agree() {
             "DefaultPrincipalData" => recode::<theirs::DefaultPrincipalData>(input, version),
             "EndTxnMarker" => recode::<theirs::EndTxnMarker>(input, version),
             "KRaftVersionRecord" => recode::<theirs::KRaftVersionRecord>(input, version),
-            // Not LeaderChangeMessage and VotersRecord: theirs take the field `Version` for the version being read.
+            // LeaderChangeMessage and VotersRecord are excluded: `kafka-protocol` treats their `Version`
+            // field as the schema version.
             "SnapshotHeaderRecord" => recode::<theirs::SnapshotHeaderRecord>(input, version),
             "SnapshotFooterRecord" => recode::<theirs::SnapshotFooterRecord>(input, version),
             _ => return,

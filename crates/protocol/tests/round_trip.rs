@@ -1,4 +1,5 @@
-//! Every message in every version: what the schema says, the generated code reads and writes byte for byte.
+//! Round trips: the generated code reads and writes every message and version exactly as the schema
+//! specifies.
 
 mod support;
 
@@ -43,8 +44,8 @@ fn other_versions_are_refused() {
     }
 }
 
-/// KIP-482: a reader skips tags that it does not know. The last byte of the least flexible request or response is the
-/// count of its tags, none, so that others can be put there.
+/// KIP-482: unknown tags are skipped. The last byte of a flexible message is its tag count, zero here, so the
+/// test can append tags there.
 #[test]
 fn tags_of_the_future_are_skipped() {
     let mut checked = 0;

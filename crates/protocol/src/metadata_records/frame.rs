@@ -1,4 +1,5 @@
-//! The frame around a metadata record: `uvarint 1 · uvarint id · uvarint version · message` (kafka-raft's `BytesApiMessageSerde`).
+//! The framing of a metadata record (Kafka's `BytesApiMessageSerde`): the frame version 1, the record type
+//! and the record version as unsigned varints, then the message.
 
 use super::MetadataRecord;
 use crate::wire::{DecodeError, DecodeErrorKind, EncodeError, Reader, Writer};
@@ -6,7 +7,10 @@ use crate::wire::{DecodeError, DecodeErrorKind, EncodeError, Reader, Writer};
 const FRAME_VERSION: u32 = 1;
 
 impl MetadataRecord {
-    /// The record's value in the metadata log, in `version` of its schema.
+    /// Encodes the record in `version` of its schema, as a record value for the metadata log.
+    ///
+    /// # Errors
+    /// Returns [`EncodeError`] if the version does not exist or cannot represent the record.
     pub fn encode_framed(&self, version: i16) -> Result<Vec<u8>, EncodeError> {
         if !(0..=self.max_version()).contains(&version) {
             return Err(EncodeError::Version { name: self.name(), version });
@@ -19,7 +23,11 @@ impl MetadataRecord {
         Ok(w.into_bytes())
     }
 
-    /// The record in a value of the metadata log, and the version that it was written in.
+    /// Decodes a record value from the metadata log. Returns the record and its schema version.
+    ///
+    /// # Errors
+    /// Returns [`DecodeError`] for an unknown frame version, record type or record version, and for malformed
+    /// or trailing bytes.
     pub fn decode_framed(value: &[u8]) -> Result<(MetadataRecord, i16), DecodeError> {
         let mut r = Reader::new(value, 0, true);
         let frame = r.uvarint()?;

@@ -1,35 +1,35 @@
-//! What can be wrong with bytes that claim to be a message, and with a message that is to become bytes.
+//! Decoding and encoding errors.
 
 use thiserror::Error;
 
-/// Why bytes are not the message they claim to be.
+/// A failure to decode a message.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("byte {position}: {kind}")]
 pub struct DecodeError {
-    /// Bytes read before the trouble, from the start of the message.
+    /// The byte offset of the error, from the start of the message.
     pub position: usize,
-    /// What was wrong there.
+    /// The cause.
     pub kind: DecodeErrorKind,
 }
 
 /// The kinds of [`DecodeError`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeErrorKind {
-    /// The bytes end before the field does.
-    #[error("the message ends {missing} bytes short")]
+    /// The input ends in the middle of a field.
+    #[error("the message is truncated: {missing} more bytes are needed")]
     Short {
-        /// How many more bytes the field asked for.
+        /// The number of additional bytes that the field needs.
         missing: usize,
     },
     /// A length below -1, or above what its type allows.
-    #[error("length {0} is not a length")]
+    #[error("invalid length {0}")]
     Length(i64),
-    /// An array claims more elements than the bytes that are left can hold.
+    /// An array declares more elements than the remaining bytes can hold.
     #[error("an array of {count} elements does not fit into the {left} bytes that are left")]
     Count {
-        /// Elements claimed.
+        /// The declared number of elements.
         count: u64,
-        /// Bytes left.
+        /// The number of remaining bytes.
         left: usize,
     },
     /// A field that may not be null in this version is null.
@@ -38,7 +38,7 @@ pub enum DecodeErrorKind {
     /// Text that is not UTF-8.
     #[error("text is not UTF-8")]
     Utf8,
-    /// A varint of more than five (ten) bytes.
+    /// A varint does not fit in its type.
     #[error("a variable-length integer is too long")]
     Varint,
     /// A known tagged field is shorter or longer than its declared size.
@@ -55,31 +55,32 @@ pub enum DecodeErrorKind {
     Version {
         /// The message's name in the schema.
         name: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// Decoding would allocate more than the bytes that were received justify.
+    /// Decoding would allocate more than four times the input size plus
+    /// [`BUDGET_FLOOR_BYTES`](super::BUDGET_FLOOR_BYTES).
     #[error("decoding would allocate more than four times the bytes received")]
     Budget,
-    /// A metadata record's frame version, or record id, that 4.4.0 does not know.
+    /// A metadata record has a frame version, type or version that Kafka 4.4.0 does not define.
     #[error("unknown {what} {value}")]
     Unknown {
-        /// What is unknown.
+        /// The name of the unknown item.
         what: &'static str,
         /// Its value.
         value: i64,
     },
 }
 
-/// Why a message cannot be written in the version asked for.
+/// A failure to encode a message in the requested version.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum EncodeError {
-    /// A field that the version lacks, and that may not be dropped, has a value of its own.
+    /// A field that is absent in this version, and is not ignorable, has a non-default value.
     #[error("attempted to write a non-default {field} at version {version}")]
     Field {
         /// `Struct.field`.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A field is null in a version in which it may not be.
@@ -87,18 +88,18 @@ pub enum EncodeError {
     Null {
         /// `Struct.field`.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A string, array or message is longer than its length field can say.
-    #[error("{0} bytes or elements are more than the length field can say")]
+    /// A string, array or message is too long for its length field.
+    #[error("{0} bytes or elements exceed the maximum of the length field")]
     Long(usize),
     /// The version is outside of the message's range.
     #[error("version {version} of {name} is not supported")]
     Version {
         /// The message's name in the schema.
         name: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
 }

@@ -1,4 +1,4 @@
-//! Arrays that are not turned into objects: passed over once when the message is read, read when they are walked.
+//! Lazily decoded arrays: validated once when the message is read, and decoded during iteration.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -9,21 +9,22 @@ use super::error::{DecodeError, DecodeErrorKind};
 use super::reader::Reader;
 use super::skip::Skip;
 
-/// Something that an array holds.
+/// A type that can be an array element.
 pub trait Element<'a>: Sized {
-    /// The fewest bytes that one element takes in any version.
+    /// The minimum encoded size of one element in any version.
     const SMALLEST_BYTES: usize;
 
     /// Reads one element in the reader's version.
     fn read(r: &mut Reader<'a>) -> Result<Self, DecodeError>;
 }
 
-/// Something that a [`List`] holds.
+/// A type that can be an element of a borrowed [`List`].
 pub trait Listed<'a>: Element<'a> {
-    /// Its bytes, where they are as many in every element of every version.
+    /// The encoded size, if it is the same for every element in every version.
     const FIXED_BYTES: Option<usize> = None;
 
-    /// Passes over one element; true exactly when [`Element::read`] would succeed.
+    /// Skips one element. Must return true exactly when [`Element::read`] would succeed; otherwise [`List`]
+    /// panics.
     fn skip(s: &mut Skip<'a>) -> bool;
 }
 
@@ -65,7 +66,10 @@ impl<'a> Element<'a> for String {
     }
 }
 
-/// An array as it lies in the received bytes: 32 bytes, whatever it holds. Walking it allocates nothing.
+/// A validated array, borrowed from the encoded message.
+///
+/// It is `Copy` and takes 32 bytes regardless of its length. Each iteration decodes the elements again,
+/// without allocating, and cannot fail. There is no random access.
 pub struct List<'a, T> {
     bytes: &'a [u8],
     count: u32,
@@ -101,10 +105,10 @@ impl<'a, T: Listed<'a>> List<'a, T> {
                 return error;
             }
         }
-        panic!("elements that cannot be passed over can be read");
+        panic!("an array failed validation, but all of its elements decode");
     }
 
-    /// Reads and checks an array; `field` is named when it is null.
+    /// Reads and validates a non-nullable array. `field` names it in the error if it is null.
     #[inline]
     pub fn read(r: &mut Reader<'a>, field: &'static str) -> Result<List<'a, T>, DecodeError> {
         match Self::read_nullable(r)? {
@@ -113,19 +117,19 @@ impl<'a, T: Listed<'a>> List<'a, T> {
         }
     }
 
-    /// How many elements it has.
+    /// Returns the number of elements.
     #[inline]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether it has none.
+    /// Returns whether the array is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Walks the elements.
+    /// Returns an iterator that decodes the elements.
     #[inline]
     pub fn iter(&self) -> Iter<'a, T> {
         Iter {
@@ -164,7 +168,7 @@ impl<'a, T: Listed<'a>> IntoIterator for List<'a, T> {
     }
 }
 
-/// Walks a [`List`].
+/// An iterator over a [`List`].
 pub struct Iter<'a, T> {
     reader: Reader<'a>,
     left: u32,
@@ -191,7 +195,7 @@ impl<'a, T: Listed<'a>> Iterator for Iter<'a, T> {
 
 impl<'a, T: Listed<'a>> ExactSizeIterator for Iter<'a, T> {}
 
-/// The list was passed over once in whole: the same bytes cannot fail now.
+/// Panics. The whole list was validated, so decoding the same bytes cannot fail.
 #[cold]
 fn failed_again(error: &DecodeError) -> ! {
     panic!("a checked list failed to read again: {error}")

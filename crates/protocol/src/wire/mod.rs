@@ -1,4 +1,5 @@
-//! Primitive encodings: reading with bounds, writing with gathered record data, lists that are walked in place.
+//! The message traits and primitive encodings. Most programs need only [`Message`] and [`View`]; [`Reader`],
+//! [`Writer`] and [`Skip`] serve the generated code.
 
 mod error;
 mod list;

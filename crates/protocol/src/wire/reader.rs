@@ -1,5 +1,5 @@
-//! A cursor over received bytes. Every length is checked against the bytes that are there before anything is
-//! allocated, and what owned decoding allocates is bounded by a budget that the bytes themselves set.
+//! A cursor over encoded bytes. Every length is checked against the remaining input before any allocation,
+//! and owned decoding has an allocation budget proportional to the input size.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -8,10 +8,14 @@ use super::error::{DecodeError, DecodeErrorKind};
 use super::list::Element;
 use super::skip::{Skip, uvarint};
 
-/// What owned decoding may allocate beyond four times its input: the structs of a small message are larger than its bytes.
+/// The allocation budget in addition to four times the input size. A small message takes more memory decoded
+/// than encoded.
 pub const BUDGET_FLOOR_BYTES: usize = 64 * 1024;
 
 /// Reads one message's fields in order. Strings and byte fields are borrowed from the input.
+///
+/// Each read returns a [`DecodeError`] on truncated or invalid input. After an error the position is
+/// unspecified, so discard the reader.
 #[derive(Debug)]
 pub struct Reader<'a> {
     all: &'a [u8],
@@ -20,25 +24,26 @@ pub struct Reader<'a> {
     flexible: bool,
     budget_bytes: usize,
     owner: Option<&'a Bytes>,
-    /// The bytes were read once before without an error.
+    /// Whether these bytes have already been validated.
     trusted: bool,
 }
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
 impl<'a> Reader<'a> {
-    /// A reader of `buf` for fields of `version`; `flexible` picks the compact encodings (KIP-482).
+    /// Creates a reader for fields of `version`. `flexible` selects the compact encodings (KIP-482).
     pub fn new(buf: &'a [u8], version: i16, flexible: bool) -> Reader<'a> {
         let budget_bytes = buf.len().saturating_mul(4).saturating_add(BUDGET_FLOOR_BYTES);
         Reader { all: buf, rest: buf, version, flexible, budget_bytes, owner: None, trusted: false }
     }
 
-    /// A reader whose byte fields are slices of `owner` instead of copies. They keep all of `owner` alive.
+    /// Creates a reader whose byte fields are slices of `owner` instead of copies. They keep all of `owner`
+    /// alive.
     pub fn sharing(owner: &'a Bytes, version: i16, flexible: bool) -> Reader<'a> {
         Reader { owner: Some(owner), ..Reader::new(owner, version, flexible) }
     }
 
-    /// A reader of bytes that were read once before without an error: nothing is left to charge.
+    /// Creates a reader of already validated bytes, with no allocation budget.
     #[inline]
     pub(super) fn again(buf: &'a [u8], version: i16, flexible: bool) -> Reader<'a> {
         Reader {
@@ -52,7 +57,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The version whose fields are read.
+    /// Returns the message version.
     #[inline]
     pub fn version(&self) -> i16 {
         self.version
@@ -64,13 +69,13 @@ impl<'a> Reader<'a> {
         self.flexible
     }
 
-    /// Bytes read so far.
+    /// Returns the number of bytes read so far.
     #[inline]
     pub fn position(&self) -> usize {
         self.all.len() - self.rest.len()
     }
 
-    /// The bytes that are left.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -81,19 +86,19 @@ impl<'a> Reader<'a> {
         &self.all[start..self.position()]
     }
 
-    /// A cursor to pass over what is left.
+    /// Returns a cursor for skipping over the unread bytes.
     #[inline]
     pub(super) fn skipping(&self) -> Skip<'a> {
         Skip::new(self.rest, self.version, self.flexible, self.trusted)
     }
 
-    /// Goes on where `skip`, which came from [`Reader::skipping`], stands.
+    /// Advances to the position of `skip`, which must come from [`Reader::skipping`].
     #[inline]
     pub(super) fn skipped(&mut self, skip: &Skip<'a>) {
         self.rest = skip.rest();
     }
 
-    /// An error at the present position.
+    /// Builds an error at the current position.
     #[cold]
     pub fn error(&self, kind: DecodeErrorKind) -> DecodeError {
         DecodeError { position: self.position(), kind }
@@ -107,7 +112,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Takes `bytes` of what owned decoding may allocate.
+    /// Deducts `bytes` from the allocation budget, or fails with [`DecodeErrorKind::Budget`].
     pub fn charge(&mut self, bytes: usize) -> Result<()> {
         match self.budget_bytes.checked_sub(bytes) {
             Some(left) => {
@@ -118,7 +123,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next `n` bytes.
+    /// Reads the next `n` bytes.
     #[inline]
     pub fn take(&mut self, n: usize) -> Result<&'a [u8]> {
         match self.rest.split_at_checked(n) {
@@ -141,7 +146,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One byte, 0 or not 0.
+    /// Reads a boolean. Any non-zero byte is true.
     #[inline]
     pub fn bool(&mut self) -> Result<bool> {
         Ok(self.fixed::<1>()? != [0])
@@ -189,7 +194,7 @@ impl<'a> Reader<'a> {
         Ok(f64::from_be_bytes(self.fixed()?))
     }
 
-    /// Sixteen bytes.
+    /// Reads a 16-byte UUID.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid> {
         Ok(Uuid::from_bytes(self.fixed()?))
@@ -239,7 +244,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A nullable string with its length in 16 bits, whatever the version.
+    /// Reads a nullable string with a 16-bit length, even in a flexible version.
     pub fn nullable_str_inflexible(&mut self) -> Result<Option<&'a str>> {
         match self.i16()? {
             -1 => Ok(None),
@@ -248,7 +253,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string; `field` is named when it is null.
+    /// Reads a string. `field` names it in the error if it is null.
     #[inline]
     pub fn str(&mut self, field: &'static str) -> Result<&'a str> {
         match self.nullable_str()? {
@@ -262,7 +267,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(bytes).map_err(|_| self.error(DecodeErrorKind::Utf8))
     }
 
-    /// An owned string; `field` is named when it is null.
+    /// Reads an owned string. `field` names it in the error if it is null.
     pub fn string(&mut self, field: &'static str) -> Result<String> {
         let text = self.str(field)?;
         self.charge(text.len())?;
@@ -285,7 +290,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A byte field, borrowed; `field` is named when it is null.
+    /// Reads a borrowed byte field. `field` names it in the error if it is null.
     pub fn slice(&mut self, field: &'static str) -> Result<&'a [u8]> {
         match self.nullable_slice()? {
             Some(bytes) => Ok(bytes),
@@ -293,7 +298,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A nullable byte field: a slice of the owner where there is one ([`Reader::sharing`]), else a copy.
+    /// Reads a nullable byte field: a zero-copy slice after [`Reader::sharing`], and otherwise a copy.
     pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>> {
         let Some(bytes) = self.nullable_slice()? else { return Ok(None) };
         if let Some(owner) = self.owner {
@@ -303,7 +308,7 @@ impl<'a> Reader<'a> {
         Ok(Some(Bytes::copy_from_slice(bytes)))
     }
 
-    /// As [`Reader::nullable_bytes`]; `field` is named when it is null.
+    /// Like [`Reader::nullable_bytes`], but non-nullable. `field` names it in the error if it is null.
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes> {
         match self.nullable_bytes()? {
             Some(bytes) => Ok(bytes),
@@ -311,7 +316,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An array's element count, refused when `count` elements of at least `smallest` bytes do not fit into what is left.
+    /// Reads an array's length, or `None` for null. Fails if that many elements of at least `smallest` bytes
+    /// cannot fit in the remaining input.
     #[inline]
     pub fn count(&mut self, smallest: usize) -> Result<Option<usize>> {
         let Some(count) = self.length()? else { return Ok(None) };
@@ -322,7 +328,8 @@ impl<'a> Reader<'a> {
         Ok(Some(count))
     }
 
-    /// [`Reader::count`] of elements that become `each_bytes` of memory; compiled once for all of them.
+    /// Like [`Reader::count`], and charges `each_bytes` per element to the budget. Not generic, so it is
+    /// compiled only once.
     #[inline(never)]
     fn owned_count(&mut self, smallest: usize, each_bytes: usize) -> Result<Option<usize>> {
         let Some(count) = self.count(smallest)? else { return Ok(None) };
@@ -340,7 +347,7 @@ impl<'a> Reader<'a> {
         Ok(Some(elements))
     }
 
-    /// An array, owned; `field` is named when it is null.
+    /// Reads an owned array. `field` names it in the error if it is null.
     pub fn vec<T: Element<'a>>(&mut self, field: &'static str) -> Result<Vec<T>> {
         match self.nullable_vec()? {
             Some(elements) => Ok(elements),
@@ -348,12 +355,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether a nullable struct is there (one byte, -1 for null).
+    /// Reads the marker byte of a nullable struct, and returns whether the struct is present.
     pub fn present(&mut self) -> Result<bool> {
         Ok(self.i8()? >= 0)
     }
 
-    /// The head of a tagged field: its tag, and where it ends.
+    /// Reads the header of a tagged field. Returns its tag and its end position.
     pub fn tag(&mut self) -> Result<(u32, usize)> {
         let tag = self.uvarint()?;
         let size = self.uvarint()? as usize;
@@ -372,7 +379,10 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Skips an unknown tagged field.
+    /// Skips an unknown tagged field. `end` must come from [`Reader::tag`].
+    ///
+    /// # Panics
+    /// Panics if `end` is past the end of the input.
     pub fn skip_to(&mut self, end: usize) {
         self.rest = &self.all[end..];
     }

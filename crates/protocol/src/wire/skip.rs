@@ -1,15 +1,16 @@
-//! Passing over bytes that claim to be fields: every length and text is checked, nothing is built. This is what makes a
-//! [`List`](super::List) cheap: it is passed over once when its message is read, and read when it is walked.
+//! Validation without decoding: checks every length and string, but builds no values. A [`List`](super::List)
+//! is validated this way once, when its message is read.
 //!
-//! What is wrong is not said here, only that something is: the caller reads the same bytes again with a
-//! [`Reader`](super::Reader) to tell.
+//! Methods report only success or failure. To get the cause, the caller reads the same bytes again with a
+//! [`Reader`](super::Reader).
 
 use super::list::Listed;
 
-/// An unsigned base-128 integer of at most 32 bits, and what follows it; `None` when it is cut off or longer.
+/// Decodes an unsigned 32-bit varint and returns it with the remaining bytes. Returns `None` if it is
+/// truncated or too long.
 #[inline(always)]
 pub(super) fn uvarint(bytes: &[u8]) -> Option<(u32, &[u8])> {
-    // One byte counts most arrays and texts, two or three most record sets.
+    // Most array and string lengths take one byte, and most record set lengths two or three.
     match bytes {
         [a, rest @ ..] if *a < 0x80 => Some((u32::from(*a), rest)),
         [a, b, rest @ ..] if *b < 0x80 => Some((u32::from(a & 0x7f) | u32::from(*b) << 7, rest)),
@@ -37,17 +38,18 @@ fn long_uvarint(mut bytes: &[u8]) -> Option<(u32, &[u8])> {
     None
 }
 
-/// A cursor that is small enough to live in registers.
+/// A cursor that validates and skips fields, small enough to stay in registers. Methods return false or
+/// `None` on invalid input.
 #[derive(Debug, Clone, Copy)]
 pub struct Skip<'a> {
     rest: &'a [u8],
     version: i16,
     flexible: bool,
-    /// The bytes were passed over once before without complaint: only their ends are looked for.
+    /// Whether these bytes have already been validated, so that UTF-8 checks can be skipped.
     trusted: bool,
 }
 
-// Inlined by force: one call that is not keeps the cursor in memory for all of them.
+// Inlining is forced, because a single non-inlined call would spill the cursor to memory for all of them.
 impl<'a> Skip<'a> {
     #[inline(always)]
     pub(super) fn new(rest: &'a [u8], version: i16, flexible: bool, trusted: bool) -> Skip<'a> {
@@ -60,7 +62,7 @@ impl<'a> Skip<'a> {
         self.rest
     }
 
-    /// The version whose fields are passed over.
+    /// Returns the message version.
     #[inline(always)]
     pub fn version(&self) -> i16 {
         self.version
@@ -72,7 +74,7 @@ impl<'a> Skip<'a> {
         self.flexible
     }
 
-    /// Passes over `n` bytes; false when there are fewer.
+    /// Skips `n` bytes. Returns false if fewer remain.
     #[inline(always)]
     pub fn bytes(&mut self, n: usize) -> bool {
         match self.rest.get(n..) {
@@ -92,7 +94,8 @@ impl<'a> Skip<'a> {
         Some(value)
     }
 
-    /// The length of a byte field or the count of an array: the outer `None` when it is none, the inner one for null.
+    /// Reads a byte field's length or an array's count. Returns `None` if it is invalid, and `Some(None)` for
+    /// null.
     #[inline(always)]
     fn length(&mut self) -> Option<Option<usize>> {
         if self.flexible {
@@ -106,7 +109,7 @@ impl<'a> Skip<'a> {
         }
     }
 
-    /// A byte field.
+    /// Skips a byte field.
     #[inline(always)]
     pub fn blob(&mut self, nullable: bool) -> bool {
         match self.length() {
@@ -116,7 +119,7 @@ impl<'a> Skip<'a> {
         }
     }
 
-    /// A string in this version's encoding.
+    /// Skips a string in this version's encoding.
     #[inline(always)]
     pub fn text(&mut self, nullable: bool) -> bool {
         if !self.flexible {
@@ -129,7 +132,7 @@ impl<'a> Skip<'a> {
         }
     }
 
-    /// A string with its length in 16 bits, whatever the version.
+    /// Skips a string with a 16-bit length, even in a flexible version.
     #[inline(always)]
     pub fn text_inflexible(&mut self, nullable: bool) -> bool {
         let Some((n, rest)) = self.rest.split_first_chunk() else { return false };
@@ -147,7 +150,7 @@ impl<'a> Skip<'a> {
         self.trusted || std::str::from_utf8(text).is_ok()
     }
 
-    /// An array.
+    /// Skips an array.
     #[inline(always)]
     pub fn list<T: Listed<'a>>(&mut self, nullable: bool) -> bool {
         match self.length() {
@@ -157,17 +160,18 @@ impl<'a> Skip<'a> {
         }
     }
 
-    /// The elements of an array.
+    /// Skips `count` array elements.
     #[inline(always)]
     pub(super) fn elements<T: Listed<'a>>(&mut self, count: usize) -> bool {
         if let Some(size) = T::FIXED_BYTES {
             return count.checked_mul(size).is_some_and(|n| self.bytes(n));
         }
-        // Elements of no bytes at all do not exist, so a count that does not fit ends the loop early.
+        // Every element takes at least one byte, so an oversized count ends the loop early.
         (0..count).all(|_| T::skip(self))
     }
 
-    /// Whether a nullable struct is there: a signed byte, or in the tagged block a varint.
+    /// Reads whether a nullable struct is present. The marker is a signed byte, or a varint in a tagged
+    /// field.
     #[inline(always)]
     pub fn present(&mut self, tagged: bool) -> Option<bool> {
         if tagged {
@@ -178,7 +182,7 @@ impl<'a> Skip<'a> {
         Some((byte as i8) >= 0)
     }
 
-    /// The head of a tagged field: its tag, and how many bytes are left behind its end.
+    /// Reads the header of a tagged field. Returns its tag and the number of input bytes after its end.
     #[inline]
     pub fn tag(&mut self) -> Option<(u32, usize)> {
         let tag = self.uvarint()?;
@@ -186,20 +190,20 @@ impl<'a> Skip<'a> {
         Some((tag, self.rest.len().checked_sub(size)?))
     }
 
-    /// Passes over what a tagged field holds.
+    /// Skips to the end of a tagged field. `left` must come from [`Skip::tag`].
     #[inline]
     #[allow(clippy::wrong_self_convention, reason = "it moves the cursor to the end")]
     pub fn to_end(&mut self, left: usize) {
         self.rest = &self.rest[self.rest.len() - left..];
     }
 
-    /// Whether the cursor stands at the end of a tagged field.
+    /// Returns whether the cursor is at the end of a tagged field.
     #[inline]
     pub fn at_end(&self, left: usize) -> bool {
         self.rest.len() == left
     }
 
-    /// Passes over a whole tagged block (of a struct with no known tags).
+    /// Skips the tagged fields of a struct that has no known tags.
     #[inline(always)]
     pub fn tags(&mut self) -> bool {
         if !self.flexible {

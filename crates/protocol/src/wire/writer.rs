@@ -1,11 +1,12 @@
-//! Writes one message's fields in order. Record data is gathered, not copied: the writer remembers where it belongs.
+//! Message encoding. Large record data is not copied: the writer records where it belongs, for a vectored
+//! write.
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::error::EncodeError;
 
-/// Record data below this many bytes is copied into the message: a gather part would cost more.
+/// Record data smaller than this is copied, which is cheaper than a separate I/O slice.
 const COPY_BELOW_BYTES: usize = 512;
 
 /// The value of a `records` field.
@@ -13,17 +14,17 @@ const COPY_BELOW_BYTES: usize = 512;
 pub enum Records {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// Bytes that somebody else will put there, a file's for example.
+    /// A placeholder for bytes that the caller inserts when it sends the message, such as a file region.
     Elsewhere {
-        /// How many.
+        /// The number of bytes.
         len: usize,
-        /// What the one who writes the message knows them by.
+        /// An opaque value by which the caller identifies the data.
         token: usize,
     },
 }
 
 impl Records {
-    /// How many bytes.
+    /// Returns the size in bytes.
     pub fn len(&self) -> usize {
         match self {
             Records::Bytes(bytes) => bytes.len(),
@@ -31,12 +32,12 @@ impl Records {
         }
     }
 
-    /// Whether there are none.
+    /// Returns whether the size is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes, where they are in memory.
+    /// Returns the bytes, or `None` for [`Records::Elsewhere`].
     pub fn as_bytes(&self) -> Option<&Bytes> {
         match self {
             Records::Bytes(bytes) => Some(bytes),
@@ -57,16 +58,19 @@ impl From<Bytes> for Records {
     }
 }
 
-/// Record data and the place in the written bytes before which it belongs.
+/// Record data that was not copied, and its position in the encoded message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gathered {
-    /// The data goes in front of this byte of [`Writer::buf`].
+    /// The offset in [`Writer::buf`] at which the data is inserted.
     pub at: usize,
     /// The data.
     pub records: Records,
 }
 
-/// The bytes of a message under way.
+/// Writes one message's fields in order.
+///
+/// Finish with [`Writer::into_parts`] for a vectored write, or with [`Writer::into_bytes`] for one buffer.
+/// Methods that write a length fail with [`EncodeError::Long`] if it does not fit.
 #[derive(Debug, Default)]
 pub struct Writer {
     buf: Vec<u8>,
@@ -79,18 +83,18 @@ pub struct Writer {
 type Result<T> = std::result::Result<T, EncodeError>;
 
 impl Writer {
-    /// A writer that appends to `buf`.
+    /// Creates a writer that appends to `buf`. `flexible` selects the compact encodings (KIP-482).
     pub fn new(buf: Vec<u8>, version: i16, flexible: bool) -> Writer {
         Writer { buf, version, flexible, gathered: Vec::new(), gathered_bytes: 0 }
     }
 
-    /// Goes on with fields of another version (a header's, then a body's).
+    /// Switches the version for subsequent fields, such as between a header and a body.
     pub fn set_version(&mut self, version: i16, flexible: bool) {
         self.version = version;
         self.flexible = flexible;
     }
 
-    /// The version whose fields are written.
+    /// Returns the message version.
     #[inline]
     pub fn version(&self) -> i16 {
         self.version
@@ -112,12 +116,15 @@ impl Writer {
         &mut self.buf
     }
 
-    /// The message: its own bytes, and the record data that belongs between them.
+    /// Returns the encoded bytes, and the record data to insert into them.
     pub fn into_parts(self) -> (Vec<u8>, Vec<Gathered>) {
         (self.buf, self.gathered)
     }
 
-    /// The message as one run of bytes. Panics when it holds [`Records::Elsewhere`], whose bytes it cannot know.
+    /// Returns the message as one buffer, copying gathered record data into it.
+    ///
+    /// # Panics
+    /// Panics if the message contains [`Records::Elsewhere`].
     pub fn into_bytes(self) -> Vec<u8> {
         if self.gathered.is_empty() {
             return self.buf;
@@ -127,19 +134,23 @@ impl Writer {
         for part in &self.gathered {
             whole.extend_from_slice(&self.buf[from..part.at]);
             from = part.at;
-            whole.extend_from_slice(part.records.as_bytes().expect("record data that lies in memory"));
+            whole.extend_from_slice(
+                part.records
+                    .as_bytes()
+                    .expect("Records::Elsewhere cannot be encoded into one buffer; use Writer::into_parts"),
+            );
         }
         whole.extend_from_slice(&self.buf[from..]);
         whole
     }
 
-    /// `Err` for a field that the version lacks.
+    /// Builds the error for a field that this version lacks.
     #[cold]
     pub fn absent(&self, field: &'static str) -> EncodeError {
         EncodeError::Field { field, version: self.version }
     }
 
-    /// `Err` for a field that is null where it may not be.
+    /// Builds the error for a null in a non-nullable field.
     #[cold]
     pub fn null(&self, field: &'static str) -> EncodeError {
         EncodeError::Null { field, version: self.version }
@@ -193,7 +204,7 @@ impl Writer {
         self.buf.extend_from_slice(&value.to_be_bytes());
     }
 
-    /// Sixteen bytes.
+    /// Writes a 16-byte UUID.
     #[inline]
     pub fn uuid(&mut self, value: Uuid) {
         self.buf.extend_from_slice(value.as_bytes());
@@ -238,7 +249,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A nullable string with its length in 16 bits, whatever the version.
+    /// Writes a nullable string with a 16-bit length, even in a flexible version.
     pub fn nullable_str_inflexible(&mut self, value: Option<&str>) -> Result<()> {
         match value {
             None => self.i16(-1),
@@ -264,7 +275,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A `records` field: small data in memory is copied, all else is gathered.
+    /// Writes a `records` field. Small in-memory data is copied, and everything else is gathered.
     #[inline]
     pub fn records(&mut self, value: Option<&Records>) -> Result<()> {
         self.length(value.map(Records::len))?;
@@ -281,7 +292,8 @@ impl Writer {
         Ok(())
     }
 
-    /// A tagged field: `tag`, the payload's size, and what `payload` writes.
+    /// Writes a tagged field: the tag, the payload's size, and the output of `payload`, which must not gather
+    /// record data.
     pub fn tagged(&mut self, tag: u32, payload: impl FnOnce(&mut Writer) -> Result<()>) -> Result<()> {
         self.uvarint(tag);
         let size_at = self.buf.len();
@@ -293,7 +305,7 @@ impl Writer {
             self.buf[size_at] = left as u8;
             return Ok(());
         }
-        // Rare: the size needs more than the one byte that was kept free for it.
+        // Rare: the size needs more than the one byte reserved for it.
         let mut encoded = Vec::with_capacity(5);
         while left >= 0x80 {
             encoded.push(left as u8 | 0x80);

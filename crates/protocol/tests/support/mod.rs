@@ -1,7 +1,7 @@
 //! Valid values of every message in every version, from the schema alone.
 //!
-//! The parser of the schema and the interpreter that writes values are those of `cargo xtask codegen` and `compat wire`: nothing in them knows the
-//! generated code that these tests judge.
+//! The schema parser and the value generator are those of `cargo xtask codegen` and `compat wire`. They are
+//! independent of the generated code under test.
 
 #![allow(dead_code, unreachable_pub)]
 
