@@ -297,7 +297,7 @@ async fn where_no_listener_takes_a_password_only_what_is_open_is_told() {
         let node = Arc::new(Asking(Open { metrics, ..OPEN }, None));
         let (answer, text) = asked_of(node, request.header("host", "localhost")).await;
         assert!(!answer.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
-        (answer.status().as_u16(), text.contains("take no password"))
+        (answer.status().as_u16(), text.contains("no listener of this node accepts passwords"))
     };
     for path in ["/metrics", "/api/clients", "/api/overview", "/api/watch"] {
         assert_eq!(told(false, Request::get(path)).await, (503, true), "{path}");

@@ -82,7 +82,10 @@ fn what_is_wrong_is_said_without_secrets() {
             "cannot be specified with PEM",
         ),
         ("keystore.location=$client-encrypted.pem keystore.type=PEM", "no password is given"),
-        ("keystore.location=$client-encrypted.pem keystore.type=PEM key.password=wrong-one", "does not open"),
+        (
+            "keystore.location=$client-encrypted.pem keystore.type=PEM key.password=wrong-one",
+            "failed to decrypt the private key",
+        ),
         ("keystore.location=$trust.p12 keystore.password=trust-secret", "has no private key"),
         ("keystore.key=x", "SSL private key can be specified only for PEM, but key store type is JKS."),
         ("keystore.key=x keystore.type=PEM", "certificate chain is not specified"),
@@ -190,7 +193,9 @@ fn a_trust_store_opens_no_key() {
 
 #[test]
 fn an_unusable_alias_is_skipped() {
-    for (file, usable, cause) in [("aliases.p12", 2, "1024 bits"), ("aliases.jks", 1, "does not open")] {
+    for (file, usable, cause) in
+        [("aliases.p12", 2, "1024 bits"), ("aliases.jks", 1, "failed to decrypt the private key")]
+    {
         let get = format!("keystore.location=$variants/{file} keystore.password=secret");
         let store = KeyStore::load(&settings(&get)).unwrap().unwrap();
         assert_eq!((store.identities.len(), store.skipped.len()), (usable, 1), "{file}");

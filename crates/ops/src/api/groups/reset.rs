@@ -219,7 +219,12 @@ mod tests {
         assert_eq!(told([0; 3]), Ok(()));
         let partly = told([0, 0, 29]).expect_err("one is denied");
         assert_eq!(partly.status, StatusCode::FORBIDDEN);
-        assert!(partly.why.ends_with("; moved: a-0, a-1; not moved: b-0"), "{}", partly.why);
-        assert!(told([30; 3]).expect_err("all are denied").why.starts_with("no partition was moved"));
+        assert!(partly.why.ends_with("; reset: a-0, a-1; not reset: b-0"), "{}", partly.why);
+        assert!(
+            told([30; 3])
+                .expect_err("all are denied")
+                .why
+                .starts_with("failed to reset the offsets of any partition")
+        );
     }
 }

@@ -106,15 +106,15 @@ fn whatever_is_not_known_to_be_right_is_refused() {
     let refused = |token: &str, keys: &KeySet| rules().verify(token, keys, NOW_MS).unwrap_err();
     let good = issuer.token(&head, &claims());
     assert!(
-        refused(&good, &keys.keys("k1")).why.contains("no key of the issuer"),
+        refused(&good, &keys.keys("k1")).why.contains("does not match any key of the issuer"),
         "another key of that name"
     );
     let unknown = refused(&good, &issuer.keys("k2"));
     assert!(unknown.unknown_key && unknown.json() == "{\"status\":\"invalid_token\"}");
     for (name, value, word) in [
-        ("exp", json!(NOW - 31), "ended"),
-        ("exp", json!(null), "never ends"),
-        ("exp", json!("soon"), "no time"),
+        ("exp", json!(NOW - 31), "token expired"),
+        ("exp", json!(null), "no expiry time"),
+        ("exp", json!("soon"), "not a valid time"),
         ("iat", json!(null), "issued"),
         ("iat", json!(NOW + 40), "clock"),
         ("nbf", json!(NOW + 40), "clock"),
@@ -122,8 +122,8 @@ fn whatever_is_not_known_to_be_right_is_refused() {
         ("aud", json!("other"), "aud"),
         ("aud", json!(null), "aud"),
         ("aud", json!(7), "aud"),
-        ("sub", json!(" "), "names nobody"),
-        ("sub", json!(1), "names nobody"),
+        ("sub", json!(" "), "has no subject"),
+        ("sub", json!(1), "has no subject"),
     ] {
         let why = refused(&issuer.token(&head, &with(name, value.clone())), &own).why;
         assert!(why.contains(word), "{name}={value}: {why}");
