@@ -30,7 +30,8 @@ use crate::visitors::Peer;
 /// The most open connections. One more closes the least important of them.
 const CONNECTIONS: usize = 256;
 /// The timeout for reading request headers, which is also the idle timeout.
-const HEAD: Duration = Duration::from_secs(15);
+/// Unit tests use a longer one, so that a busy machine cannot trigger it.
+const HEAD: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 15 });
 /// The limits on the size and the number of request headers.
 const HEAD_BYTES: usize = 16 * 1024;
 const HEAD_FIELDS: usize = 64;

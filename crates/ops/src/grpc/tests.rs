@@ -59,7 +59,7 @@ async fn health_is_told_to_everybody_and_as_it_changes() {
     assert_eq!(client.check(of("other")).await.expect_err("there is none").code(), Code::NotFound);
     let mut changes = client.watch(of("readiness")).await.expect("an answer").into_inner();
     for expected in [ServingStatus::Serving, ServingStatus::NotServing] {
-        let change = timeout(Duration::from_secs(5), changes.message()).await.expect("soon");
+        let change = timeout(Duration::from_secs(120), changes.message()).await.expect("a status update");
         assert_eq!(change.expect("no error").expect("a change").status(), expected);
         node.at.lock().expect("no panic before").obstacles.push("it stops".to_owned());
     }

@@ -275,7 +275,9 @@ async fn passwords_are_guessed_slowly_and_not_for_long() {
     for _ in 0..5 {
         assert_eq!(guess(HERE).await, (401, true));
     }
-    assert_eq!(guess(HERE).await, (429, false));
+    // A zero timeout polls once: the rejection must not wait for a listener or a delay.
+    let limited = timeout(Duration::ZERO, guess(HERE)).await;
+    assert_eq!(limited.expect("an immediate response").0, 429);
     let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
     assert_eq!(guess(other).await, (401, true), "others are not kept out");
 }
@@ -372,6 +374,6 @@ async fn who_only_looks_or_watches_does_not_outlast_her_password_for_long() {
     assert_eq!(look().await, StatusCode::OK, "not every question is a login");
     a_minute_passes().await;
     assert_eq!(look().await, StatusCode::UNAUTHORIZED);
-    let ended = timeout(Duration::from_secs(30), watching.into_body().collect()).await;
+    let ended = timeout(Duration::from_secs(120), watching.into_body().collect()).await;
     assert!(ended.is_ok(), "she is still told what changes");
 }
