@@ -50,5 +50,5 @@ fn access(entries: usize) -> Access {
 #[divan::bench(args = [10, 1_000, 10_000])]
 fn write_to_a_topic(bencher: Bencher<'_, '_>, entries: usize) {
     let access = access(entries);
-    bencher.bench(|| access.may(Operation::Write, Resource::Topic(black_box("team-000-topic-one"))));
+    bencher.bench(|| access.authorize(Operation::Write, Resource::Topic(black_box("team-000-topic-one"))));
 }

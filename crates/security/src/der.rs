@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_claims_more_than_it_has_is_none() {
+    fn truncated_elements_are_rejected() {
         for bytes in [
             &[][..],
             &[4],

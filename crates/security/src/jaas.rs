@@ -134,15 +134,15 @@ impl File {
 /// [`JaasError::Property`] for a property that is not set.
 pub fn expanded(value: &str, property: &dyn Fn(&str) -> Option<String>) -> Result<String, JaasError> {
     let (mut out, mut rest) = (String::new(), value);
-    while let Some((before, behind)) = rest.split_once("${") {
+    while let Some((before, tail)) = rest.split_once("${") {
         // `${{...}}` is kept as it is.
-        if behind.starts_with('{') {
-            let end = rest.len() - behind.split_once("}}").map_or(0, |(_, after)| after.len());
+        if tail.starts_with('{') {
+            let end = rest.len() - tail.split_once("}}").map_or(0, |(_, after)| after.len());
             out.push_str(&rest[..end]);
             rest = &rest[end..];
             continue;
         }
-        let Some((name, after)) = behind.split_once('}') else { break };
+        let Some((name, after)) = tail.split_once('}') else { break };
         out.push_str(before);
         match name {
             "/" => out.push('/'),
@@ -222,7 +222,7 @@ impl Entry {
     }
 
     /// Returns the options whose names start with `prefix`, with the prefix removed.
-    pub fn beginning<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub fn options_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.options.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
     }
 
@@ -234,7 +234,7 @@ impl Entry {
 
     /// Returns the users and passwords that a `PlainLoginModule` defines with `user_NAME="PASSWORD"`.
     pub fn users(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.beginning("user_")
+        self.options_with_prefix("user_")
     }
 }
 

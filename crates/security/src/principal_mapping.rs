@@ -51,13 +51,13 @@ impl PrincipalMapping {
         let mut rest = text.trim_matches(is_separator);
         while !rest.is_empty() {
             let wrong = || MappingError::Rule(rest.to_owned());
-            let (rule, behind) = if let Some(behind) = rest.strip_prefix("DEFAULT") {
-                (Rule::Default, behind)
+            let (rule, tail) = if let Some(tail) = rest.strip_prefix("DEFAULT") {
+                (Rule::Default, tail)
             } else {
                 let body = rest.strip_prefix("RULE:").ok_or_else(wrong)?;
                 let (pattern, body) = until_slash(body).ok_or_else(wrong)?;
                 let (replacement, body) = until_slash(body).ok_or_else(wrong)?;
-                let (case, behind) = match body.as_bytes().first() {
+                let (case, tail) = match body.as_bytes().first() {
                     Some(b'L') => (Case::Lower, &body[1..]),
                     Some(b'U') => (Case::Upper, &body[1..]),
                     _ => (Case::Kept, body),
@@ -67,12 +67,12 @@ impl PrincipalMapping {
                     why: error.to_string(),
                 })?;
                 let replacement = quote_missing_groups(replacement, pattern.group_count());
-                (Rule::Replace { pattern: Box::new(pattern), replacement, case }, behind)
+                (Rule::Replace { pattern: Box::new(pattern), replacement, case }, tail)
             };
-            let behind = behind.trim_start();
-            rest = match behind.strip_prefix(',') {
+            let tail = tail.trim_start();
+            rest = match tail.strip_prefix(',') {
                 Some(next) => next.trim_start_matches(is_separator),
-                None if behind.is_empty() => behind,
+                None if tail.is_empty() => tail,
                 None => return Err(wrong()),
             };
             rules.push(rule);

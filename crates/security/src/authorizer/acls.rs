@@ -12,13 +12,13 @@ const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 pub(super) const ALLOW: i8 = 3;
 const TOPIC: i8 = 2;
-const EVERYBODY: &str = "User:*";
+const WILDCARD_PRINCIPAL: &str = "User:*";
 
 type Entry = AccessControlEntryRecord;
 
 /// An ACL with its host parsed.
 #[derive(Debug)]
-struct Held {
+struct ParsedAcl {
     entry: Entry,
     /// The address range, if the host is in CIDR notation (KIP-1276).
     block: Option<Cidr>,
@@ -26,27 +26,27 @@ struct Held {
 
 /// The result of an ACL lookup.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Found<'a> {
+pub(super) enum AclMatch<'a> {
     /// The ACL that decides the request. A matching DENY takes precedence over any ALLOW.
     Entry(&'a Entry),
     /// The resource has ACLs, but none matches this principal, host and operation.
-    OthersOnly,
+    NoMatchingAcl,
     /// The resource has no ACLs at all, so `allow.everyone.if.no.acl.found` applies.
-    NoneForAnybody,
+    NoAcls,
 }
 
 /// An immutable index of all ACLs. A lookup reads only the ACLs of its resource and principal, so its cost
 /// does not grow with the total.
 #[derive(Debug, Default)]
 pub struct Acls {
-    by_kind: HashMap<i8, OfKind>,
+    by_kind: HashMap<i8, TypeIndex>,
     /// The metadata has not loaded yet, so the real ACLs are unknown.
     are_unknown: bool,
 }
 
 /// The ACLs of one resource type, by resource name.
 #[derive(Debug, Default)]
-struct OfKind {
+struct TypeIndex {
     /// Includes the wildcard resource `*`.
     literal: HashMap<Box<str>, Entries>,
     prefixed: HashMap<Box<str>, Entries>,
@@ -58,39 +58,42 @@ struct OfKind {
 #[derive(Debug, Default)]
 struct Entries {
     /// The principal hash of each ACL, stored contiguously so that a binary search touches little memory.
-    marks: Vec<u32>,
-    held: Vec<Held>,
+    hashes: Vec<u32>,
+    parsed: Vec<ParsedAcl>,
 }
 
 /// Hashes a principal with FNV-1a. Hashes can collide, so callers must also compare the principal itself.
-const fn mark(principal: &str) -> u32 {
-    let (mut mark, mut at) = (0x811c_9dc5_u32, 0);
+const fn principal_hash(principal: &str) -> u32 {
+    let (mut principal_hash, mut at) = (0x811c_9dc5_u32, 0);
     while at < principal.len() {
-        mark = (mark ^ principal.as_bytes()[at] as u32).wrapping_mul(0x0100_0193);
+        principal_hash = (principal_hash ^ principal.as_bytes()[at] as u32).wrapping_mul(0x0100_0193);
         at += 1;
     }
-    mark
+    principal_hash
 }
 
 impl Entries {
     fn sort(&mut self) {
-        self.held.sort_by_cached_key(|held| mark(&held.entry.principal));
-        self.marks = self.held.iter().map(|held| mark(&held.entry.principal)).collect();
+        self.parsed.sort_by_cached_key(|parsed| principal_hash(&parsed.entry.principal));
+        self.hashes = self.parsed.iter().map(|parsed| principal_hash(&parsed.entry.principal)).collect();
     }
 
     /// Returns the candidate ACLs for a principal hash, including those of `User:*`.
-    fn of(&self, principal: u32) -> impl Iterator<Item = &Held> {
-        [principal, const { mark(EVERYBODY) }].into_iter().flat_map(|wanted| {
-            let first = self.marks.partition_point(|mark| *mark < wanted);
-            &self.held[first..][..self.marks[first..].iter().take_while(|mark| **mark == wanted).count()]
+    fn of(&self, principal: u32) -> impl Iterator<Item = &ParsedAcl> {
+        [principal, const { principal_hash(WILDCARD_PRINCIPAL) }].into_iter().flat_map(|wanted| {
+            let first = self.hashes.partition_point(|principal_hash| *principal_hash < wanted);
+            &self.parsed[first..][..self.hashes[first..]
+                .iter()
+                .take_while(|principal_hash| **principal_hash == wanted)
+                .count()]
         })
     }
 }
 
-impl Held {
-    fn new(entry: &Entry) -> Held {
+impl ParsedAcl {
+    fn new(entry: &Entry) -> ParsedAcl {
         // A host that does not parse as a CIDR block matches only as an exact string or as `*`.
-        Held { entry: entry.clone(), block: Cidr::parse(&entry.host).ok() }
+        ParsedAcl { entry: entry.clone(), block: Cidr::parse(&entry.host).ok() }
     }
 
     fn is_for(&self, principal: &str, host: &str) -> bool {
@@ -98,7 +101,7 @@ impl Held {
         let is_from = || {
             entry.host == host || entry.host == "*" || self.block.is_some_and(|block| block.contains(host))
         };
-        (entry.principal == principal || entry.principal == EVERYBODY) && is_from()
+        (entry.principal == principal || entry.principal == WILDCARD_PRINCIPAL) && is_from()
     }
 }
 
@@ -117,9 +120,9 @@ fn covers(entry: &Entry, operation: Operation) -> bool {
     entry.permission_type == ALLOW && implied_by.iter().any(|by| entry.operation == *by as i8)
 }
 
-impl OfKind {
+impl TypeIndex {
     /// Returns the ACLs of every pattern that matches `name`: literal, wildcard and prefixed.
-    fn about<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entries> {
+    fn matching<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Entries> {
         let literal = [Some(name), Some("*").filter(|all| *all != name)].into_iter().flatten();
         let prefixes = self.prefix_bytes.iter().filter_map(move |bytes| name.get(..*bytes));
         let prefixes = prefixes.filter(move |prefix| *prefix == name || !mutant::is("prefixes-overlooked"));
@@ -146,16 +149,16 @@ impl Acls {
     pub fn new<'a>(entries: impl Iterator<Item = &'a Entry>) -> Acls {
         let mut acls = Acls::default();
         for entry in entries {
-            let of_kind = acls.by_kind.entry(entry.resource_type).or_default();
+            let index = acls.by_kind.entry(entry.resource_type).or_default();
             let is_prefix = entry.pattern_type == PREFIXED;
-            let names = if is_prefix { &mut of_kind.prefixed } else { &mut of_kind.literal };
-            names.entry(entry.resource_name.as_str().into()).or_default().held.push(Held::new(entry));
-            if is_prefix && !of_kind.prefix_bytes.contains(&entry.resource_name.len()) {
-                of_kind.prefix_bytes.push(entry.resource_name.len());
+            let names = if is_prefix { &mut index.prefixed } else { &mut index.literal };
+            names.entry(entry.resource_name.as_str().into()).or_default().parsed.push(ParsedAcl::new(entry));
+            if is_prefix && !index.prefix_bytes.contains(&entry.resource_name.len()) {
+                index.prefix_bytes.push(entry.resource_name.len());
             }
         }
-        for of_kind in acls.by_kind.values_mut() {
-            of_kind.literal.values_mut().chain(of_kind.prefixed.values_mut()).for_each(Entries::sort);
+        for index in acls.by_kind.values_mut() {
+            index.literal.values_mut().chain(index.prefixed.values_mut()).for_each(Entries::sort);
         }
         acls
     }
@@ -166,21 +169,22 @@ impl Acls {
         host: &str,
         operation: Operation,
         on: Resource<'a>,
-    ) -> Found<'a> {
-        let mut found = Found::NoneForAnybody;
-        let Some(of_kind) = self.by_kind.get(&on.kind()) else { return found };
-        let who = mark(principal);
-        for entries in of_kind.about(on.name()) {
-            if matches!(found, Found::NoneForAnybody) {
-                found = Found::OthersOnly;
+    ) -> AclMatch<'a> {
+        let mut found = AclMatch::NoAcls;
+        let Some(index) = self.by_kind.get(&on.kind()) else { return found };
+        let hash = principal_hash(principal);
+        for entries in index.matching(on.name()) {
+            if matches!(found, AclMatch::NoAcls) {
+                found = AclMatch::NoMatchingAcl;
             }
-            let applies = |held: &&Held| held.is_for(principal, host) && covers(&held.entry, operation);
-            for Held { entry, .. } in entries.of(who).filter(applies) {
+            let applies =
+                |parsed: &&ParsedAcl| parsed.is_for(principal, host) && covers(&parsed.entry, operation);
+            for ParsedAcl { entry, .. } in entries.of(hash).filter(applies) {
                 if entry.permission_type == DENY && !mutant::is("denial-overlooked") {
-                    return Found::Entry(entry);
+                    return AclMatch::Entry(entry);
                 }
-                if matches!(found, Found::OthersOnly) {
-                    found = Found::Entry(entry);
+                if matches!(found, AclMatch::NoMatchingAcl) {
+                    found = AclMatch::Entry(entry);
                 }
             }
         }
@@ -191,22 +195,23 @@ impl Acls {
     ///
     /// A node that sends requests on a client's behalf must check this first, because brokers then see the node's address.
     pub fn restricts_host(&self, principal: &str, host: &str) -> bool {
-        let who = mark(principal);
+        let hash = principal_hash(principal);
         let mut resources =
             self.by_kind.values().flat_map(|kind| kind.literal.values().chain(kind.prefixed.values()));
         resources.any(|entries| {
             let is_allowed_here = |operation: i8| {
-                entries.of(who).any(|held| {
-                    held.entry.permission_type == ALLOW
-                        && [operation, ALL].contains(&held.entry.operation)
-                        && held.is_for(principal, host)
+                entries.of(hash).any(|parsed| {
+                    parsed.entry.permission_type == ALLOW
+                        && [operation, ALL].contains(&parsed.entry.operation)
+                        && parsed.is_for(principal, host)
                 })
             };
-            let names_host =
-                |held: &&Held| held.entry.host != "*" && held.is_for(principal, &held.entry.host);
-            entries.of(who).filter(names_host).any(|held| match held.entry.permission_type {
-                DENY => held.is_for(principal, host),
-                _ => !is_allowed_here(held.entry.operation),
+            let names_host = |parsed: &&ParsedAcl| {
+                parsed.entry.host != "*" && parsed.is_for(principal, &parsed.entry.host)
+            };
+            entries.of(hash).filter(names_host).any(|parsed| match parsed.entry.permission_type {
+                DENY => parsed.is_for(principal, host),
+                _ => !is_allowed_here(parsed.entry.operation),
             })
         })
     }
@@ -215,23 +220,23 @@ impl Acls {
     /// (Kafka's `authorizeByResourceType`).
     pub(super) fn allows_some_topic(&self, principal: &str, host: &str, operation: Operation) -> bool {
         let Some(topics) = self.by_kind.get(&TOPIC) else { return false };
-        let applies = |held: &&Held| {
-            let said = held.entry.operation;
-            (said == ALL || said == operation as i8) && held.is_for(principal, host)
+        let applies = |parsed: &&ParsedAcl| {
+            let acl_operation = parsed.entry.operation;
+            (acl_operation == ALL || acl_operation == operation as i8) && parsed.is_for(principal, host)
         };
-        let is_denied = |held: &Held| held.entry.permission_type == DENY;
-        let denies = |entries: &Entries| entries.held.iter().filter(applies).any(is_denied);
+        let is_denied = |parsed: &ParsedAcl| parsed.entry.permission_type == DENY;
+        let denies = |entries: &Entries| entries.parsed.iter().filter(applies).any(is_denied);
         if topics.literal.get("*").is_some_and(denies) {
             return false;
         }
-        let all = topics.literal.values().chain(topics.prefixed.values()).flat_map(|entries| &entries.held);
-        all.filter(applies).filter(|held| !is_denied(held)).any(|Held { entry, .. }| {
+        let all = topics.literal.values().chain(topics.prefixed.values()).flat_map(|entries| &entries.parsed);
+        all.filter(applies).filter(|parsed| !is_denied(parsed)).any(|ParsedAcl { entry, .. }| {
             let name = entry.resource_name.as_str();
             let is_literal = entry.pattern_type != PREFIXED;
             let mut prefixes = topics.prefix_bytes.iter().filter_map(|bytes| name.get(..*bytes));
-            let is_taken_back = prefixes.any(|prefix| topics.prefixed.get(prefix).is_some_and(denies))
+            let is_overridden = prefixes.any(|prefix| topics.prefixed.get(prefix).is_some_and(denies))
                 || (is_literal && topics.literal.get(name).is_some_and(denies));
-            !is_taken_back
+            !is_overridden
         })
     }
 }
@@ -257,7 +262,7 @@ mod tests {
         };
         assert!(!restricts(&[("User:ann", "*", ALLOW), ("User:ann", "*", DENY)], "10.0.0.2"));
         assert!(!restricts(&[("User:bob", "10.0.0.1", ALLOW), ("User:bob", "10.0.0.2", DENY)], "10.0.0.2"));
-        for principal in ["User:ann", EVERYBODY] {
+        for principal in ["User:ann", WILDCARD_PRINCIPAL] {
             let listed = [(principal, "10.0.0.1", ALLOW), (principal, "10.0.0.2", ALLOW)];
             assert!(!restricts(&listed, "10.0.0.2") && restricts(&listed, "10.0.0.3"));
             let denied = [(principal, "*", ALLOW), (principal, "10.0.1.0/24", DENY)];
@@ -266,10 +271,11 @@ mod tests {
     }
 
     #[test]
-    fn principals_with_one_mark_keep_their_own_rights() {
+    fn principals_with_colliding_hashes_keep_their_own_acls() {
         let mut seen = HashMap::new();
         let mut names = (0_u64..).map(|n| format!("User:{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
-        let twins = names.find_map(|name| Some([seen.insert(mark(&name), name.clone())?, name])).unwrap();
+        let twins =
+            names.find_map(|name| Some([seen.insert(principal_hash(&name), name.clone())?, name])).unwrap();
         let entry = |principal: &str, permission_type| Entry {
             resource_type: TOPIC,
             resource_name: "t".into(),
@@ -286,8 +292,8 @@ mod tests {
         let acls = Acls::new(entries.iter());
         let decide = |principal| acls.decide(principal, "h", Operation::Read, Resource::Topic("t"));
         for entry in &entries {
-            assert_eq!(decide(&entry.principal), Found::Entry(entry));
+            assert_eq!(decide(&entry.principal), AclMatch::Entry(entry));
         }
-        assert_eq!(decide("User:stranger"), Found::OthersOnly);
+        assert_eq!(decide("User:stranger"), AclMatch::NoMatchingAcl);
     }
 }

@@ -238,25 +238,26 @@ impl Access {
         }
         let found = self.acls.decide(self.principal.as_str(), &self.host, operation, on);
         match found {
-            acls::Found::Entry(entry) => Rule::Entry(entry),
-            acls::Found::NoneForAnybody if self.authorizer.allows_without_entries => Rule::DefaultAllow,
-            acls::Found::NoneForAnybody | acls::Found::OthersOnly => Rule::DefaultDeny,
+            acls::AclMatch::Entry(entry) => Rule::Entry(entry),
+            acls::AclMatch::NoAcls if self.authorizer.allows_without_entries => Rule::DefaultAllow,
+            acls::AclMatch::NoAcls | acls::AclMatch::NoMatchingAcl => Rule::DefaultDeny,
         }
     }
 
     /// Decides and logs. A denial is logged only if `denial_log` is given.
-    fn decide(&self, operation: Operation, on: Resource<'_>, refusals: Option<&Audit>) -> bool {
+    fn decide(&self, operation: Operation, on: Resource<'_>, denial_log: Option<&Audit>) -> bool {
         let rule = self.rule(operation, on);
-        let (audit, verdict) = if rule.allows() {
+        let (audit, outcome) = if rule.allows() {
             (self.authorizer.audit_allowed.as_ref(), "Allowed")
         } else {
-            (refusals, "Denied")
+            (denial_log, "Denied")
         };
         if let Some(audit) = audit {
-            let (who, from, what, api) = (&self.principal, &self.host, operation.name(), self.api.name());
+            let (principal, from, operation_name, api) =
+                (&self.principal, &self.host, operation.name(), self.api.name());
             let note = if self.acls.are_unknown() && !rule.allows() { NOT_LOADED } else { "" };
             audit(format_args!(
-                "Principal = {who} is {verdict} operation = {what} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}{note}"
+                "Principal = {principal} is {outcome} operation = {operation_name} from host = {from} on resource = {on} for request = {api} with resourceRefCount = 1 based on rule {rule}{note}"
             ));
         }
         rule.allows()
@@ -264,7 +265,7 @@ impl Access {
 
     /// Returns whether the operation is allowed, and logs a denial.
     #[must_use]
-    pub fn may(&self, operation: Operation, on: Resource<'_>) -> bool {
+    pub fn authorize(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.decide(operation, on, Some(&self.authorizer.audit))
     }
 
@@ -272,13 +273,13 @@ impl Access {
     ///
     /// Use this where a denial is not an error, such as when filtering a listing.
     #[must_use]
-    pub fn sees(&self, operation: Operation, on: Resource<'_>) -> bool {
+    pub fn authorize_silently(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.decide(operation, on, None)
     }
 
     /// Returns whether the operation is allowed on at least one topic.
     #[must_use]
-    pub fn may_on_some_topic(&self, operation: Operation) -> bool {
+    pub fn authorize_any_topic(&self, operation: Operation) -> bool {
         // As in Kafka, a placeholder topic covers super users and `allow.everyone.if.no.acl.found`.
         self.rule(operation, Resource::Topic("hardcode")).allows()
             || self.acls.allows_some_topic(self.principal.as_str(), &self.host, operation)

@@ -56,7 +56,7 @@ fn access(user: &str, acls: Acls) -> Access {
 }
 
 fn may(user: &str, lines: &[(i8, &str, i8, &str)], operation: Operation, topic: &str) -> bool {
-    access(user, acls(lines)).may(operation, Resource::Topic(topic))
+    access(user, acls(lines)).authorize(operation, Resource::Topic(topic))
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn entries_by_name_prefix_and_star() {
 }
 
 #[test]
-fn what_is_implied() {
+fn implied_operations() {
     use Operation::*;
     for by in [3, 4, 6, 7] {
         assert!(may("a", &[(ALLOW, "a", by, "t")], Describe, "t"));
@@ -88,9 +88,9 @@ fn what_is_implied() {
 }
 
 #[test]
-fn without_entries_for_anybody() {
+fn allow_everyone_if_no_acl_found() {
     let mut access = access("a", acls(&[(ALLOW, "b", 3, "t")]));
-    let says = |access: &Access, topic| access.may(Operation::Read, Resource::Topic(topic));
+    let says = |access: &Access, topic| access.authorize(Operation::Read, Resource::Topic(topic));
     assert!(!says(&access, "other") && !says(&access, "t"));
     Arc::get_mut(&mut access.authorizer).unwrap().allows_without_entries = true;
     assert!(says(&access, "other"));
@@ -104,10 +104,11 @@ fn a_host_is_an_address() {
     (entry.resource_name, entry.principal) = ("kafka-cluster".to_owned(), "User:a".to_owned());
     let mut access = access("a", Acls::new([&entry].into_iter()));
     assert!(
-        access.may(Operation::Alter, Resource::Cluster) && access.may(Operation::Describe, Resource::Cluster)
+        access.authorize(Operation::Alter, Resource::Cluster)
+            && access.authorize(Operation::Describe, Resource::Cluster)
     );
     access.host = "10.0.0.2".into();
-    assert!(!access.may(Operation::Alter, Resource::Cluster));
+    assert!(!access.authorize(Operation::Alter, Resource::Cluster));
 }
 
 #[test]
@@ -132,14 +133,15 @@ fn a_host_is_a_block_of_addresses() {
         ("2001:db9:0:0:0:0:0:7", false),
     ] {
         access.host = host.into();
-        assert_eq!(access.may(Operation::Read, Resource::Topic("t")), may, "{host}");
-        assert_eq!(access.may_on_some_topic(Operation::Read), may, "{host}");
+        assert_eq!(access.authorize(Operation::Read, Resource::Topic("t")), may, "{host}");
+        assert_eq!(access.authorize_any_topic(Operation::Read), may, "{host}");
     }
 }
 
 #[test]
 fn some_topic() {
-    let some = |lines: &[(i8, &str, i8, &str)]| access("a", acls(lines)).may_on_some_topic(Operation::Write);
+    let some =
+        |lines: &[(i8, &str, i8, &str)]| access("a", acls(lines)).authorize_any_topic(Operation::Write);
     assert!(some(&[(ALLOW, "a", 4, "t")]) && some(&[(ALLOW, "*", 2, "x~")]));
     assert!(!some(&[(ALLOW, "a", 3, "t"), (ALLOW, "b", 4, "t")]));
     assert!(!some(&[(ALLOW, "a", 4, "t"), (DENY, "a", 4, "t")]));
@@ -158,14 +160,14 @@ fn operations_are_bits() {
 }
 
 #[test]
-fn what_is_allowed_is_written_down_where_it_is_asked_for() {
+fn allowed_operations_are_logged_if_enabled() {
     let said = Arc::new(Mutex::new(Vec::new()));
     let mut access = access_by("alice", &[(ALLOW, "alice", 3, "t")]);
     let hears = said.clone();
     Arc::get_mut(&mut access.authorizer).unwrap().audit_allowed =
         Some(Box::new(move |line| hears.lock().unwrap().push(line.to_string())));
-    assert!(access.may(Operation::Read, Resource::Topic("t")));
-    assert!(!access.may(Operation::Write, Resource::Topic("t")));
+    assert!(access.authorize(Operation::Read, Resource::Topic("t")));
+    assert!(!access.authorize(Operation::Write, Resource::Topic("t")));
     assert_ne!(access.operations(Resource::Topic("t")), 0, "which is nothing that she does");
     let said = said.lock().unwrap();
     let begins = "Principal = User:alice is Allowed operation = READ from host = 10.0.0.1 on resource = Topic:LITERAL:t for";
@@ -173,14 +175,14 @@ fn what_is_allowed_is_written_down_where_it_is_asked_for() {
 }
 
 #[test]
-fn refusals_are_written_down_and_omissions_are_not() {
+fn denials_are_logged_unless_silent() {
     let said = Arc::new(Mutex::new(Vec::new()));
     let mut access = access("alice", Acls::default());
     let hears = said.clone();
     Arc::get_mut(&mut access.authorizer).unwrap().audit =
         Box::new(move |line| hears.lock().unwrap().push(line.to_string()));
-    assert!(!access.sees(Operation::Create, Resource::Topic("t2")));
-    assert!(!access.may(Operation::Create, Resource::Topic("t2")));
+    assert!(!access.authorize_silently(Operation::Create, Resource::Topic("t2")));
+    assert!(!access.authorize(Operation::Create, Resource::Topic("t2")));
     assert_eq!(
         *said.lock().unwrap(),
         [
@@ -195,8 +197,8 @@ fn only_super_users_are_authorized_until_the_acls_are_loaded() {
         let mut access = access(user, acls);
         Arc::get_mut(&mut access.authorizer).unwrap().allows_without_entries = true;
         [
-            access.may(Operation::ClusterAction, Resource::Cluster),
-            access.may_on_some_topic(Operation::Write),
+            access.authorize(Operation::ClusterAction, Resource::Cluster),
+            access.authorize_any_topic(Operation::Write),
             access.operations(Resource::Topic("t")) != 0,
         ]
     };

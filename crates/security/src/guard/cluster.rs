@@ -15,76 +15,85 @@ use ottla_protocol::messages::create_acls_response::AclCreationResult;
 use ottla_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
 use ottla_protocol::messages::*;
 
-use super::{Asked, CLUSTER_DENIED, GuardError, Left, Verdict, encoded, sentence, watched};
+use super::{
+    AuthorizationResult, CLUSTER_DENIED, Decision, GuardError, RequestContext, default_message, encoded,
+    filter_response,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// Returns Kafka's error message that names the missing permission.
-fn needs(asked: Asked<'_>, operation: Operation) -> Option<String> {
-    Some(format!("Request {} needs {} permission.", asked.api.name(), operation.name()))
+fn missing_permission(context: RequestContext<'_>, operation: Operation) -> Option<String> {
+    Some(format!("Request {} needs {} permission.", context.api.name(), operation.name()))
 }
 
 /// Requires `operation` on the cluster. A denied request gets a top-level CLUSTER_AUTHORIZATION_FAILED.
-pub(super) fn whole(asked: Asked<'_>, access: &Access, operation: Operation) -> Result<Verdict, GuardError> {
-    if access.may(operation, Resource::Cluster) {
-        return Ok(Verdict::Allowed);
+pub(super) fn require(
+    context: RequestContext<'_>,
+    access: &Access,
+    operation: Operation,
+) -> Result<AuthorizationResult, GuardError> {
+    if access.authorize(operation, Resource::Cluster) {
+        return Ok(AuthorizationResult::Allowed);
     }
-    let version = asked.version;
-    /// Builds the error response. The second argument selects the message: `needs` names the missing
+    let version = context.version;
+    /// Builds the error response. The second argument selects the message: `missing_permission` names the missing
     /// permission, and a number is the first version that carries the standard message.
-    macro_rules! answer {
+    macro_rules! response {
         ($response:ident) => {
             encoded(&$response { error_code: CLUSTER_DENIED, ..Default::default() }, version)
         };
-        ($response:ident, needs) => {{
-            let error_message = needs(asked, operation);
+        ($response:ident, missing_permission) => {{
+            let error_message = missing_permission(context, operation);
             encoded(&$response { error_code: CLUSTER_DENIED, error_message, ..Default::default() }, version)
         }};
         ($response:ident, $message_from:literal) => {{
-            let error_message = sentence(CLUSTER_DENIED).filter(|_| version >= $message_from);
+            let error_message = default_message(CLUSTER_DENIED).filter(|_| version >= $message_from);
             encoded(&$response { error_code: CLUSTER_DENIED, error_message, ..Default::default() }, version)
         }};
     }
-    let body = match asked.api {
-        ApiKey::DescribeAcls => answer!(DescribeAclsResponse, needs),
+    let body = match context.api {
+        ApiKey::DescribeAcls => response!(DescribeAclsResponse, missing_permission),
         ApiKey::DescribeClientQuotas => {
-            let error_message = sentence(CLUSTER_DENIED);
+            let error_message = default_message(CLUSTER_DENIED);
             let entries = None;
-            let answer = DescribeClientQuotasResponse {
+            let response = DescribeClientQuotasResponse {
                 error_code: CLUSTER_DENIED,
                 error_message,
                 entries,
                 ..Default::default()
             };
-            encoded(&answer, version)
+            encoded(&response, version)
         }
         ApiKey::DescribeLogDirs if version < 3 => encoded(&DescribeLogDirsResponse::default(), version),
-        ApiKey::DescribeLogDirs => answer!(DescribeLogDirsResponse),
-        ApiKey::DescribeQuorum => answer!(DescribeQuorumResponse, 2),
-        ApiKey::DescribeUserScramCredentials => answer!(DescribeUserScramCredentialsResponse, 0),
-        ApiKey::ListPartitionReassignments => answer!(ListPartitionReassignmentsResponse, needs),
+        ApiKey::DescribeLogDirs => response!(DescribeLogDirsResponse),
+        ApiKey::DescribeQuorum => response!(DescribeQuorumResponse, 2),
+        ApiKey::DescribeUserScramCredentials => response!(DescribeUserScramCredentialsResponse, 0),
+        ApiKey::ListPartitionReassignments => {
+            response!(ListPartitionReassignmentsResponse, missing_permission)
+        }
         ApiKey::ElectLeaders if version == 0 => encoded(&ElectLeadersResponse::default(), version),
-        ApiKey::ElectLeaders => answer!(ElectLeadersResponse),
-        ApiKey::UpdateFeatures => answer!(UpdateFeaturesResponse, needs),
-        ApiKey::UnregisterBroker => answer!(UnregisterBrokerResponse, needs),
-        ApiKey::UnregisterController => answer!(UnregisterControllerResponse, needs),
-        ApiKey::AddRaftVoter => answer!(AddRaftVoterResponse, 0),
-        ApiKey::RemoveRaftVoter => answer!(RemoveRaftVoterResponse, 0),
-        ApiKey::Fetch => answer!(FetchResponse),
-        ApiKey::FetchSnapshot => answer!(FetchSnapshotResponse),
-        ApiKey::Vote => answer!(VoteResponse),
-        ApiKey::BeginQuorumEpoch => answer!(BeginQuorumEpochResponse),
-        ApiKey::EndQuorumEpoch => answer!(EndQuorumEpochResponse),
-        ApiKey::UpdateRaftVoter => answer!(UpdateRaftVoterResponse),
-        ApiKey::Envelope => answer!(EnvelopeResponse),
-        ApiKey::BrokerRegistration => answer!(BrokerRegistrationResponse),
-        ApiKey::ControllerRegistration => answer!(ControllerRegistrationResponse, 0),
-        ApiKey::BrokerHeartbeat => answer!(BrokerHeartbeatResponse),
-        ApiKey::AlterPartition => answer!(AlterPartitionResponse),
-        ApiKey::AllocateProducerIds => answer!(AllocateProducerIdsResponse),
-        ApiKey::AssignReplicasToDirs => answer!(AssignReplicasToDirsResponse),
-        _ => return Ok(Verdict::Closed),
+        ApiKey::ElectLeaders => response!(ElectLeadersResponse),
+        ApiKey::UpdateFeatures => response!(UpdateFeaturesResponse, missing_permission),
+        ApiKey::UnregisterBroker => response!(UnregisterBrokerResponse, missing_permission),
+        ApiKey::UnregisterController => response!(UnregisterControllerResponse, missing_permission),
+        ApiKey::AddRaftVoter => response!(AddRaftVoterResponse, 0),
+        ApiKey::RemoveRaftVoter => response!(RemoveRaftVoterResponse, 0),
+        ApiKey::Fetch => response!(FetchResponse),
+        ApiKey::FetchSnapshot => response!(FetchSnapshotResponse),
+        ApiKey::Vote => response!(VoteResponse),
+        ApiKey::BeginQuorumEpoch => response!(BeginQuorumEpochResponse),
+        ApiKey::EndQuorumEpoch => response!(EndQuorumEpochResponse),
+        ApiKey::UpdateRaftVoter => response!(UpdateRaftVoterResponse),
+        ApiKey::Envelope => response!(EnvelopeResponse),
+        ApiKey::BrokerRegistration => response!(BrokerRegistrationResponse),
+        ApiKey::ControllerRegistration => response!(ControllerRegistrationResponse, 0),
+        ApiKey::BrokerHeartbeat => response!(BrokerHeartbeatResponse),
+        ApiKey::AlterPartition => response!(AlterPartitionResponse),
+        ApiKey::AllocateProducerIds => response!(AllocateProducerIdsResponse),
+        ApiKey::AssignReplicasToDirs => response!(AssignReplicasToDirsResponse),
+        _ => return Ok(AuthorizationResult::Closed),
     };
-    body.map(Verdict::Denied)
+    body.map(AuthorizationResult::Denied)
 }
 
 /// Requires ALTER on the cluster. A denial is repeated for every partition, because the Java client expects a
@@ -92,12 +101,12 @@ pub(super) fn whole(asked: Asked<'_>, access: &Access, operation: Operation) -> 
 pub(super) fn reassign(
     request: &mut AlterPartitionReassignmentsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<AlterPartitionReassignmentsRequest> {
-    if access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<AlterPartitionReassignmentsRequest> {
+    if access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Allow;
     }
-    let error_message = needs(asked, Operation::Alter);
+    let error_message = missing_permission(context, Operation::Alter);
     let partition = |index: i32| ReassignablePartitionResponse {
         partition_index: index,
         error_code: CLUSTER_DENIED,
@@ -107,10 +116,10 @@ pub(super) fn reassign(
         name: topic.name,
         partitions: topic.partitions.iter().map(|it| partition(it.partition_index)).collect(),
     });
-    Left::Nothing(AlterPartitionReassignmentsResponse {
+    Decision::Deny(AlterPartitionReassignmentsResponse {
         responses: responses.collect(),
         error_code: CLUSTER_DENIED,
-        error_message: needs(asked, Operation::Alter),
+        error_message: missing_permission(context, Operation::Alter),
         ..Default::default()
     })
 }
@@ -119,21 +128,21 @@ pub(super) fn reassign(
 pub(super) fn describe(
     _: &mut DescribeClusterRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<DescribeClusterRequest> {
-    if asked.listener == Listener::Controller && !access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Nothing(DescribeClusterResponse {
+    context: RequestContext<'_>,
+) -> Decision<DescribeClusterRequest> {
+    if context.listener == Listener::Controller && !access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Deny(DescribeClusterResponse {
             error_code: CLUSTER_DENIED,
-            error_message: needs(asked, Operation::Alter),
+            error_message: missing_permission(context, Operation::Alter),
             ..Default::default()
         });
     }
     let access = access.clone();
-    watched(move |answer: &mut DescribeClusterResponse| {
-        if answer.cluster_authorized_operations != i32::MIN {
-            let sees = access.sees(Operation::Describe, Resource::Cluster);
-            answer.cluster_authorized_operations =
-                if sees { access.operations(Resource::Cluster) } else { 0 };
+    filter_response(move |response: &mut DescribeClusterResponse| {
+        if response.cluster_authorized_operations != i32::MIN {
+            let can_describe = access.authorize_silently(Operation::Describe, Resource::Cluster);
+            response.cluster_authorized_operations =
+                if can_describe { access.operations(Resource::Cluster) } else { 0 };
         }
     })
 }
@@ -141,41 +150,43 @@ pub(super) fn describe(
 pub(super) fn create_acls(
     request: &mut CreateAclsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<CreateAclsRequest> {
-    if access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<CreateAclsRequest> {
+    if access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Allow;
     }
-    let denied =
-        AclCreationResult { error_code: CLUSTER_DENIED, error_message: needs(asked, Operation::Alter) };
+    let denied = AclCreationResult {
+        error_code: CLUSTER_DENIED,
+        error_message: missing_permission(context, Operation::Alter),
+    };
     let results = vec![denied; request.creations.len()];
-    Left::Nothing(CreateAclsResponse { results, ..Default::default() })
+    Decision::Deny(CreateAclsResponse { results, ..Default::default() })
 }
 
 pub(super) fn delete_acls(
     request: &mut DeleteAclsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<DeleteAclsRequest> {
-    if access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<DeleteAclsRequest> {
+    if access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Allow;
     }
     let denied = DeleteAclsFilterResult {
         error_code: CLUSTER_DENIED,
-        error_message: needs(asked, Operation::Alter),
+        error_message: missing_permission(context, Operation::Alter),
         ..Default::default()
     };
     let filter_results = vec![denied; request.filters.len()];
-    Left::Nothing(DeleteAclsResponse { filter_results, ..Default::default() })
+    Decision::Deny(DeleteAclsResponse { filter_results, ..Default::default() })
 }
 
 pub(super) fn alter_replica_log_dirs(
     request: &mut AlterReplicaLogDirsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<AlterReplicaLogDirsRequest> {
-    if access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<AlterReplicaLogDirsRequest> {
+    if access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Allow;
     }
     let partition = |index: &i32| AlterReplicaLogDirPartitionResult {
         partition_index: *index,
@@ -186,38 +197,38 @@ pub(super) fn alter_replica_log_dirs(
         topic_name: topic.name,
         partitions: topic.partitions.iter().map(partition).collect(),
     });
-    Left::Nothing(AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() })
+    Decision::Deny(AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() })
 }
 
 pub(super) fn alter_scram_users(
     request: &mut AlterUserScramCredentialsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<AlterUserScramCredentialsRequest> {
-    if access.may(Operation::Alter, Resource::Cluster) {
-        return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<AlterUserScramCredentialsRequest> {
+    if access.authorize(Operation::Alter, Resource::Cluster) {
+        return Decision::Allow;
     }
     let deleted = request.deletions.drain(..).map(|deletion| deletion.name);
     let users: BTreeSet<String> = deleted.chain(request.upsertions.drain(..).map(|set| set.name)).collect();
     let results = users.into_iter().map(|user| AlterUserScramCredentialsResult {
         user,
         error_code: CLUSTER_DENIED,
-        error_message: needs(asked, Operation::Alter),
+        error_message: missing_permission(context, Operation::Alter),
     });
-    Left::Nothing(AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() })
+    Decision::Deny(AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() })
 }
 
 pub(super) fn alter_client_quotas(
     request: &mut AlterClientQuotasRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<AlterClientQuotasRequest> {
-    if access.may(Operation::AlterConfigs, Resource::Cluster) {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<AlterClientQuotasRequest> {
+    if access.authorize(Operation::AlterConfigs, Resource::Cluster) {
+        return Decision::Allow;
     }
     let entries = request.entries.drain(..).map(|entry| alter_client_quotas_response::EntryData {
         error_code: CLUSTER_DENIED,
-        error_message: sentence(CLUSTER_DENIED),
+        error_message: default_message(CLUSTER_DENIED),
         entity: entry
             .entity
             .into_iter()
@@ -227,5 +238,5 @@ pub(super) fn alter_client_quotas(
             })
             .collect(),
     });
-    Left::Nothing(AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() })
+    Decision::Deny(AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() })
 }

@@ -8,7 +8,10 @@ use ottla_protocol::messages::{
     ListConfigResourcesResponse, alter_configs_response, incremental_alter_configs_response,
 };
 
-use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, take_refused};
+use super::{
+    CLUSTER_DENIED, Decision, GROUP_DENIED, RequestContext, TOPIC_DENIED, default_message,
+    rewrite_and_filter, take_denied,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// Config resource types.
@@ -22,7 +25,7 @@ fn denial(access: &Access, operation: Operation, kind: i8, name: &str) -> Option
         GROUP => (Resource::Group(name), GROUP_DENIED),
         _ => (Resource::Cluster, CLUSTER_DENIED),
     };
-    (!access.may(operation, on)).then_some(code)
+    (!access.authorize(operation, on)).then_some(code)
 }
 
 /// Removes the denied resources and returns them with their error codes.
@@ -32,7 +35,7 @@ fn denied<T>(
     operation: Operation,
     of: impl Fn(&T) -> (i8, &str),
 ) -> Vec<(T, i16)> {
-    take_refused(resources, |resource| {
+    take_denied(resources, |resource| {
         let (kind, name) = of(resource);
         denial(access, operation, kind, name)
     })
@@ -41,18 +44,18 @@ fn denied<T>(
 pub(super) fn describe(
     request: &mut DescribeConfigsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DescribeConfigsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<DescribeConfigsRequest> {
     let denied = denied(&mut request.resources, access, Operation::DescribeConfigs, |resource| {
         (resource.resource_type, &resource.resource_name)
     });
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut DescribeConfigsResponse| {
-        answer.results.extend(denied.into_iter().map(|(resource, error_code)| DescribeConfigsResult {
+    rewrite_and_filter(move |response: &mut DescribeConfigsResponse| {
+        response.results.extend(denied.into_iter().map(|(resource, error_code)| DescribeConfigsResult {
             error_code,
-            error_message: sentence(error_code),
+            error_message: default_message(error_code),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
             ..Default::default()
@@ -63,19 +66,19 @@ pub(super) fn describe(
 pub(super) fn alter(
     request: &mut AlterConfigsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<AlterConfigsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<AlterConfigsRequest> {
     let denied = denied(&mut request.resources, access, Operation::AlterConfigs, |resource| {
         (resource.resource_type, &resource.resource_name)
     });
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut AlterConfigsResponse| {
-        answer.responses.extend(denied.into_iter().map(|(resource, error_code)| {
+    rewrite_and_filter(move |response: &mut AlterConfigsResponse| {
+        response.responses.extend(denied.into_iter().map(|(resource, error_code)| {
             alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
-                error_message: sentence(error_code),
+                error_message: default_message(error_code),
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name,
             }
@@ -86,19 +89,19 @@ pub(super) fn alter(
 pub(super) fn alter_incremental(
     request: &mut IncrementalAlterConfigsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<IncrementalAlterConfigsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<IncrementalAlterConfigsRequest> {
     let denied = denied(&mut request.resources, access, Operation::AlterConfigs, |resource| {
         (resource.resource_type, &resource.resource_name)
     });
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut IncrementalAlterConfigsResponse| {
-        answer.responses.extend(denied.into_iter().map(|(resource, error_code)| {
+    rewrite_and_filter(move |response: &mut IncrementalAlterConfigsResponse| {
+        response.responses.extend(denied.into_iter().map(|(resource, error_code)| {
             incremental_alter_configs_response::AlterConfigsResourceResponse {
                 error_code,
-                error_message: sentence(error_code),
+                error_message: default_message(error_code),
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name,
             }
@@ -109,10 +112,10 @@ pub(super) fn alter_incremental(
 pub(super) fn list_resources(
     _: &mut ListConfigResourcesRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<ListConfigResourcesRequest> {
-    if access.may(Operation::DescribeConfigs, Resource::Cluster) {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<ListConfigResourcesRequest> {
+    if access.authorize(Operation::DescribeConfigs, Resource::Cluster) {
+        return Decision::Allow;
     }
-    Left::Nothing(ListConfigResourcesResponse { error_code: CLUSTER_DENIED, ..Default::default() })
+    Decision::Deny(ListConfigResourcesResponse { error_code: CLUSTER_DENIED, ..Default::default() })
 }

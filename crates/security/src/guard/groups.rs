@@ -15,28 +15,32 @@ use ottla_protocol::messages::{
     OffsetFetchResponse,
 };
 
-use super::{Asked, GROUP_DENIED, Left, TOPIC_DENIED, part, take_refused, watched};
+use super::{
+    Decision, GROUP_DENIED, RequestContext, TOPIC_DENIED, filter_response, rewrite_and_filter, take_denied,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The first version of OffsetCommit and OffsetFetch that names topics by id.
 const BY_ID_FROM: i16 = 10;
 
-fn reads(access: &Access, group: &str) -> bool {
-    access.may(Operation::Read, Resource::Group(group))
+fn can_read_group(access: &Access, group: &str) -> bool {
+    access.authorize(Operation::Read, Resource::Group(group))
 }
 
 pub(super) fn commit(
     request: &mut OffsetCommitRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<OffsetCommitRequest> {
-    let is_member = reads(access, &request.group_id);
-    let denied = take_refused(&mut request.topics, |topic| match is_member {
-        true => asked.refusal(access, Operation::Read, &topic.name, asked.id(BY_ID_FROM, topic.topic_id)),
+    context: RequestContext<'_>,
+) -> Decision<OffsetCommitRequest> {
+    let is_member = can_read_group(access, &request.group_id);
+    let denied = take_denied(&mut request.topics, |topic| match is_member {
+        true => {
+            context.topic_error(access, Operation::Read, &topic.name, context.id(BY_ID_FROM, topic.topic_id))
+        }
         false => Some(GROUP_DENIED),
     });
     if is_member && denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
     let denied = denied.into_iter().map(|(topic, error_code)| OffsetCommitResponseTopic {
         name: topic.name,
@@ -51,28 +55,29 @@ pub(super) fn commit(
             .collect(),
     });
     if request.topics.is_empty() {
-        return Left::Nothing(OffsetCommitResponse { topics: denied.collect(), ..Default::default() });
+        return Decision::Deny(OffsetCommitResponse { topics: denied.collect(), ..Default::default() });
     }
-    part(move |answer: &mut OffsetCommitResponse| answer.topics.extend(denied))
+    rewrite_and_filter(move |response: &mut OffsetCommitResponse| response.topics.extend(denied))
 }
 
-/// The first OffsetFetch version that batches groups, and (next) the first with a top-level error code.
+/// The first OffsetFetch version that batches groups.
 const GROUPS_FROM: i16 = 8;
+/// The first OffsetFetch version with a top-level error code.
 const ERROR_FROM: i16 = 2;
 
 pub(super) fn fetch_offsets(
     request: &mut OffsetFetchRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<OffsetFetchRequest> {
-    let knows = |group: &str| access.may(Operation::Describe, Resource::Group(group));
-    if asked.version < GROUPS_FROM {
-        return fetch_one_groups_offsets(request, access, asked, knows(&request.group_id));
+    context: RequestContext<'_>,
+) -> Decision<OffsetFetchRequest> {
+    let can_describe_group = |group: &str| access.authorize(Operation::Describe, Resource::Group(group));
+    if context.version < GROUPS_FROM {
+        return fetch_one_groups_offsets(request, access, context, can_describe_group(&request.group_id));
     }
     let mut denied = Vec::new();
     let mut denied_topics: Vec<(String, Vec<OffsetFetchResponseTopics>)> = Vec::new();
     request.groups.retain_mut(|group| {
-        if !knows(&group.group_id) {
+        if !can_describe_group(&group.group_id) {
             let group_id = std::mem::take(&mut group.group_id);
             denied.push(OffsetFetchResponseGroup {
                 group_id,
@@ -82,8 +87,13 @@ pub(super) fn fetch_offsets(
             return false;
         }
         let topics = group.topics.iter_mut().flat_map(|topics| {
-            take_refused(topics, |topic| {
-                asked.refusal(access, Operation::Describe, &topic.name, asked.id(BY_ID_FROM, topic.topic_id))
+            take_denied(topics, |topic| {
+                context.topic_error(
+                    access,
+                    Operation::Describe,
+                    &topic.name,
+                    context.id(BY_ID_FROM, topic.topic_id),
+                )
             })
         });
         let topics: Vec<_> = topics
@@ -109,43 +119,45 @@ pub(super) fn fetch_offsets(
         true
     });
     // A request for all topics gets only those that the client may describe.
-    let asks_all: Vec<String> = request
+    let wants_all_topics: Vec<String> = request
         .groups
         .iter()
         .filter(|group| group.topics.is_none())
         .map(|group| group.group_id.clone())
         .collect();
-    if denied.is_empty() && denied_topics.is_empty() && asks_all.is_empty() {
-        return Left::Whole;
+    if denied.is_empty() && denied_topics.is_empty() && wants_all_topics.is_empty() {
+        return Decision::Allow;
     }
     if request.groups.is_empty() {
-        return Left::Nothing(OffsetFetchResponse { groups: denied, ..Default::default() });
+        return Decision::Deny(OffsetFetchResponse { groups: denied, ..Default::default() });
     }
-    let (access, topics, by_id) = (access.clone(), asked.topics.clone(), asked.version >= BY_ID_FROM);
-    part(move |answer: &mut OffsetFetchResponse| {
-        for group in &mut answer.groups {
-            if asks_all.contains(&group.group_id) {
+    let (access, topics, by_id) = (access.clone(), context.topics.clone(), context.version >= BY_ID_FROM);
+    rewrite_and_filter(move |response: &mut OffsetFetchResponse| {
+        for group in &mut response.groups {
+            if wants_all_topics.contains(&group.group_id) {
                 group.topics.retain(|topic| {
                     let name = if by_id { topics.name(topic.topic_id) } else { Some(topic.name.clone()) };
-                    name.is_some_and(|name| access.sees(Operation::Describe, Resource::Topic(&name)))
+                    name.is_some_and(|name| {
+                        access.authorize_silently(Operation::Describe, Resource::Topic(&name))
+                    })
                 });
             }
             if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
                 group.topics.append(topics);
             }
         }
-        answer.groups.extend(denied);
+        response.groups.extend(denied);
     })
 }
 
 fn fetch_one_groups_offsets(
     request: &mut OffsetFetchRequest,
     access: &Access,
-    asked: Asked<'_>,
-    knows_group: bool,
-) -> Left<OffsetFetchRequest> {
-    let refused = |topic: ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic,
-                   error_code| {
+    context: RequestContext<'_>,
+    can_describe_group: bool,
+) -> Decision<OffsetFetchRequest> {
+    let error_result = |topic: ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic,
+                        error_code| {
         let partition = |index: &i32| OffsetFetchResponsePartition {
             partition_index: *index,
             committed_offset: -1,
@@ -156,46 +168,48 @@ fn fetch_one_groups_offsets(
         let partitions = topic.partition_indexes.iter().map(partition).collect();
         OffsetFetchResponseTopic { name: topic.name, partitions }
     };
-    if !knows_group {
-        let has_error = asked.version >= ERROR_FROM;
+    if !can_describe_group {
+        let has_error = context.version >= ERROR_FROM;
         let topics = request.topics.take().filter(|_| !has_error).unwrap_or_default();
-        return Left::Nothing(OffsetFetchResponse {
-            topics: topics.into_iter().map(|topic| refused(topic, GROUP_DENIED)).collect(),
+        return Decision::Deny(OffsetFetchResponse {
+            topics: topics.into_iter().map(|topic| error_result(topic, GROUP_DENIED)).collect(),
             error_code: if has_error { GROUP_DENIED } else { 0 },
             ..Default::default()
         });
     }
     let Some(topics) = &mut request.topics else {
         let access = access.clone();
-        return watched(move |answer: &mut OffsetFetchResponse| {
-            answer.topics.retain(|topic| access.sees(Operation::Describe, Resource::Topic(&topic.name)));
+        return filter_response(move |response: &mut OffsetFetchResponse| {
+            response
+                .topics
+                .retain(|topic| access.authorize_silently(Operation::Describe, Resource::Topic(&topic.name)));
         });
     };
-    let is_denied = |name: &str| !access.may(Operation::Describe, Resource::Topic(name));
+    let is_denied = |name: &str| !access.authorize(Operation::Describe, Resource::Topic(name));
     let denied =
-        topics.extract_if(.., |topic| is_denied(&topic.name)).map(|topic| refused(topic, TOPIC_DENIED));
+        topics.extract_if(.., |topic| is_denied(&topic.name)).map(|topic| error_result(topic, TOPIC_DENIED));
     let denied: Vec<_> = denied.collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut OffsetFetchResponse| answer.topics.extend(denied))
+    rewrite_and_filter(move |response: &mut OffsetFetchResponse| response.topics.extend(denied))
 }
 
 pub(super) fn delete_offsets(
     request: &mut OffsetDeleteRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<OffsetDeleteRequest> {
-    if !access.may(Operation::Delete, Resource::Group(&request.group_id)) {
-        return Left::Nothing(OffsetDeleteResponse { error_code: GROUP_DENIED, ..Default::default() });
+    _: RequestContext<'_>,
+) -> Decision<OffsetDeleteRequest> {
+    if !access.authorize(Operation::Delete, Resource::Group(&request.group_id)) {
+        return Decision::Deny(OffsetDeleteResponse { error_code: GROUP_DENIED, ..Default::default() });
     }
-    let is_denied = |name: &str| !access.may(Operation::Read, Resource::Topic(name));
+    let is_denied = |name: &str| !access.authorize(Operation::Read, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut OffsetDeleteResponse| {
-        answer.topics.extend(denied.into_iter().map(|topic| {
+    rewrite_and_filter(move |response: &mut OffsetDeleteResponse| {
+        response.topics.extend(denied.into_iter().map(|topic| {
             OffsetDeleteResponseTopic {
                 name: topic.name,
                 partitions: topic

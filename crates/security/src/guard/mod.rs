@@ -11,9 +11,9 @@ mod cluster;
 mod configs;
 mod groups;
 mod members;
-mod modern;
-mod permits;
+mod produce_cache;
 mod records;
+mod server_assigned;
 mod shares;
 mod tokens;
 mod topics;
@@ -28,7 +28,7 @@ use thiserror::Error;
 use uuid::Uuid;
 
 use crate::authorizer::{Access, Operation, Resource};
-pub use permits::WritePermits;
+pub use produce_cache::ProduceAuthorizationCache;
 
 /// The topic metadata at the time a request arrives.
 pub trait Topics {
@@ -44,7 +44,7 @@ pub trait Topics {
 
 /// A request to authorize.
 #[derive(Clone, Copy)]
-pub struct Asked<'a> {
+pub struct RequestContext<'a> {
     /// The API.
     pub api: ApiKey,
     /// The API version.
@@ -57,17 +57,24 @@ pub struct Asked<'a> {
     pub topics: &'a Arc<dyn Topics>,
 }
 
-impl Asked<'_> {
+impl RequestContext<'_> {
     /// Returns the error code if `operation` is denied on a topic, identified by `id` if given and otherwise
     /// by `name`.
     ///
     /// An unknown ID is rejected here with UNKNOWN_TOPIC_ID. Otherwise the handler could resolve it a moment
     /// later, or while the request waits, and use the topic without any ACL check.
-    fn refusal(&self, access: &Access, operation: Operation, name: &str, id: Option<Uuid>) -> Option<i16> {
-        let decide = |name: &str| (!access.may(operation, Resource::Topic(name))).then_some(TOPIC_DENIED);
+    fn topic_error(
+        &self,
+        access: &Access,
+        operation: Operation,
+        name: &str,
+        id: Option<Uuid>,
+    ) -> Option<i16> {
+        let decide =
+            |name: &str| (!access.authorize(operation, Resource::Topic(name))).then_some(TOPIC_DENIED);
         match id {
             None => decide(name),
-            Some(id) => self.topics.name(id).map_or(Some(UNKNOWN_ID), |name| decide(&name)),
+            Some(id) => self.topics.name(id).map_or(Some(UNKNOWN_TOPIC_ID), |name| decide(&name)),
         }
     }
 
@@ -78,24 +85,24 @@ impl Asked<'_> {
 }
 
 /// Removes the denied items and returns each with its error code.
-fn take_refused<T>(all: &mut Vec<T>, refusal: impl Fn(&T) -> Option<i16>) -> Vec<(T, i16)> {
+fn take_denied<T>(all: &mut Vec<T>, topic_error: impl Fn(&T) -> Option<i16>) -> Vec<(T, i16)> {
     let mut errors = Vec::new();
     let taken: Vec<T> =
-        all.extract_if(.., |it| refusal(it).map(|error| errors.push(error)).is_some()).collect();
+        all.extract_if(.., |it| topic_error(it).map(|error| errors.push(error)).is_some()).collect();
     taken.into_iter().zip(errors).collect()
 }
 
 /// Rewrites the handler's encoded response body: adds the denied resources and removes those that the client
 /// may not see.
-pub type Complete = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
+pub type ResponseFilter = Box<dyn FnOnce(Bytes) -> Result<Vec<u8>, GuardError>>;
 
 /// The outcome of authorizing a request, which the caller must act on.
-pub enum Verdict {
+pub enum AuthorizationResult {
     /// Pass the request to the handler unchanged.
     Allowed,
     /// Pass the handler the replacement body, or the original if `None`. Its response must then go through
     /// the filter.
-    Partly(Option<Vec<u8>>, Complete),
+    Partly(Option<Vec<u8>>, ResponseFilter),
     /// Pass the handler this body instead of the original.
     Changed(Vec<u8>),
     /// Send this response body without calling the handler.
@@ -116,79 +123,81 @@ pub enum GuardError {
 }
 
 /// The outcome of one API's check, before it is encoded as an [`AuthorizationResult`].
-enum Left<R: Request> {
+enum Decision<R: Request> {
     /// Handle the request unchanged.
-    Whole,
+    Allow,
     /// Handle the request unchanged, then filter the response.
-    Watched(Completed<R>),
+    FilterResponse(TypedFilter<R>),
     /// Handle the modified request, then filter the response.
-    Part(Completed<R>),
+    RewriteAndFilter(TypedFilter<R>),
     /// Handle the modified request.
     Changed,
     /// Send this response without calling the handler.
-    Nothing(R::Response),
+    Deny(R::Response),
     Closed,
 }
 
-type Completed<R> = Box<dyn FnOnce(&mut <R as Request>::Response)>;
+type TypedFilter<R> = Box<dyn FnOnce(&mut <R as Request>::Response)>;
 
-fn part<R: Request>(complete: impl FnOnce(&mut R::Response) + 'static) -> Left<R> {
-    Left::Part(Box::new(complete))
+fn rewrite_and_filter<R: Request>(filter: impl FnOnce(&mut R::Response) + 'static) -> Decision<R> {
+    Decision::RewriteAndFilter(Box::new(filter))
 }
 
-fn watched<R: Request>(complete: impl FnOnce(&mut R::Response) + 'static) -> Left<R> {
-    Left::Watched(Box::new(complete))
+fn filter_response<R: Request>(filter: impl FnOnce(&mut R::Response) + 'static) -> Decision<R> {
+    Decision::FilterResponse(Box::new(filter))
 }
 
 /// Decodes a request, runs `check` on it and encodes the outcome.
-fn typed<R: Request<Response: 'static> + 'static>(
-    asked: Asked<'_>,
+fn check_decoded<R: Request<Response: 'static> + 'static>(
+    context: RequestContext<'_>,
     access: &Access,
-    check: impl FnOnce(&mut R, &Access, Asked<'_>) -> Left<R>,
-) -> Result<Verdict, GuardError> {
-    let version = asked.version;
+    check: impl FnOnce(&mut R, &Access, RequestContext<'_>) -> Decision<R>,
+) -> Result<AuthorizationResult, GuardError> {
+    let version = context.version;
     let written = |request: &R| {
         let mut body = Vec::new();
         request.encode(&mut body, version).map(|()| body)
     };
-    let completing = |complete: Completed<R>| -> Complete {
-        Box::new(move |answer: Bytes| {
-            let mut answer = R::Response::decode_sharing(&answer, version)?;
-            complete(&mut answer);
-            encoded(&answer, version)
+    let encode_filter = |filter: TypedFilter<R>| -> ResponseFilter {
+        Box::new(move |response: Bytes| {
+            let mut response = R::Response::decode_sharing(&response, version)?;
+            filter(&mut response);
+            encoded(&response, version)
         })
     };
-    let mut request = R::decode_front(asked.body, version)?;
-    Ok(match check(&mut request, access, asked) {
-        Left::Whole => Verdict::Allowed,
-        Left::Watched(complete) => Verdict::Partly(None, completing(complete)),
-        Left::Part(complete) => Verdict::Partly(Some(written(&request)?), completing(complete)),
-        Left::Changed => Verdict::Changed(written(&request)?),
-        Left::Nothing(answer) => Verdict::Denied(encoded(&answer, version)?),
-        Left::Closed => Verdict::Closed,
+    let mut request = R::decode_front(context.body, version)?;
+    Ok(match check(&mut request, access, context) {
+        Decision::Allow => AuthorizationResult::Allowed,
+        Decision::FilterResponse(filter) => AuthorizationResult::Partly(None, encode_filter(filter)),
+        Decision::RewriteAndFilter(filter) => {
+            AuthorizationResult::Partly(Some(written(&request)?), encode_filter(filter))
+        }
+        Decision::Changed => AuthorizationResult::Changed(written(&request)?),
+        Decision::Deny(response) => AuthorizationResult::Denied(encoded(&response, version)?),
+        Decision::Closed => AuthorizationResult::Closed,
     })
 }
 
-fn encoded<M: Message>(answer: &M, version: i16) -> Result<Vec<u8>, GuardError> {
+fn encoded<M: Message>(response: &M, version: i16) -> Result<Vec<u8>, GuardError> {
     let mut body = Vec::new();
-    answer.encode(&mut body, version)?;
+    response.encode(&mut body, version)?;
     Ok(body)
 }
 
 const TOPIC_DENIED: i16 = ErrorCode::TopicAuthorizationFailed as i16;
-const UNKNOWN_ID: i16 = ErrorCode::UnknownTopicId as i16;
+const UNKNOWN_TOPIC_ID: i16 = ErrorCode::UnknownTopicId as i16;
 const GROUP_DENIED: i16 = ErrorCode::GroupAuthorizationFailed as i16;
 const CLUSTER_DENIED: i16 = ErrorCode::ClusterAuthorizationFailed as i16;
-const ID_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
+const TRANSACTIONAL_ID_DENIED: i16 = ErrorCode::TransactionalIdAuthorizationFailed as i16;
 
 /// The value of an `authorized_operations` field that the client did not request.
-const NOT_ASKED: i32 = i32::MIN;
+const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Returns Kafka's default error message for an authorization error code.
-fn sentence(code: i16) -> Option<String> {
+fn default_message(code: i16) -> Option<String> {
     let text = match code {
         TOPIC_DENIED => "Topic authorization failed.",
-        UNKNOWN_ID => "This server does not host this topic ID.",
+        UNKNOWN_TOPIC_ID => "This server does not host this topic ID.",
         GROUP_DENIED => "Group authorization failed.",
         CLUSTER_DENIED => "Cluster authorization failed.",
         _ => "Transactional Id authorization failed.",
@@ -201,78 +210,80 @@ fn sentence(code: i16) -> Option<String> {
 /// # Errors
 /// Returns [`GuardError`] if the request is malformed, or if the rewritten request or the response cannot be
 /// encoded.
-pub fn check(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
+pub fn check(context: RequestContext<'_>, access: &Access) -> Result<AuthorizationResult, GuardError> {
     use ApiKey::*;
-    match asked.api {
+    match context.api {
         // These are needed to authenticate, or disclose no protected resource.
         ApiVersions | SaslHandshake | SaslAuthenticate | GetTelemetrySubscriptions | PushTelemetry => {
-            Ok(Verdict::Allowed)
+            Ok(AuthorizationResult::Allowed)
         }
         // The handler checks that the principal is the token's owner or one of its renewers.
-        RenewDelegationToken | ExpireDelegationToken => Ok(Verdict::Allowed),
-        CreateDelegationToken => typed(asked, access, tokens::create),
-        DescribeDelegationToken => typed(asked, access, tokens::describe),
+        RenewDelegationToken | ExpireDelegationToken => Ok(AuthorizationResult::Allowed),
+        CreateDelegationToken => check_decoded(context, access, tokens::create),
+        DescribeDelegationToken => check_decoded(context, access, tokens::describe),
 
-        Produce => records::produce(asked, access),
-        Fetch if asked.listener == Listener::Broker => records::fetch(asked, access),
-        ListOffsets => typed(asked, access, records::list_offsets),
-        DeleteRecords => typed(asked, access, records::delete_records),
-        OffsetForLeaderEpoch => typed(asked, access, records::offset_for_leader_epoch),
-        DescribeProducers => typed(asked, access, records::describe_producers),
+        Produce => records::produce(context, access),
+        Fetch if context.listener == Listener::Broker => records::fetch(context, access),
+        ListOffsets => check_decoded(context, access, records::list_offsets),
+        DeleteRecords => check_decoded(context, access, records::delete_records),
+        OffsetForLeaderEpoch => check_decoded(context, access, records::offset_for_leader_epoch),
+        DescribeProducers => check_decoded(context, access, records::describe_producers),
 
-        Metadata => typed(asked, access, topics::metadata),
-        DescribeTopicPartitions => typed(asked, access, topics::describe_partitions),
-        CreateTopics => typed(asked, access, topics::create),
-        DeleteTopics => typed(asked, access, topics::delete),
-        CreatePartitions => typed(asked, access, topics::create_partitions),
+        Metadata => check_decoded(context, access, topics::metadata),
+        DescribeTopicPartitions => check_decoded(context, access, topics::describe_partitions),
+        CreateTopics => check_decoded(context, access, topics::create),
+        DeleteTopics => check_decoded(context, access, topics::delete),
+        CreatePartitions => check_decoded(context, access, topics::create_partitions),
 
-        OffsetCommit => typed(asked, access, groups::commit),
-        OffsetFetch => typed(asked, access, groups::fetch_offsets),
-        OffsetDelete => typed(asked, access, groups::delete_offsets),
-        FindCoordinator => typed(asked, access, members::find_coordinator),
-        JoinGroup => typed(asked, access, members::join),
-        SyncGroup => typed(asked, access, members::sync),
-        Heartbeat => typed(asked, access, members::heartbeat),
-        LeaveGroup => typed(asked, access, members::leave),
-        DescribeGroups => typed(asked, access, members::describe),
-        ListGroups => typed(asked, access, members::list),
-        DeleteGroups => typed(asked, access, members::delete),
-        ConsumerGroupHeartbeat => typed(asked, access, modern::consumer_heartbeat),
-        ConsumerGroupDescribe => typed(asked, access, modern::describe_consumers),
-        ShareGroupHeartbeat => typed(asked, access, modern::share_heartbeat),
-        ShareGroupDescribe => typed(asked, access, modern::describe_shares),
-        StreamsGroupHeartbeat => typed(asked, access, modern::streams_heartbeat),
-        StreamsGroupDescribe => typed(asked, access, modern::describe_streams),
-        StreamsGroupTopologyDescriptionUpdate => typed(asked, access, modern::describe_topology),
+        OffsetCommit => check_decoded(context, access, groups::commit),
+        OffsetFetch => check_decoded(context, access, groups::fetch_offsets),
+        OffsetDelete => check_decoded(context, access, groups::delete_offsets),
+        FindCoordinator => check_decoded(context, access, members::find_coordinator),
+        JoinGroup => check_decoded(context, access, members::join),
+        SyncGroup => check_decoded(context, access, members::sync),
+        Heartbeat => check_decoded(context, access, members::heartbeat),
+        LeaveGroup => check_decoded(context, access, members::leave),
+        DescribeGroups => check_decoded(context, access, members::describe),
+        ListGroups => check_decoded(context, access, members::list),
+        DeleteGroups => check_decoded(context, access, members::delete),
+        ConsumerGroupHeartbeat => check_decoded(context, access, server_assigned::consumer_heartbeat),
+        ConsumerGroupDescribe => check_decoded(context, access, server_assigned::describe_consumers),
+        ShareGroupHeartbeat => check_decoded(context, access, server_assigned::share_heartbeat),
+        ShareGroupDescribe => check_decoded(context, access, server_assigned::describe_shares),
+        StreamsGroupHeartbeat => check_decoded(context, access, server_assigned::streams_heartbeat),
+        StreamsGroupDescribe => check_decoded(context, access, server_assigned::describe_streams),
+        StreamsGroupTopologyDescriptionUpdate => {
+            check_decoded(context, access, server_assigned::describe_topology)
+        }
 
-        InitProducerId => typed(asked, access, transactions::init_producer_id),
-        AddPartitionsToTxn => typed(asked, access, transactions::add_partitions),
-        AddOffsetsToTxn => typed(asked, access, transactions::add_offsets),
-        EndTxn => typed(asked, access, transactions::end),
-        WriteTxnMarkers => typed(asked, access, transactions::write_markers),
-        TxnOffsetCommit => typed(asked, access, transactions::commit_offsets),
-        DescribeTransactions => typed(asked, access, transactions::describe),
-        ListTransactions => typed(asked, access, transactions::list),
+        InitProducerId => check_decoded(context, access, transactions::init_producer_id),
+        AddPartitionsToTxn => check_decoded(context, access, transactions::add_partitions),
+        AddOffsetsToTxn => check_decoded(context, access, transactions::add_offsets),
+        EndTxn => check_decoded(context, access, transactions::end),
+        WriteTxnMarkers => check_decoded(context, access, transactions::write_markers),
+        TxnOffsetCommit => check_decoded(context, access, transactions::commit_offsets),
+        DescribeTransactions => check_decoded(context, access, transactions::describe),
+        ListTransactions => check_decoded(context, access, transactions::list),
 
-        DescribeConfigs => typed(asked, access, configs::describe),
-        AlterConfigs => typed(asked, access, configs::alter),
-        IncrementalAlterConfigs => typed(asked, access, configs::alter_incremental),
-        ListConfigResources => typed(asked, access, configs::list_resources),
+        DescribeConfigs => check_decoded(context, access, configs::describe),
+        AlterConfigs => check_decoded(context, access, configs::alter),
+        IncrementalAlterConfigs => check_decoded(context, access, configs::alter_incremental),
+        ListConfigResources => check_decoded(context, access, configs::list_resources),
 
-        DescribeCluster => typed(asked, access, cluster::describe),
-        CreateAcls => typed(asked, access, cluster::create_acls),
-        DeleteAcls => typed(asked, access, cluster::delete_acls),
-        AlterReplicaLogDirs => typed(asked, access, cluster::alter_replica_log_dirs),
-        AlterUserScramCredentials => typed(asked, access, cluster::alter_scram_users),
-        AlterClientQuotas => typed(asked, access, cluster::alter_client_quotas),
+        DescribeCluster => check_decoded(context, access, cluster::describe),
+        CreateAcls => check_decoded(context, access, cluster::create_acls),
+        DeleteAcls => check_decoded(context, access, cluster::delete_acls),
+        AlterReplicaLogDirs => check_decoded(context, access, cluster::alter_replica_log_dirs),
+        AlterUserScramCredentials => check_decoded(context, access, cluster::alter_scram_users),
+        AlterClientQuotas => check_decoded(context, access, cluster::alter_client_quotas),
         DescribeAcls
         | DescribeLogDirs
         | DescribeQuorum
         | DescribeUserScramCredentials
-        | ListPartitionReassignments => cluster::whole(asked, access, Operation::Describe),
-        AlterPartitionReassignments => typed(asked, access, cluster::reassign),
+        | ListPartitionReassignments => cluster::require(context, access, Operation::Describe),
+        AlterPartitionReassignments => check_decoded(context, access, cluster::reassign),
         ElectLeaders | UpdateFeatures | UnregisterBroker | UnregisterController | AddRaftVoter
-        | RemoveRaftVoter => cluster::whole(asked, access, Operation::Alter),
+        | RemoveRaftVoter => cluster::require(context, access, Operation::Alter),
         Fetch
         | FetchSnapshot
         | Vote
@@ -285,22 +296,38 @@ pub fn check(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
         | BrokerHeartbeat
         | AlterPartition
         | AllocateProducerIds
-        | AssignReplicasToDirs => cluster::whole(asked, access, Operation::ClusterAction),
+        | AssignReplicasToDirs => cluster::require(context, access, Operation::ClusterAction),
 
-        DescribeClientQuotas => cluster::whole(asked, access, Operation::DescribeConfigs),
+        DescribeClientQuotas => cluster::require(context, access, Operation::DescribeConfigs),
 
-        ShareFetch => typed(asked, access, shares::fetch),
-        ShareAcknowledge => typed(asked, access, shares::acknowledge),
-        DescribeShareGroupOffsets => typed(asked, access, shares::describe_offsets),
-        AlterShareGroupOffsets => typed(asked, access, shares::alter_offsets),
-        DeleteShareGroupOffsets => typed(asked, access, shares::delete_offsets),
-        InitializeShareGroupState => typed(asked, access, shares::initialize_state),
-        ReadShareGroupState => typed(asked, access, shares::read_state),
-        WriteShareGroupState => typed(asked, access, shares::write_state),
-        DeleteShareGroupState => typed(asked, access, shares::delete_state),
-        ReadShareGroupStateSummary => typed(asked, access, shares::summarize_state),
+        ShareFetch => check_decoded(context, access, shares::fetch),
+        ShareAcknowledge => check_decoded(context, access, shares::acknowledge),
+        DescribeShareGroupOffsets => check_decoded(context, access, shares::describe_offsets),
+        AlterShareGroupOffsets => check_decoded(context, access, shares::alter_offsets),
+        DeleteShareGroupOffsets => check_decoded(context, access, shares::delete_offsets),
+        InitializeShareGroupState => check_decoded(context, access, shares::initialize_state),
+        ReadShareGroupState => check_decoded(context, access, shares::read_state),
+        WriteShareGroupState => check_decoded(context, access, shares::write_state),
+        DeleteShareGroupState => check_decoded(context, access, shares::delete_state),
+        ReadShareGroupStateSummary => check_decoded(context, access, shares::summarize_state),
     }
 }
+
+/// Deprecated alias of [`RequestContext`].
+#[deprecated(note = "renamed to `RequestContext`")]
+pub type Asked<'a> = RequestContext<'a>;
+
+/// Deprecated alias of [`AuthorizationResult`].
+#[deprecated(note = "renamed to `AuthorizationResult`")]
+pub use self::AuthorizationResult as Verdict;
+
+/// Deprecated alias of [`ResponseFilter`].
+#[deprecated(note = "renamed to `ResponseFilter`")]
+pub type Complete = ResponseFilter;
+
+/// Deprecated alias of [`ProduceAuthorizationCache`].
+#[deprecated(note = "renamed to `ProduceAuthorizationCache`")]
+pub type WritePermits = ProduceAuthorizationCache;
 
 #[cfg(test)]
 mod tests;

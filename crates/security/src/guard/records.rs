@@ -21,7 +21,10 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::wire::View;
 
-use super::{Asked, GuardError, ID_DENIED, Left, TOPIC_DENIED, Verdict, part, take_refused, typed};
+use super::{
+    AuthorizationResult, Decision, GuardError, RequestContext, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED,
+    check_decoded, rewrite_and_filter, take_denied,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The offset of the low attributes byte in a record batch, which holds the transactional flag.
@@ -39,23 +42,28 @@ pub(super) fn is_transactional(request: &ProduceRequestView<'_>) -> bool {
 
 /// Requires WRITE on each topic and, for transactional batches, on the transactional ID. The request is
 /// checked in place, and fully decoded only if something is denied.
-pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
-    let request = ProduceRequestView::view_front(asked.body, asked.version)?;
+pub(super) fn produce(
+    context: RequestContext<'_>,
+    access: &Access,
+) -> Result<AuthorizationResult, GuardError> {
+    let request = ProduceRequestView::view_front(context.body, context.version)?;
     let id = request.transactional_id;
-    let owns_id = !is_transactional(&request)
-        || id.is_some_and(|id| access.may(Operation::Write, Resource::TransactionalId(id)));
-    let refusal = |name: &str, id| match owns_id {
-        true => asked.refusal(access, Operation::Write, name, asked.id(BY_ID_FROM, id)),
-        false => Some(ID_DENIED),
+    let can_use_transactional_id = !is_transactional(&request)
+        || id.is_some_and(|id| access.authorize(Operation::Write, Resource::TransactionalId(id)));
+    let topic_error = |name: &str, id| match can_use_transactional_id {
+        true => context.topic_error(access, Operation::Write, name, context.id(BY_ID_FROM, id)),
+        false => Some(TRANSACTIONAL_ID_DENIED),
     };
-    if owns_id && request.topic_data.iter().all(|topic| refusal(topic.name, topic.topic_id).is_none()) {
-        return Ok(Verdict::Allowed);
+    if can_use_transactional_id
+        && request.topic_data.iter().all(|topic| topic_error(topic.name, topic.topic_id).is_none())
+    {
+        return Ok(AuthorizationResult::Allowed);
     }
-    typed(asked, access, |request: &mut ProduceRequest, _, _| {
+    check_decoded(context, access, |request: &mut ProduceRequest, _, _| {
         if request.acks == 0 {
-            return Left::Closed;
+            return Decision::Closed;
         }
-        let denied = take_refused(&mut request.topic_data, |topic| refusal(&topic.name, topic.topic_id));
+        let denied = take_denied(&mut request.topic_data, |topic| topic_error(&topic.name, topic.topic_id));
         let denied = denied.into_iter().map(|(topic, error_code)| TopicProduceResponse {
             name: topic.name,
             topic_id: topic.topic_id,
@@ -72,9 +80,9 @@ pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, Guar
         });
         let denied: Vec<_> = denied.collect();
         if request.topic_data.is_empty() {
-            return Left::Nothing(ProduceResponse { responses: denied, ..Default::default() });
+            return Decision::Deny(ProduceResponse { responses: denied, ..Default::default() });
         }
-        part(move |answer: &mut ProduceResponse| answer.responses.extend(denied))
+        rewrite_and_filter(move |response: &mut ProduceResponse| response.responses.extend(denied))
     })
 }
 
@@ -82,26 +90,29 @@ pub(super) fn produce(asked: Asked<'_>, access: &Access) -> Result<Verdict, Guar
 /// revoked, so only replicas with CLUSTER_ACTION may have one.
 const NO_SESSION: i32 = -1;
 
-pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardError> {
-    let request = FetchRequestView::view_front(asked.body, asked.version)?;
+pub(super) fn fetch(context: RequestContext<'_>, access: &Access) -> Result<AuthorizationResult, GuardError> {
+    let request = FetchRequestView::view_front(context.body, context.version)?;
     let is_replica = request.replica_id.max(request.replica_state.replica_id) >= 0;
-    if is_replica && access.may(Operation::ClusterAction, Resource::Cluster) {
-        return Ok(Verdict::Allowed);
+    if is_replica && access.authorize(Operation::ClusterAction, Resource::Cluster) {
+        return Ok(AuthorizationResult::Allowed);
     }
     if request.session_epoch > 0 {
         // The session was not created here for this principal, so make the client fall back to a full fetch.
         let error_code = ottla_protocol::ErrorCode::FetchSessionIdNotFound.code();
-        return super::encoded(&FetchResponse { error_code, ..Default::default() }, asked.version)
-            .map(Verdict::Denied);
+        return super::encoded(&FetchResponse { error_code, ..Default::default() }, context.version)
+            .map(AuthorizationResult::Denied);
     }
-    typed(asked, access, |request: &mut FetchRequest, access, asked| {
+    check_decoded(context, access, |request: &mut FetchRequest, access, context| {
         (request.session_id, request.session_epoch) = (0, NO_SESSION);
         request.forgotten_topics_data.clear();
-        let denied = take_refused(&mut request.topics, |topic| match is_replica {
+        let denied = take_denied(&mut request.topics, |topic| match is_replica {
             true => Some(TOPIC_DENIED),
-            false => {
-                asked.refusal(access, Operation::Read, &topic.topic, asked.id(BY_ID_FROM, topic.topic_id))
-            }
+            false => context.topic_error(
+                access,
+                Operation::Read,
+                &topic.topic,
+                context.id(BY_ID_FROM, topic.topic_id),
+            ),
         });
         let denied: Vec<FetchableTopicResponse> = denied
             .into_iter()
@@ -121,27 +132,27 @@ pub(super) fn fetch(asked: Asked<'_>, access: &Access) -> Result<Verdict, GuardE
             })
             .collect();
         if denied.is_empty() {
-            return Left::Changed;
+            return Decision::Changed;
         }
         if request.topics.is_empty() {
-            return Left::Nothing(FetchResponse { responses: denied, ..Default::default() });
+            return Decision::Deny(FetchResponse { responses: denied, ..Default::default() });
         }
-        part(move |answer: &mut FetchResponse| answer.responses.extend(denied))
+        rewrite_and_filter(move |response: &mut FetchResponse| response.responses.extend(denied))
     })
 }
 
 pub(super) fn list_offsets(
     request: &mut ListOffsetsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<ListOffsetsRequest> {
-    let is_denied = |name: &str| !access.may(Operation::Describe, Resource::Topic(name));
+    _: RequestContext<'_>,
+) -> Decision<ListOffsetsRequest> {
+    let is_denied = |name: &str| !access.authorize(Operation::Describe, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut ListOffsetsResponse| {
-        answer.topics.extend(denied.into_iter().map(|topic| {
+    rewrite_and_filter(move |response: &mut ListOffsetsResponse| {
+        response.topics.extend(denied.into_iter().map(|topic| {
             ListOffsetsTopicResponse {
                 name: topic.name,
                 partitions: topic
@@ -161,15 +172,15 @@ pub(super) fn list_offsets(
 pub(super) fn delete_records(
     request: &mut DeleteRecordsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DeleteRecordsRequest> {
-    let is_denied = |name: &str| !access.may(Operation::Delete, Resource::Topic(name));
+    _: RequestContext<'_>,
+) -> Decision<DeleteRecordsRequest> {
+    let is_denied = |name: &str| !access.authorize(Operation::Delete, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut DeleteRecordsResponse| {
-        answer.topics.extend(denied.into_iter().map(|topic| {
+    rewrite_and_filter(move |response: &mut DeleteRecordsResponse| {
+        response.topics.extend(denied.into_iter().map(|topic| {
             DeleteRecordsTopicResult {
                 name: topic.name,
                 partitions: topic
@@ -190,18 +201,18 @@ pub(super) fn delete_records(
 pub(super) fn offset_for_leader_epoch(
     request: &mut OffsetForLeaderEpochRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<OffsetForLeaderEpochRequest> {
-    if access.sees(Operation::ClusterAction, Resource::Cluster) {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<OffsetForLeaderEpochRequest> {
+    if access.authorize_silently(Operation::ClusterAction, Resource::Cluster) {
+        return Decision::Allow;
     }
-    let is_denied = |name: &str| !access.may(Operation::Describe, Resource::Topic(name));
+    let is_denied = |name: &str| !access.authorize(Operation::Describe, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.topic)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut OffsetForLeaderEpochResponse| {
-        answer.topics.extend(denied.into_iter().map(|topic| {
+    rewrite_and_filter(move |response: &mut OffsetForLeaderEpochResponse| {
+        response.topics.extend(denied.into_iter().map(|topic| {
             OffsetForLeaderTopicResult {
                 topic: topic.topic,
                 partitions: topic
@@ -221,15 +232,15 @@ pub(super) fn offset_for_leader_epoch(
 pub(super) fn describe_producers(
     request: &mut DescribeProducersRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DescribeProducersRequest> {
-    let is_denied = |name: &str| !access.may(Operation::Read, Resource::Topic(name));
+    _: RequestContext<'_>,
+) -> Decision<DescribeProducersRequest> {
+    let is_denied = |name: &str| !access.authorize(Operation::Read, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut DescribeProducersResponse| {
-        answer.topics.extend(denied.into_iter().map(|topic| {
+    rewrite_and_filter(move |response: &mut DescribeProducersResponse| {
+        response.topics.extend(denied.into_iter().map(|topic| {
             TopicResponse {
                 name: topic.name,
                 partitions: topic
@@ -238,7 +249,7 @@ pub(super) fn describe_producers(
                     .map(|index| PartitionResponse {
                         partition_index: *index,
                         error_code: TOPIC_DENIED,
-                        error_message: super::sentence(TOPIC_DENIED),
+                        error_message: super::default_message(TOPIC_DENIED),
                         ..Default::default()
                     })
                     .collect(),

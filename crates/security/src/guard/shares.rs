@@ -2,11 +2,14 @@
 
 use ottla_protocol::messages::*;
 
-use super::{Asked, CLUSTER_DENIED, GROUP_DENIED, Left, TOPIC_DENIED, part, sentence, take_refused, watched};
+use super::{
+    CLUSTER_DENIED, Decision, GROUP_DENIED, RequestContext, TOPIC_DENIED, default_message, filter_response,
+    rewrite_and_filter, take_denied,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
-fn reads(access: &Access, group: &str) -> bool {
-    access.may(Operation::Read, Resource::Group(group))
+fn can_read_group(access: &Access, group: &str) -> bool {
+    access.authorize(Operation::Read, Resource::Group(group))
 }
 
 /// Requires READ on the group. The handler authorizes the topics, because only it knows them all: a member
@@ -14,31 +17,31 @@ fn reads(access: &Access, group: &str) -> bool {
 pub(super) fn fetch(
     request: &mut ShareFetchRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<ShareFetchRequest> {
-    if request.group_id.as_deref().is_some_and(|group| reads(access, group)) {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<ShareFetchRequest> {
+    if request.group_id.as_deref().is_some_and(|group| can_read_group(access, group)) {
+        return Decision::Allow;
     }
-    let error_message = sentence(GROUP_DENIED);
-    Left::Nothing(ShareFetchResponse { error_code: GROUP_DENIED, error_message, ..Default::default() })
+    let error_message = default_message(GROUP_DENIED);
+    Decision::Deny(ShareFetchResponse { error_code: GROUP_DENIED, error_message, ..Default::default() })
 }
 
 pub(super) fn acknowledge(
     request: &mut ShareAcknowledgeRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<ShareAcknowledgeRequest> {
+    context: RequestContext<'_>,
+) -> Decision<ShareAcknowledgeRequest> {
     use share_acknowledge_response::{PartitionData, ShareAcknowledgeTopicResponse};
-    if !request.group_id.as_deref().is_some_and(|group| reads(access, group)) {
-        let error_message = sentence(GROUP_DENIED);
-        return Left::Nothing(ShareAcknowledgeResponse {
+    if !request.group_id.as_deref().is_some_and(|group| can_read_group(access, group)) {
+        let error_message = default_message(GROUP_DENIED);
+        return Decision::Deny(ShareAcknowledgeResponse {
             error_code: GROUP_DENIED,
             error_message,
             ..Default::default()
         });
     }
-    let denied = take_refused(&mut request.topics, |topic| {
-        asked.refusal(access, Operation::Read, "", Some(topic.topic_id))
+    let denied = take_denied(&mut request.topics, |topic| {
+        context.topic_error(access, Operation::Read, "", Some(topic.topic_id))
     });
     let denied = denied.into_iter().map(|(topic, error_code)| ShareAcknowledgeTopicResponse {
         topic_id: topic.topic_id,
@@ -54,32 +57,33 @@ pub(super) fn acknowledge(
     });
     let denied: Vec<ShareAcknowledgeTopicResponse> = denied.collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut ShareAcknowledgeResponse| answer.responses.extend(denied))
+    rewrite_and_filter(move |response: &mut ShareAcknowledgeResponse| response.responses.extend(denied))
 }
 
 pub(super) fn describe_offsets(
     request: &mut DescribeShareGroupOffsetsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DescribeShareGroupOffsetsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<DescribeShareGroupOffsetsRequest> {
     use describe_share_group_offsets_response::{
         DescribeShareGroupOffsetsResponseGroup as Group,
         DescribeShareGroupOffsetsResponsePartition as Partition,
         DescribeShareGroupOffsetsResponseTopic as Topic,
     };
-    let sees = |topic: &str| access.may(Operation::Describe, Resource::Topic(topic));
+    let can_describe = |topic: &str| access.authorize(Operation::Describe, Resource::Topic(topic));
     let mut denied: Vec<Group> = Vec::new();
     let mut denied_topics: Vec<(String, Vec<Topic>)> = Vec::new();
     request.groups.retain_mut(|group| {
         let group_id = group.group_id.clone();
-        if !access.may(Operation::Describe, Resource::Group(&group_id)) {
-            let error_message = sentence(GROUP_DENIED);
+        if !access.authorize(Operation::Describe, Resource::Group(&group_id)) {
+            let error_message = default_message(GROUP_DENIED);
             denied.push(Group { group_id, error_code: GROUP_DENIED, error_message, ..Default::default() });
             return false;
         }
-        let topics = group.topics.iter_mut().flat_map(|all| all.extract_if(.., |it| !sees(&it.topic_name)));
+        let topics =
+            group.topics.iter_mut().flat_map(|all| all.extract_if(.., |it| !can_describe(&it.topic_name)));
         let topics = topics.map(|topic| Topic {
             partitions: topic
                 .partitions
@@ -88,7 +92,7 @@ pub(super) fn describe_offsets(
                     partition_index: *index,
                     start_offset: -1,
                     error_code: TOPIC_DENIED,
-                    error_message: sentence(TOPIC_DENIED),
+                    error_message: default_message(TOPIC_DENIED),
                     ..Default::default()
                 })
                 .collect(),
@@ -102,37 +106,39 @@ pub(super) fn describe_offsets(
         true
     });
     let access = access.clone();
-    let is_whole = denied.is_empty() && denied_topics.is_empty();
-    let complete = move |answer: &mut DescribeShareGroupOffsetsResponse| {
-        for group in &mut answer.groups {
+    let none_denied = denied.is_empty() && denied_topics.is_empty();
+    let filter = move |response: &mut DescribeShareGroupOffsetsResponse| {
+        for group in &mut response.groups {
             // A request for all topics gets only those that the client may describe.
-            group.topics.retain(|topic| access.sees(Operation::Describe, Resource::Topic(&topic.topic_name)));
+            group.topics.retain(|topic| {
+                access.authorize_silently(Operation::Describe, Resource::Topic(&topic.topic_name))
+            });
             if let Some((_, topics)) = denied_topics.iter_mut().find(|(id, _)| *id == group.group_id) {
                 group.topics.append(topics);
             }
         }
-        answer.groups.extend(denied);
+        response.groups.extend(denied);
     };
-    if is_whole { watched(complete) } else { part(complete) }
+    if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
 
 pub(super) fn alter_offsets(
     request: &mut AlterShareGroupOffsetsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<AlterShareGroupOffsetsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<AlterShareGroupOffsetsRequest> {
     use alter_share_group_offsets_response::{
         AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
     };
-    if !reads(access, &request.group_id) {
-        let error_message = sentence(GROUP_DENIED);
-        return Left::Nothing(AlterShareGroupOffsetsResponse {
+    if !can_read_group(access, &request.group_id) {
+        let error_message = default_message(GROUP_DENIED);
+        return Decision::Deny(AlterShareGroupOffsetsResponse {
             error_code: GROUP_DENIED,
             error_message,
             ..Default::default()
         });
     }
-    let is_denied = |name: &str| !access.may(Operation::Read, Resource::Topic(name));
+    let is_denied = |name: &str| !access.authorize(Operation::Read, Resource::Topic(name));
     let denied = request.topics.extract_if(.., |topic| is_denied(&topic.topic_name)).map(|topic| Topic {
         partitions: topic
             .partitions
@@ -140,7 +146,7 @@ pub(super) fn alter_offsets(
             .map(|partition| Partition {
                 partition_index: partition.partition_index,
                 error_code: TOPIC_DENIED,
-                error_message: sentence(TOPIC_DENIED),
+                error_message: default_message(TOPIC_DENIED),
             })
             .collect(),
         topic_name: topic.topic_name,
@@ -148,37 +154,39 @@ pub(super) fn alter_offsets(
     });
     let denied: Vec<Topic> = denied.collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut AlterShareGroupOffsetsResponse| answer.responses.extend(denied))
+    rewrite_and_filter(move |response: &mut AlterShareGroupOffsetsResponse| response.responses.extend(denied))
 }
 
 pub(super) fn delete_offsets(
     request: &mut DeleteShareGroupOffsetsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DeleteShareGroupOffsetsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<DeleteShareGroupOffsetsRequest> {
     use delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as Topic;
-    if !access.may(Operation::Delete, Resource::Group(&request.group_id)) {
-        let error_message = sentence(GROUP_DENIED);
-        return Left::Nothing(DeleteShareGroupOffsetsResponse {
+    if !access.authorize(Operation::Delete, Resource::Group(&request.group_id)) {
+        let error_message = default_message(GROUP_DENIED);
+        return Decision::Deny(DeleteShareGroupOffsetsResponse {
             error_code: GROUP_DENIED,
             error_message,
             ..Default::default()
         });
     }
-    let is_denied = |name: &str| !access.may(Operation::Read, Resource::Topic(name));
+    let is_denied = |name: &str| !access.authorize(Operation::Read, Resource::Topic(name));
     let denied = request.topics.extract_if(.., |topic| is_denied(&topic.topic_name)).map(|topic| Topic {
         topic_name: topic.topic_name,
         error_code: TOPIC_DENIED,
-        error_message: sentence(TOPIC_DENIED),
+        error_message: default_message(TOPIC_DENIED),
         ..Default::default()
     });
     let denied: Vec<Topic> = denied.collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut DeleteShareGroupOffsetsResponse| answer.responses.extend(denied))
+    rewrite_and_filter(move |response: &mut DeleteShareGroupOffsetsResponse| {
+        response.responses.extend(denied)
+    })
 }
 
 /// Defines the check of a broker-to-share-coordinator API. Without CLUSTER_ACTION, every partition gets an
@@ -189,9 +197,13 @@ macro_rules! state {
             clippy::needless_update,
             reason = "only some of the response types have further partition fields"
         )]
-        pub(super) fn $name(request: &mut $request, access: &Access, _: Asked<'_>) -> Left<$request> {
-            if access.may(Operation::ClusterAction, Resource::Cluster) {
-                return Left::Whole;
+        pub(super) fn $name(
+            request: &mut $request,
+            access: &Access,
+            _: RequestContext<'_>,
+        ) -> Decision<$request> {
+            if access.authorize(Operation::ClusterAction, Resource::Cluster) {
+                return Decision::Allow;
             }
             let topics = request.topics.drain(..).map(|topic| $module::$topic {
                 topic_id: topic.topic_id,
@@ -201,12 +213,12 @@ macro_rules! state {
                     .map(|partition| $module::$partition {
                         partition: partition.partition,
                         error_code: CLUSTER_DENIED,
-                        error_message: sentence(CLUSTER_DENIED),
+                        error_message: default_message(CLUSTER_DENIED),
                         ..Default::default()
                     })
                     .collect(),
             });
-            Left::Nothing($response { results: topics.collect() })
+            Decision::Deny($response { results: topics.collect() })
         }
     };
 }

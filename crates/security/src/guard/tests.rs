@@ -11,7 +11,7 @@ use ottla_protocol::{APIS, ErrorCode};
 use super::*;
 use crate::authorizer::test_access as access;
 
-mod permits;
+mod produce_cache;
 mod shares;
 mod streams;
 mod unknown_ids;
@@ -58,18 +58,18 @@ fn ask<R: Request>(
     request.encode(&mut body, version).unwrap();
     let topics: Arc<dyn Topics> = Arc::new(Two);
     let api = ApiKey::from_i16(R::KEY).unwrap();
-    let asked = Asked { api, version, body: &body, listener: Listener::Broker, topics: &topics };
+    let context = RequestContext { api, version, body: &body, listener: Listener::Broker, topics: &topics };
     let handled = |body: &[u8]| encoded(&handler(R::decode(body, version).unwrap()), version).unwrap();
-    let answer = match check(asked, &access("alice", entries)).unwrap() {
-        Verdict::Allowed => handled(&body),
-        Verdict::Changed(body) => handled(&body),
-        Verdict::Partly(changed, complete) => {
-            complete(handled(&changed.unwrap_or(body.clone())).into()).unwrap()
+    let response = match check(context, &access("alice", entries)).unwrap() {
+        AuthorizationResult::Allowed => handled(&body),
+        AuthorizationResult::Changed(body) => handled(&body),
+        AuthorizationResult::Partly(changed, filter) => {
+            filter(handled(&changed.unwrap_or(body.clone())).into()).unwrap()
         }
-        Verdict::Denied(answer) => answer,
-        Verdict::Closed => return None,
+        AuthorizationResult::Denied(response) => response,
+        AuthorizationResult::Closed => return None,
     };
-    Some(R::Response::decode(&answer, version).unwrap())
+    Some(R::Response::decode(&response, version).unwrap())
 }
 
 fn produce(acks: i16, topics: &[&str], attributes: u8) -> ProduceRequest {
@@ -97,10 +97,10 @@ fn taken(request: ProduceRequest) -> ProduceResponse {
 }
 
 #[test]
-fn a_producer_is_denied_topic_by_topic() {
+fn produce_is_denied_per_topic() {
     let codes = |request: &ProduceRequest| {
-        let answer = ask(9, request, &[(ALLOW, "alice", WRITE, "t")], taken)?;
-        let topics = answer.responses.into_iter();
+        let response = ask(9, request, &[(ALLOW, "alice", WRITE, "t")], taken)?;
+        let topics = response.responses.into_iter();
         Some(topics.map(|topic| (topic.name, topic.partition_responses[0].error_code)).collect::<Vec<_>>())
     };
     let (t, u) = ("t".to_owned(), "u".to_owned());
@@ -112,7 +112,7 @@ fn a_producer_is_denied_topic_by_topic() {
 }
 
 #[test]
-fn a_consumer_has_no_session_and_sees_what_it_may_read() {
+fn consumer_fetch_is_sessionless_and_requires_read() {
     let topic = |name: &str| fetch_request::FetchTopic {
         topic: name.to_owned(),
         partitions: vec![fetch_request::FetchPartition::default()],
@@ -124,28 +124,28 @@ fn a_consumer_has_no_session_and_sees_what_it_may_read() {
         ..Default::default()
     };
     let entries = [(ALLOW, "alice", READ, "t")];
-    let answer = ask(12, &fetch(0, &["t", "u"]), &entries, |request| {
+    let response = ask(12, &fetch(0, &["t", "u"]), &entries, |request| {
         assert_eq!((request.session_id, request.session_epoch, request.topics.len()), (0, -1, 1));
         FetchResponse::default()
     });
-    let denied = &answer.unwrap().responses[0];
+    let denied = &response.unwrap().responses[0];
     assert_eq!((denied.topic.as_str(), denied.partitions[0].error_code), ("u", 29));
-    let answer = ask(12, &fetch(3, &[]), &entries, |_| panic!("somebody's session"));
-    assert_eq!(answer.unwrap().error_code, ErrorCode::FetchSessionIdNotFound.code());
+    let response = ask(12, &fetch(3, &[]), &entries, |_| panic!("somebody's session"));
+    assert_eq!(response.unwrap().error_code, ErrorCode::FetchSessionIdNotFound.code());
     let replica = FetchRequest { replica_id: 2, ..fetch(0, &["t"]) };
-    let answer = ask(12, &replica, &entries, |_| panic!("no broker"));
-    assert_eq!(answer.unwrap().responses[0].partitions[0].error_code, 29);
+    let response = ask(12, &replica, &entries, |_| panic!("no broker"));
+    assert_eq!(response.unwrap().responses[0].partitions[0].error_code, 29);
 }
 
 #[test]
-fn metadata_shows_what_may_be_known() {
+fn metadata_requires_describe() {
     let entries = [(ALLOW, "alice", READ, "t"), (ALLOW, "alice", READ, "new")];
     let ask = |names: Option<&[&str]>| {
         let topic =
             |name: &&str| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() };
         let topics = names.map(|names| names.iter().map(topic).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
-        let answer = super::tests::ask(9, &request, &entries, |request| {
+        let response = super::tests::ask(9, &request, &entries, |request| {
             let all = || vec!["t".to_owned(), "u".to_owned()];
             let names = request
                 .topics
@@ -154,7 +154,7 @@ fn metadata_shows_what_may_be_known() {
             let topic = |name| MetadataResponseTopic { name: Some(name), ..Default::default() };
             MetadataResponse { topics: names.into_iter().map(topic).collect(), ..Default::default() }
         });
-        let topics = answer.unwrap().topics.into_iter();
+        let topics = response.unwrap().topics.into_iter();
         topics.map(|topic| (topic.name.unwrap(), topic.error_code)).collect::<Vec<_>>()
     };
     let said = |name: &str, code| (name.to_owned(), code);
@@ -173,7 +173,7 @@ fn metadata_by_id_is_decided_by_the_id_whatever_name_stands_beside_it() {
         let topic_id = Uuid::from_u128(id);
         let topic = MetadataRequestTopic { name: name.map(str::to_owned), topic_id };
         let request = MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let answer = ask(12, &request, &[(ALLOW, "alice", READ, "t")], |request| {
+        let response = ask(12, &request, &[(ALLOW, "alice", READ, "t")], |request| {
             let topic = |topic: MetadataRequestTopic| MetadataResponseTopic {
                 name: Two.name(topic.topic_id),
                 ..Default::default()
@@ -181,7 +181,7 @@ fn metadata_by_id_is_decided_by_the_id_whatever_name_stands_beside_it() {
             let topics = request.topics.into_iter().flatten().map(topic).collect();
             MetadataResponse { topics, ..Default::default() }
         });
-        answer.unwrap().topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect::<Vec<_>>()
+        response.unwrap().topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect::<Vec<_>>()
     };
     for name in [None, Some(""), Some("t"), Some("u")] {
         assert_eq!(ask(name, 1), [(Some("t".to_owned()), 0)], "{name:?}");
@@ -194,13 +194,13 @@ fn topics_are_created_one_by_one() {
     let topic = |name: &str| CreatableTopic { name: name.to_owned(), ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic("a-1"), topic("b")], ..Default::default() };
     let create = 5;
-    let answer = ask(7, &request, &[(ALLOW, "alice", create, "a-~")], |request| {
+    let response = ask(7, &request, &[(ALLOW, "alice", create, "a-~")], |request| {
         assert_eq!(request.topics.len(), 1);
         let result =
             create_topics_response::CreatableTopicResult { name: "a-1".to_owned(), ..Default::default() };
         CreateTopicsResponse { topics: vec![result], ..Default::default() }
     });
-    let topics = answer.unwrap().topics;
+    let topics = response.unwrap().topics;
     assert_eq!((topics[0].error_code, topics[0].topic_config_error_code), (0, 29));
     assert_eq!(
         (topics[1].error_code, topics[1].error_message.as_deref()),
@@ -209,7 +209,7 @@ fn topics_are_created_one_by_one() {
 }
 
 #[test]
-fn consumers_join_for_what_they_may_know_of() {
+fn consumer_heartbeat_requires_describe_on_topics() {
     let entries = [(ALLOW, "alice", READ, "group:g"), (ALLOW, "alice", READ, "t")];
     // Regex subscriptions are filtered by DESCRIBE later, where the pattern is resolved.
     let join = |group_id: &str, names: &[&str], pattern: &str| {
@@ -236,8 +236,9 @@ fn every_api_denies_by_default() {
     let passes = |listener| {
         let allowed = APIS.iter().filter(|api| {
             (api.min_version..=api.max_version).filter(|_| api.on(listener)).any(|version| {
-                let asked = Asked { api: api.key, version, body: &body, listener, topics: &topics };
-                matches!(check(asked, &nobody), Ok(Verdict::Allowed))
+                let context =
+                    RequestContext { api: api.key, version, body: &body, listener, topics: &topics };
+                matches!(check(context, &nobody), Ok(AuthorizationResult::Allowed))
             })
         });
         allowed.map(|api| api.name).collect::<Vec<_>>()
@@ -282,14 +283,14 @@ const OF_CONTROLLERS: &[&str] = &[
 
 /// The Java client treats a response that omits a partition as a server error.
 #[test]
-fn who_may_not_move_replicas_is_told_so_of_each() {
+fn denied_reassignment_has_an_error_per_partition() {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     let partitions = [4, 7].map(|partition_index| ReassignablePartition { partition_index, replicas: None });
     let topic = ReassignableTopic { name: "t".to_owned(), partitions: partitions.into() };
     let request = AlterPartitionReassignmentsRequest { topics: vec![topic], ..Default::default() };
-    let answer = ask(1, &request, &[], |_| panic!("it is denied")).unwrap();
+    let response = ask(1, &request, &[], |_| panic!("it is denied")).unwrap();
     let said = "Request AlterPartitionReassignments needs ALTER permission.";
-    assert_eq!((answer.error_code, answer.error_message.as_deref()), (CLUSTER_DENIED, Some(said)));
-    let told = answer.responses[0].partitions.iter().map(|it| (it.partition_index, it.error_code));
+    assert_eq!((response.error_code, response.error_message.as_deref()), (CLUSTER_DENIED, Some(said)));
+    let told = response.responses[0].partitions.iter().map(|it| (it.partition_index, it.error_code));
     assert_eq!(told.collect::<Vec<_>>(), [(4, CLUSTER_DENIED), (7, CLUSTER_DENIED)]);
 }

@@ -11,7 +11,10 @@ use ottla_protocol::messages::{
     DescribeTopicPartitionsResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::{Asked, Left, NOT_ASKED, TOPIC_DENIED, UNKNOWN_ID, part, sentence, take_refused, watched};
+use super::{
+    Decision, OPERATIONS_OMITTED, RequestContext, TOPIC_DENIED, UNKNOWN_TOPIC_ID, default_message,
+    filter_response, rewrite_and_filter, take_denied,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// The first version of Metadata that supports lookup by topic ID.
@@ -20,30 +23,35 @@ const METADATA_BY_ID_FROM: i16 = 12;
 pub(super) fn metadata(
     request: &mut MetadataRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<MetadataRequest> {
-    let makes = request.allow_auto_topic_creation && asked.topics.are_made_on_demand();
-    let sees = |name: &str| access.may(Operation::Describe, Resource::Topic(name));
-    let may_make = |name: &str| {
-        access.sees(Operation::Create, Resource::Cluster)
-            || access.may(Operation::Create, Resource::Topic(name))
+    context: RequestContext<'_>,
+) -> Decision<MetadataRequest> {
+    let auto_creates = request.allow_auto_topic_creation && context.topics.are_made_on_demand();
+    let can_describe = |name: &str| access.authorize(Operation::Describe, Resource::Topic(name));
+    let can_create = |name: &str| {
+        access.authorize_silently(Operation::Create, Resource::Cluster)
+            || access.authorize(Operation::Create, Resource::Topic(name))
     };
-    let named = request.topics.as_mut().filter(|topics| !(asked.version == 0 && topics.is_empty()));
+    let named = request.topics.as_mut().filter(|topics| !(context.version == 0 && topics.is_empty()));
     let Some(topics) = named else {
         // A request for all topics gets only those that the client may describe.
         let access = access.clone();
-        return watched(move |answer: &mut MetadataResponse| {
-            let sees = |name: &str| access.sees(Operation::Describe, Resource::Topic(name));
-            answer.topics.retain(|topic| topic.name.as_deref().is_none_or(sees));
-            tell_operations(answer, &access);
+        return filter_response(move |response: &mut MetadataResponse| {
+            let can_describe =
+                |name: &str| access.authorize_silently(Operation::Describe, Resource::Topic(name));
+            response.topics.retain(|topic| topic.name.as_deref().is_none_or(can_describe));
+            set_authorized_operations(response, &access);
         });
     };
     // The handler looks up the ID and ignores any name beside it (the Java client sends an empty one), so
     // authorize the ID.
-    let is_by_id = |id: uuid::Uuid| asked.version >= METADATA_BY_ID_FROM && !id.is_nil();
-    let denied = take_refused(topics, |topic| match &topic.name {
-        _ if is_by_id(topic.topic_id) => asked.refusal(access, Operation::Describe, "", Some(topic.topic_id)),
-        Some(name) if !sees(name) || (makes && !asked.topics.exists(name) && !may_make(name)) => {
+    let is_by_id = |id: uuid::Uuid| context.version >= METADATA_BY_ID_FROM && !id.is_nil();
+    let denied = take_denied(topics, |topic| match &topic.name {
+        _ if is_by_id(topic.topic_id) => {
+            context.topic_error(access, Operation::Describe, "", Some(topic.topic_id))
+        }
+        Some(name)
+            if !can_describe(name) || (auto_creates && !context.topics.exists(name) && !can_create(name)) =>
+        {
             Some(TOPIC_DENIED)
         }
         _ => None,
@@ -59,25 +67,26 @@ pub(super) fn metadata(
         .collect();
     // In version 0 an empty list means all topics. If every topic was denied, the handler's listing must be
     // discarded.
-    let asks_nothing = asked.version == 0 && topics.is_empty();
-    let (access, is_whole) = (access.clone(), denied.is_empty());
-    let complete = move |answer: &mut MetadataResponse| {
-        if asks_nothing {
-            answer.topics.clear();
+    let all_denied_in_v0 = context.version == 0 && topics.is_empty();
+    let (access, none_denied) = (access.clone(), denied.is_empty());
+    let filter = move |response: &mut MetadataResponse| {
+        if all_denied_in_v0 {
+            response.topics.clear();
         }
-        tell_operations(answer, &access);
-        answer.topics.extend(denied);
+        set_authorized_operations(response, &access);
+        response.topics.extend(denied);
     };
-    if is_whole { watched(complete) } else { part(complete) }
+    if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
 
-fn tell_operations(answer: &mut MetadataResponse, access: &Access) {
-    if answer.cluster_authorized_operations != NOT_ASKED {
-        let sees = access.sees(Operation::Describe, Resource::Cluster);
-        answer.cluster_authorized_operations = if sees { access.operations(Resource::Cluster) } else { 0 };
+fn set_authorized_operations(response: &mut MetadataResponse, access: &Access) {
+    if response.cluster_authorized_operations != OPERATIONS_OMITTED {
+        let can_describe = access.authorize_silently(Operation::Describe, Resource::Cluster);
+        response.cluster_authorized_operations =
+            if can_describe { access.operations(Resource::Cluster) } else { 0 };
     }
-    for topic in &mut answer.topics {
-        if topic.topic_authorized_operations != NOT_ASKED {
+    for topic in &mut response.topics {
+        if topic.topic_authorized_operations != OPERATIONS_OMITTED {
             let name = topic.name.as_deref().unwrap_or_default();
             topic.topic_authorized_operations = access.operations(Resource::Topic(name));
         }
@@ -87,10 +96,10 @@ fn tell_operations(answer: &mut MetadataResponse, access: &Access) {
 pub(super) fn describe_partitions(
     request: &mut DescribeTopicPartitionsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DescribeTopicPartitionsRequest> {
-    let asks_all = request.topics.is_empty();
-    let is_denied = |name: &str| !access.may(Operation::Describe, Resource::Topic(name));
+    _: RequestContext<'_>,
+) -> Decision<DescribeTopicPartitionsRequest> {
+    let wants_all_topics = request.topics.is_empty();
+    let is_denied = |name: &str| !access.authorize(Operation::Describe, Resource::Topic(name));
     let mut denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if let Some(cursor) = &mut request.cursor
         && denied.iter().any(|topic| topic.name == cursor.topic_name)
@@ -110,25 +119,25 @@ pub(super) fn describe_partitions(
             ..Default::default()
         })
         .collect();
-    if !asks_all && request.topics.is_empty() {
-        return Left::Nothing(DescribeTopicPartitionsResponse { topics: denied, ..Default::default() });
+    if !wants_all_topics && request.topics.is_empty() {
+        return Decision::Deny(DescribeTopicPartitionsResponse { topics: denied, ..Default::default() });
     }
-    let (access, is_whole) = (access.clone(), denied.is_empty());
-    let complete = move |answer: &mut DescribeTopicPartitionsResponse| {
-        let sees = |name: &str| access.sees(Operation::Describe, Resource::Topic(name));
-        answer.topics.retain(|topic| !asks_all || topic.name.as_deref().is_none_or(sees));
+    let (access, none_denied) = (access.clone(), denied.is_empty());
+    let filter = move |response: &mut DescribeTopicPartitionsResponse| {
+        let can_describe = |name: &str| access.authorize_silently(Operation::Describe, Resource::Topic(name));
+        response.topics.retain(|topic| !wants_all_topics || topic.name.as_deref().is_none_or(can_describe));
         // The handler filters before it paginates. Should it not, truncate the listing rather than disclose a
         // name.
-        answer.next_cursor.take_if(|cursor| !sees(&cursor.topic_name));
-        for topic in &mut answer.topics {
-            if topic.topic_authorized_operations != NOT_ASKED {
+        response.next_cursor.take_if(|cursor| !can_describe(&cursor.topic_name));
+        for topic in &mut response.topics {
+            if topic.topic_authorized_operations != OPERATIONS_OMITTED {
                 let name = topic.name.as_deref().unwrap_or_default();
                 topic.topic_authorized_operations = access.operations(Resource::Topic(name));
             }
         }
-        answer.topics.extend(denied);
+        response.topics.extend(denied);
     };
-    if is_whole { watched(complete) } else { part(complete) }
+    if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
 
 /// The first version of CreateTopics whose response includes the new topic's configs.
@@ -137,83 +146,88 @@ const CONFIGS_FROM: i16 = 5;
 pub(super) fn create(
     request: &mut CreateTopicsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<CreateTopicsRequest> {
-    let may_all = access.sees(Operation::Create, Resource::Cluster);
-    let is_denied = |name: &str| !may_all && !access.may(Operation::Create, Resource::Topic(name));
+    context: RequestContext<'_>,
+) -> Decision<CreateTopicsRequest> {
+    let can_create_any = access.authorize_silently(Operation::Create, Resource::Cluster);
+    let is_denied =
+        |name: &str| !can_create_any && !access.authorize(Operation::Create, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
-    let (access, version, is_whole) = (access.clone(), asked.version, denied.is_empty());
-    let complete = move |answer: &mut CreateTopicsResponse| {
-        for topic in answer.topics.iter_mut().filter(|topic| version >= CONFIGS_FROM && topic.error_code == 0)
+    let (access, version, none_denied) = (access.clone(), context.version, denied.is_empty());
+    let filter = move |response: &mut CreateTopicsResponse| {
+        for topic in
+            response.topics.iter_mut().filter(|topic| version >= CONFIGS_FROM && topic.error_code == 0)
         {
-            if !access.sees(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+            if !access.authorize_silently(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
                 topic.topic_config_error_code = TOPIC_DENIED;
                 (topic.num_partitions, topic.replication_factor) = (-1, -1);
                 topic.configs = Some(Vec::new());
             }
         }
-        answer.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {
+        response.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {
             name: topic.name,
             error_code: TOPIC_DENIED,
             error_message: Some("Authorization failed.".to_owned()).filter(|_| version >= 1),
             ..Default::default()
         }));
     };
-    if is_whole { watched(complete) } else { part(complete) }
+    if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
 
 pub(super) fn delete(
     request: &mut DeleteTopicsRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<DeleteTopicsRequest> {
-    if access.sees(Operation::Delete, Resource::Cluster) {
-        return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<DeleteTopicsRequest> {
+    if access.authorize_silently(Operation::Delete, Resource::Cluster) {
+        return Decision::Allow;
     }
-    let version = asked.version;
-    let sees = |name: &str| access.may(Operation::Describe, Resource::Topic(name));
-    let may = |name: &str| access.may(Operation::Delete, Resource::Topic(name));
-    let refused = |name: Option<String>, topic_id, error_code| DeletableTopicResult {
+    let version = context.version;
+    let can_describe = |name: &str| access.authorize(Operation::Describe, Resource::Topic(name));
+    let can_delete = |name: &str| access.authorize(Operation::Delete, Resource::Topic(name));
+    let error_result = |name: Option<String>, topic_id, error_code| DeletableTopicResult {
         name,
         topic_id,
         error_code,
-        error_message: sentence(error_code).filter(|_| version >= 5),
+        error_message: default_message(error_code).filter(|_| version >= 5),
     };
-    let names = request.topic_names.extract_if(.., |name| !(sees(name) && may(name)));
-    let mut denied: Vec<_> = names.map(|name| refused(Some(name), uuid::Uuid::nil(), TOPIC_DENIED)).collect();
+    let names = request.topic_names.extract_if(.., |name| !(can_describe(name) && can_delete(name)));
+    let mut denied: Vec<_> =
+        names.map(|name| error_result(Some(name), uuid::Uuid::nil(), TOPIC_DENIED)).collect();
     request.topics.retain(|topic| {
-        let known = topic.name.clone().or_else(|| asked.topics.name(topic.topic_id));
+        let known = topic.name.clone().or_else(|| context.topics.name(topic.topic_id));
         let Some(name) = known else {
             // The controller rejects an entry that has neither a name nor an ID.
-            denied.extend((!topic.topic_id.is_nil()).then(|| refused(None, topic.topic_id, UNKNOWN_ID)));
+            denied.extend(
+                (!topic.topic_id.is_nil()).then(|| error_result(None, topic.topic_id, UNKNOWN_TOPIC_ID)),
+            );
             return topic.topic_id.is_nil();
         };
-        let is_seen = sees(&name);
-        if is_seen && may(&name) {
+        let is_visible = can_describe(&name);
+        if is_visible && can_delete(&name) {
             return true;
         }
-        let name = if is_seen { Some(name) } else { topic.name.clone() };
-        denied.push(refused(name, topic.topic_id, TOPIC_DENIED));
+        let name = if is_visible { Some(name) } else { topic.name.clone() };
+        denied.push(error_result(name, topic.topic_id, TOPIC_DENIED));
         false
     });
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut DeleteTopicsResponse| answer.responses.extend(denied))
+    rewrite_and_filter(move |response: &mut DeleteTopicsResponse| response.responses.extend(denied))
 }
 
 pub(super) fn create_partitions(
     request: &mut CreatePartitionsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<CreatePartitionsRequest> {
-    let is_denied = |name: &str| !access.may(Operation::Alter, Resource::Topic(name));
+    _: RequestContext<'_>,
+) -> Decision<CreatePartitionsRequest> {
+    let is_denied = |name: &str| !access.authorize(Operation::Alter, Resource::Topic(name));
     let denied: Vec<_> = request.topics.extract_if(.., |topic| is_denied(&topic.name)).collect();
     if denied.is_empty() {
-        return Left::Whole;
+        return Decision::Allow;
     }
-    part(move |answer: &mut CreatePartitionsResponse| {
-        answer.results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
+    rewrite_and_filter(move |response: &mut CreatePartitionsResponse| {
+        response.results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
             name: topic.name,
             error_code: TOPIC_DENIED,
             error_message: None,
@@ -251,13 +265,14 @@ mod tests {
         let access = test_access("ann", &[(3, "ann", 8, "a"), (3, "ann", 8, "c")]);
         let topics: Arc<dyn Topics> = Arc::new(NoTopics);
         let api = ApiKey::DescribeTopicPartitions;
-        let asked = Asked { api, version: 0, body: &[], listener: Listener::Broker, topics: &topics };
+        let context =
+            RequestContext { api, version: 0, body: &[], listener: Listener::Broker, topics: &topics };
         let mut request = DescribeTopicPartitionsRequest {
             topics: ["a", "b", "c"].map(|name| TopicRequest { name: name.to_owned() }).into(),
             cursor: Some(Cursor { topic_name: "b".to_owned(), partition_index: 4 }),
             ..Default::default()
         };
-        assert!(matches!(describe_partitions(&mut request, &access, asked), Left::Part(_)));
+        assert!(matches!(describe_partitions(&mut request, &access, context), Decision::RewriteAndFilter(_)));
         assert_eq!(request.cursor, Some(Cursor { topic_name: "c".to_owned(), partition_index: 0 }));
     }
 }

@@ -19,21 +19,22 @@ use ottla_protocol::messages::{
 };
 
 use super::{
-    Asked, CLUSTER_DENIED, GROUP_DENIED, ID_DENIED, Left, TOPIC_DENIED, part, take_refused, watched,
+    CLUSTER_DENIED, Decision, GROUP_DENIED, RequestContext, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED,
+    filter_response, rewrite_and_filter, take_denied,
 };
 use crate::authorizer::{Access, Operation, Resource};
 
-fn writes(access: &Access, id: &str) -> bool {
-    access.may(Operation::Write, Resource::TransactionalId(id))
+fn can_write_transactional_id(access: &Access, id: &str) -> bool {
+    access.authorize(Operation::Write, Resource::TransactionalId(id))
 }
 
 pub(super) fn init_producer_id(
     request: &mut InitProducerIdRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<InitProducerIdRequest> {
-    let refused = |error_code| {
-        Left::Nothing(InitProducerIdResponse {
+    _: RequestContext<'_>,
+) -> Decision<InitProducerIdRequest> {
+    let error_result = |error_code| {
+        Decision::Deny(InitProducerIdResponse {
             error_code,
             producer_id: -1,
             producer_epoch: -1,
@@ -42,47 +43,49 @@ pub(super) fn init_producer_id(
     };
     let Some(id) = &request.transactional_id else {
         // WRITE on any topic is enough for an idempotent producer.
-        let may = access.may_on_some_topic(Operation::Write)
-            || access.may(Operation::IdempotentWrite, Resource::Cluster);
-        return if may { Left::Whole } else { refused(CLUSTER_DENIED) };
+        let is_authorized = access.authorize_any_topic(Operation::Write)
+            || access.authorize(Operation::IdempotentWrite, Resource::Cluster);
+        return if is_authorized { Decision::Allow } else { error_result(CLUSTER_DENIED) };
     };
-    let both = writes(access, id)
-        && (!request.enable2_pc || access.may(Operation::TwoPhaseCommit, Resource::TransactionalId(id)));
-    if both { Left::Whole } else { refused(ID_DENIED) }
+    let is_allowed = can_write_transactional_id(access, id)
+        && (!request.enable2_pc
+            || access.authorize(Operation::TwoPhaseCommit, Resource::TransactionalId(id)));
+    if is_allowed { Decision::Allow } else { error_result(TRANSACTIONAL_ID_DENIED) }
 }
 
 /// The first version of AddPartitionsToTxn that only brokers send.
-const OF_BROKERS: i16 = 4;
+const BROKER_ONLY_FROM: i16 = 4;
 
 pub(super) fn add_partitions(
     request: &mut AddPartitionsToTxnRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<AddPartitionsToTxnRequest> {
-    if asked.version >= OF_BROKERS {
-        if access.may(Operation::ClusterAction, Resource::Cluster) {
-            return Left::Whole;
+    context: RequestContext<'_>,
+) -> Decision<AddPartitionsToTxnRequest> {
+    if context.version >= BROKER_ONLY_FROM {
+        if access.authorize(Operation::ClusterAction, Resource::Cluster) {
+            return Decision::Allow;
         }
-        return Left::Nothing(AddPartitionsToTxnResponse {
+        return Decision::Deny(AddPartitionsToTxnResponse {
             error_code: CLUSTER_DENIED,
             ..Default::default()
         });
     }
-    let owns_id = writes(access, &request.v3_and_below_transactional_id);
+    let can_use_transactional_id = can_write_transactional_id(access, &request.v3_and_below_transactional_id);
     let is_internal =
         |name: &str| matches!(name, "__consumer_offsets" | "__transaction_state" | "__share_group_state");
-    let may = |name: &str| !is_internal(name) && access.may(Operation::Write, Resource::Topic(name));
+    let can_write =
+        |name: &str| !is_internal(name) && access.authorize(Operation::Write, Resource::Topic(name));
     let codes: Vec<i16> = request
         .v3_and_below_topics
         .iter()
-        .map(|topic| match owns_id {
-            false => ID_DENIED,
-            true if may(&topic.name) => 0,
+        .map(|topic| match can_use_transactional_id {
+            false => TRANSACTIONAL_ID_DENIED,
+            true if can_write(&topic.name) => 0,
             true => TOPIC_DENIED,
         })
         .collect();
-    if owns_id && codes.iter().all(|code| *code == 0) {
-        return Left::Whole;
+    if can_use_transactional_id && codes.iter().all(|code| *code == 0) {
+        return Decision::Allow;
     }
     // The request is atomic: authorized partitions fail too, with OPERATION_NOT_ATTEMPTED.
     let results = request.v3_and_below_topics.drain(..).zip(codes).map(|(topic, code)| {
@@ -93,40 +96,44 @@ pub(super) fn add_partitions(
         AddPartitionsToTxnTopicResult { name: topic.name, results_by_partition }
     });
     let results_by_topic_v3_and_below = results.collect();
-    Left::Nothing(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
+    Decision::Deny(AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
 }
 
 pub(super) fn add_offsets(
     request: &mut AddOffsetsToTxnRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<AddOffsetsToTxnRequest> {
-    let error_code = if !writes(access, &request.transactional_id) {
-        ID_DENIED
-    } else if !access.may(Operation::Read, Resource::Group(&request.group_id)) {
+    _: RequestContext<'_>,
+) -> Decision<AddOffsetsToTxnRequest> {
+    let error_code = if !can_write_transactional_id(access, &request.transactional_id) {
+        TRANSACTIONAL_ID_DENIED
+    } else if !access.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         GROUP_DENIED
     } else {
-        return Left::Whole;
+        return Decision::Allow;
     };
-    Left::Nothing(AddOffsetsToTxnResponse { error_code, ..Default::default() })
+    Decision::Deny(AddOffsetsToTxnResponse { error_code, ..Default::default() })
 }
 
-pub(super) fn end(request: &mut EndTxnRequest, access: &Access, _: Asked<'_>) -> Left<EndTxnRequest> {
-    if writes(access, &request.transactional_id) {
-        return Left::Whole;
+pub(super) fn end(
+    request: &mut EndTxnRequest,
+    access: &Access,
+    _: RequestContext<'_>,
+) -> Decision<EndTxnRequest> {
+    if can_write_transactional_id(access, &request.transactional_id) {
+        return Decision::Allow;
     }
-    Left::Nothing(EndTxnResponse { error_code: ID_DENIED, ..Default::default() })
+    Decision::Deny(EndTxnResponse { error_code: TRANSACTIONAL_ID_DENIED, ..Default::default() })
 }
 
 pub(super) fn write_markers(
     request: &mut WriteTxnMarkersRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<WriteTxnMarkersRequest> {
-    let may = access.sees(Operation::Alter, Resource::Cluster)
-        || access.may(Operation::ClusterAction, Resource::Cluster);
-    if may {
-        return Left::Whole;
+    _: RequestContext<'_>,
+) -> Decision<WriteTxnMarkersRequest> {
+    let is_authorized = access.authorize_silently(Operation::Alter, Resource::Cluster)
+        || access.authorize(Operation::ClusterAction, Resource::Cluster);
+    if is_authorized {
+        return Decision::Allow;
     }
     let partition = |index: &i32| WritableTxnMarkerPartitionResult {
         partition_index: *index,
@@ -143,7 +150,7 @@ pub(super) fn write_markers(
             })
             .collect(),
     });
-    Left::Nothing(WriteTxnMarkersResponse { markers: markers.collect() })
+    Decision::Deny(WriteTxnMarkersResponse { markers: markers.collect() })
 }
 
 /// The first version of TxnOffsetCommit that names topics by id.
@@ -152,21 +159,21 @@ const BY_ID_FROM: i16 = 6;
 pub(super) fn commit_offsets(
     request: &mut TxnOffsetCommitRequest,
     access: &Access,
-    asked: Asked<'_>,
-) -> Left<TxnOffsetCommitRequest> {
-    let whole = if !writes(access, &request.transactional_id) {
-        Some(ID_DENIED)
-    } else if !access.may(Operation::Read, Resource::Group(&request.group_id)) {
+    context: RequestContext<'_>,
+) -> Decision<TxnOffsetCommitRequest> {
+    let request_error = if !can_write_transactional_id(access, &request.transactional_id) {
+        Some(TRANSACTIONAL_ID_DENIED)
+    } else if !access.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         Some(GROUP_DENIED)
     } else {
         None
     };
-    let denied = take_refused(&mut request.topics, |topic| {
-        let id = asked.id(BY_ID_FROM, topic.topic_id);
-        whole.or_else(|| asked.refusal(access, Operation::Read, &topic.name, id))
+    let denied = take_denied(&mut request.topics, |topic| {
+        let id = context.id(BY_ID_FROM, topic.topic_id);
+        request_error.or_else(|| context.topic_error(access, Operation::Read, &topic.name, id))
     });
-    if whole.is_none() && denied.is_empty() {
-        return Left::Whole;
+    if request_error.is_none() && denied.is_empty() {
+        return Decision::Allow;
     }
     let denied = denied.into_iter().map(|(topic, error_code)| TxnOffsetCommitResponseTopic {
         name: topic.name,
@@ -181,39 +188,42 @@ pub(super) fn commit_offsets(
             .collect(),
     });
     if request.topics.is_empty() {
-        return Left::Nothing(TxnOffsetCommitResponse { topics: denied.collect(), ..Default::default() });
+        return Decision::Deny(TxnOffsetCommitResponse { topics: denied.collect(), ..Default::default() });
     }
-    part(move |answer: &mut TxnOffsetCommitResponse| answer.topics.extend(denied))
+    rewrite_and_filter(move |response: &mut TxnOffsetCommitResponse| response.topics.extend(denied))
 }
 
 pub(super) fn describe(
     request: &mut DescribeTransactionsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<DescribeTransactionsRequest> {
-    let is_denied = |id: &mut String| !access.may(Operation::Describe, Resource::TransactionalId(id));
+    _: RequestContext<'_>,
+) -> Decision<DescribeTransactionsRequest> {
+    let is_denied = |id: &mut String| !access.authorize(Operation::Describe, Resource::TransactionalId(id));
     let denied = request.transactional_ids.extract_if(.., is_denied).map(|transactional_id| {
-        TransactionState { error_code: ID_DENIED, transactional_id, ..Default::default() }
+        TransactionState { error_code: TRANSACTIONAL_ID_DENIED, transactional_id, ..Default::default() }
     });
     let (denied, access) = (denied.collect::<Vec<_>>(), access.clone());
-    let is_whole = denied.is_empty();
-    let complete = move |answer: &mut DescribeTransactionsResponse| {
-        for state in &mut answer.transaction_states {
-            state.topics.retain(|topic| access.sees(Operation::Describe, Resource::Topic(&topic.topic)));
+    let none_denied = denied.is_empty();
+    let filter = move |response: &mut DescribeTransactionsResponse| {
+        for state in &mut response.transaction_states {
+            state.topics.retain(|topic| {
+                access.authorize_silently(Operation::Describe, Resource::Topic(&topic.topic))
+            });
         }
-        answer.transaction_states.extend(denied);
+        response.transaction_states.extend(denied);
     };
-    if is_whole { watched(complete) } else { part(complete) }
+    if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
 }
 
 pub(super) fn list(
     _: &mut ListTransactionsRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<ListTransactionsRequest> {
+    _: RequestContext<'_>,
+) -> Decision<ListTransactionsRequest> {
     let access = access.clone();
-    watched(move |answer: &mut ListTransactionsResponse| {
-        let sees = |id: &str| access.sees(Operation::Describe, Resource::TransactionalId(id));
-        answer.transaction_states.retain(|state| sees(&state.transactional_id));
+    filter_response(move |response: &mut ListTransactionsResponse| {
+        let can_describe =
+            |id: &str| access.authorize_silently(Operation::Describe, Resource::TransactionalId(id));
+        response.transaction_states.retain(|state| can_describe(&state.transactional_id));
     })
 }

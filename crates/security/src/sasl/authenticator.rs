@@ -12,11 +12,11 @@ use ottla_protocol::messages::{
 use ottla_protocol::wire::{Message, View};
 use ottla_protocol::{ApiKey, ErrorCode};
 
-use super::{Denied, Identity, Mechanism, Users, oauthbearer, plain, scram};
+use super::{AuthenticationError, Identity, Mechanism, Users, oauthbearer, plain, scram};
 
 /// The listener's SASL configuration, credentials, randomness and time, supplied for each step.
 #[derive(Clone, Copy)]
-pub struct Surroundings<'a> {
+pub struct SaslServerContext<'a> {
     /// The enabled mechanisms, each with its `connections.max.reauth.ms`. 0 means no limit.
     pub mechanisms: &'a [(Mechanism, i64)],
     /// The credential store.
@@ -31,7 +31,7 @@ pub struct Surroundings<'a> {
 
 /// The action that the caller must take after [`Authenticator::receive`].
 #[derive(Debug, PartialEq, Eq)]
-pub enum Reaction {
+pub enum SaslStep {
     /// The frame is an ApiVersions request. Respond as usual, then call [`Authenticator::api_versions_sent`].
     Versions,
     /// Send this frame and wait for the client's next one.
@@ -68,60 +68,60 @@ pub enum Reaction {
 pub struct Authenticator {
     state: State,
     /// On re-authentication, the previous mechanism and user. Neither may change.
-    former: Option<(Mechanism, String)>,
+    previous: Option<(Mechanism, String)>,
 }
 
 #[derive(Debug)]
 enum State {
     Begin { may_ask_versions: bool },
-    Tokens { machine: Machine, is_bare: bool },
+    Tokens { machine: MechanismState, is_bare: bool },
     Over,
 }
 
 /// The server-side state of the selected mechanism.
 #[derive(Debug)]
-enum Machine {
+enum MechanismState {
     Plain,
     Scram(scram::Hash, scram::Server),
     Bearer(oauthbearer::Server),
 }
 
-impl Machine {
+impl MechanismState {
     fn mechanism(&self) -> Mechanism {
         match self {
-            Machine::Plain => Mechanism::Plain,
-            Machine::Scram(hash, _) => Mechanism::Scram(*hash),
-            Machine::Bearer(_) => Mechanism::OAuthBearer,
+            MechanismState::Plain => Mechanism::Plain,
+            MechanismState::Scram(hash, _) => Mechanism::Scram(*hash),
+            MechanismState::Bearer(_) => Mechanism::OAuthBearer,
         }
     }
 }
 
-impl Surroundings<'_> {
+impl SaslServerContext<'_> {
     /// Returns the session lifetime: the listener's limit or the credential's remaining lifetime, whichever
     /// is shorter.
     fn lifetime_ms(&self, mechanism: Mechanism, who: &Identity) -> Option<i64> {
-        let said = self.mechanisms.iter().find(|(known, _)| *known == mechanism).map(|(_, ms)| *ms);
+        let max_lifetime = self.mechanisms.iter().find(|(known, _)| *known == mechanism).map(|(_, ms)| *ms);
         let left = who.expires_ms.map(|end| (end - self.now_ms).max(0));
-        said.filter(|ms| *ms > 0).into_iter().chain(left).min()
+        max_lifetime.filter(|ms| *ms > 0).into_iter().chain(left).min()
     }
 }
 
 /// The request header fields that are needed to frame a response.
 #[derive(Clone, Copy)]
-struct To {
+struct ResponseTarget {
     api: ApiKey,
     version: i16,
     correlation_id: i32,
 }
 
-impl To {
+impl ResponseTarget {
     /// The ILLEGAL_SASL_STATE response to a request that belongs before the token exchange. Empty for other requests.
     fn illegal_state(self) -> Vec<u8> {
         let error_code = ErrorCode::IllegalSaslState.code();
         let is_served = self.api.info().serves(self.version, false);
         match self.api {
             ApiKey::ApiVersions => {
-                let to = To { version: if is_served { self.version } else { 0 }, ..self };
+                let to = ResponseTarget { version: if is_served { self.version } else { 0 }, ..self };
                 to.with(&ApiVersionsResponse { error_code, ..Default::default() })
             }
             ApiKey::SaslHandshake if is_served => {
@@ -137,13 +137,13 @@ impl To {
     }
 }
 
-fn refused(answer: Vec<u8>, why: impl Into<String>) -> Reaction {
-    Reaction::Refused { answer, why: why.into(), is_late: false }
+fn fail(answer: Vec<u8>, why: impl Into<String>) -> SaslStep {
+    SaslStep::Refused { answer, why: why.into(), is_late: false }
 }
 
 impl Default for Authenticator {
     fn default() -> Authenticator {
-        Authenticator { state: State::Begin { may_ask_versions: true }, former: None }
+        Authenticator { state: State::Begin { may_ask_versions: true }, previous: None }
     }
 }
 
@@ -151,9 +151,9 @@ impl Authenticator {
     /// Starts re-authentication of an authenticated connection (KIP-368). The first frame must be
     /// SaslHandshake.
     #[must_use]
-    pub fn again(mechanism: Mechanism, user: &str) -> Authenticator {
-        let former = Some((mechanism, user.to_owned()));
-        Authenticator { state: State::Begin { may_ask_versions: false }, former }
+    pub fn for_reauthentication(mechanism: Mechanism, user: &str) -> Authenticator {
+        let previous = Some((mechanism, user.to_owned()));
+        Authenticator { state: State::Begin { may_ask_versions: false }, previous }
     }
 
     /// Returns the mechanism, once the client has chosen it.
@@ -168,21 +168,21 @@ impl Authenticator {
     /// Returns the cause of a failure that has not been reported yet, for logging. After an OAUTHBEARER token
     /// is rejected, the client should send one more message, but it may disconnect instead.
     #[must_use]
-    pub fn refusal(&self) -> Option<&str> {
+    pub fn pending_failure(&self) -> Option<&str> {
         match &self.state {
-            State::Tokens { machine: Machine::Bearer(machine), .. } => machine.refusal(),
+            State::Tokens { machine: MechanismState::Bearer(machine), .. } => machine.pending_failure(),
             _ => None,
         }
     }
 
     /// Records that the response to [`SaslStep::Versions`] was sent. The client may repeat ApiVersions only
     /// after an error.
-    pub fn versions_told(&mut self, is_error: bool) {
+    pub fn api_versions_sent(&mut self, is_error: bool) {
         self.state = State::Begin { may_ask_versions: is_error };
     }
 
     /// Processes the next frame, given without its length prefix.
-    pub fn receive(&mut self, frame: &[u8], at: Surroundings<'_>) -> Reaction {
+    pub fn receive(&mut self, frame: &[u8], at: SaslServerContext<'_>) -> SaslStep {
         match std::mem::replace(&mut self.state, State::Over) {
             State::Begin { may_ask_versions } => self.begin(frame, may_ask_versions, at),
             State::Tokens { machine, is_bare: true } => {
@@ -192,80 +192,80 @@ impl Authenticator {
                     [&length.to_be_bytes()[..], &token].concat()
                 };
                 match self.token(machine, true, frame, at) {
-                    Ok((answer, None)) => Reaction::Answer(framed(answer)),
+                    Ok((answer, None)) => SaslStep::Answer(framed(answer)),
                     Ok((answer, Some(who))) => {
                         let lifetime_ms = at.lifetime_ms(mechanism, &who);
-                        Reaction::Welcome { answer: framed(answer), who, mechanism, lifetime_ms }
+                        SaslStep::Welcome { answer: framed(answer), who, mechanism, lifetime_ms }
                     }
                     // Raw tokens cannot carry an error message.
                     Err(denied) => {
-                        Reaction::Refused { answer: Vec::new(), why: denied.to_string(), is_late: true }
+                        SaslStep::Refused { answer: Vec::new(), why: denied.to_string(), is_late: true }
                     }
                 }
             }
             State::Tokens { machine, is_bare: false } => self.authenticate(frame, machine, at),
-            State::Over => refused(Vec::new(), "received a message after authentication ended"),
+            State::Over => fail(Vec::new(), "received a message after authentication ended"),
         }
     }
 
-    fn begin(&mut self, frame: &[u8], may_ask_versions: bool, at: Surroundings<'_>) -> Reaction {
+    fn begin(&mut self, frame: &[u8], may_ask_versions: bool, at: SaslServerContext<'_>) -> SaslStep {
         let Ok((head, body)) = RequestHead::read(frame) else {
-            return refused(
+            return fail(
                 Vec::new(),
                 "Invalid request, potential reasons: kafka client configured with the wrong security protocol, it does \
                  not support KIP-43 or it is not a kafka client.",
             );
         };
-        let to = To { api: head.api, version: head.version, correlation_id: head.correlation_id };
+        let to = ResponseTarget { api: head.api, version: head.version, correlation_id: head.correlation_id };
         match head.api {
-            ApiKey::ApiVersions if may_ask_versions => return Reaction::Versions,
+            ApiKey::ApiVersions if may_ask_versions => return SaslStep::Versions,
             ApiKey::SaslHandshake if head.api.info().serves(head.version, false) => {}
             other => {
                 let why = format!("Unexpected Kafka request of type {} during SASL handshake.", other.name());
-                return refused(Vec::new(), why);
+                return fail(Vec::new(), why);
             }
         }
-        let Ok(asked) = SaslHandshakeRequestView::view_front(body, head.version) else {
-            return refused(Vec::new(), "malformed SaslHandshake request");
+        let Ok(request) = SaslHandshakeRequestView::view_front(body, head.version) else {
+            return fail(Vec::new(), "malformed SaslHandshake request");
         };
         let mechanisms = at.mechanisms.iter().map(|(mechanism, _)| mechanism.name().to_owned()).collect();
         let known =
-            at.mechanisms.iter().map(|(known, _)| *known).find(|known| known.name() == asked.mechanism);
+            at.mechanisms.iter().map(|(known, _)| *known).find(|known| known.name() == request.mechanism);
         let Some(mechanism) = known else {
             let error_code = ErrorCode::UnsupportedSaslMechanism.code();
             let names: Vec<&str> = at.mechanisms.iter().map(|(mechanism, _)| mechanism.name()).collect();
             let why = format!(
                 "Unsupported SASL mechanism: the client requested {:?}, but the enabled mechanisms are {}",
-                asked.mechanism.chars().take(32).collect::<String>(),
+                request.mechanism.chars().take(32).collect::<String>(),
                 names.join(", ")
             );
-            return refused(to.with(&SaslHandshakeResponse { error_code, mechanisms }), why);
+            return fail(to.with(&SaslHandshakeResponse { error_code, mechanisms }), why);
         };
         let machine = match mechanism {
-            Mechanism::Plain => Machine::Plain,
-            Mechanism::Scram(hash) => Machine::Scram(hash, scram::Server::new(hash, (at.nonce)())),
-            Mechanism::OAuthBearer => Machine::Bearer(oauthbearer::Server::default()),
+            Mechanism::Plain => MechanismState::Plain,
+            Mechanism::Scram(hash) => MechanismState::Scram(hash, scram::Server::new(hash, (at.nonce)())),
+            Mechanism::OAuthBearer => MechanismState::Bearer(oauthbearer::Server::default()),
         };
         self.state = State::Tokens { machine, is_bare: head.version == 0 };
-        Reaction::Answer(to.with(&SaslHandshakeResponse { error_code: 0, mechanisms }))
+        SaslStep::Answer(to.with(&SaslHandshakeResponse { error_code: 0, mechanisms }))
     }
 
-    fn authenticate(&mut self, frame: &[u8], machine: Machine, at: Surroundings<'_>) -> Reaction {
+    fn authenticate(&mut self, frame: &[u8], machine: MechanismState, at: SaslServerContext<'_>) -> SaslStep {
         let mechanism = machine.mechanism();
         let Ok((head, body)) = RequestHead::read(frame) else {
-            return refused(Vec::new(), "malformed request during SASL authentication");
+            return fail(Vec::new(), "malformed request during SASL authentication");
         };
-        let to = To { api: head.api, version: head.version, correlation_id: head.correlation_id };
+        let to = ResponseTarget { api: head.api, version: head.version, correlation_id: head.correlation_id };
         let is_served = head.api == ApiKey::SaslAuthenticate && head.api.info().serves(head.version, false);
         if !is_served {
             let why =
                 format!("Unexpected Kafka request of type {} during SASL authentication.", head.api.name());
-            return refused(to.illegal_state(), why);
+            return fail(to.illegal_state(), why);
         }
-        let Ok(asked) = SaslAuthenticateRequestView::view_front(body, head.version) else {
-            return refused(Vec::new(), "malformed SaslAuthenticate request");
+        let Ok(request) = SaslAuthenticateRequestView::view_front(body, head.version) else {
+            return fail(Vec::new(), "malformed SaslAuthenticate request");
         };
-        match self.token(machine, false, asked.auth_bytes, at) {
+        match self.token(machine, false, request.auth_bytes, at) {
             Ok((token, who)) => {
                 let lifetime_ms = who.as_ref().and_then(|who| at.lifetime_ms(mechanism, who));
                 let answer = to.with(&SaslAuthenticateResponse {
@@ -275,15 +275,17 @@ impl Authenticator {
                     ..Default::default()
                 });
                 match who {
-                    Some(who) => Reaction::Welcome { answer, who, mechanism, lifetime_ms },
-                    None => Reaction::Answer(answer),
+                    Some(who) => SaslStep::Welcome { answer, who, mechanism, lifetime_ms },
+                    None => SaslStep::Answer(answer),
                 }
             }
             Err(denied) => {
-                let again = if self.former.is_some() { "re-" } else { "" };
+                let again = if self.previous.is_some() { "re-" } else { "" };
                 let told = match &denied {
-                    Denied::Told(text) | Denied::Both { told: text, .. } => text.clone(),
-                    Denied::Kept(_) => format!(
+                    AuthenticationError::Told(text) | AuthenticationError::Both { told: text, .. } => {
+                        text.clone()
+                    }
+                    AuthenticationError::Kept(_) => format!(
                         "Authentication failed during {again}authentication due to invalid credentials with SASL mechanism {mechanism}"
                     ),
                 };
@@ -292,7 +294,7 @@ impl Authenticator {
                     error_message: Some(told),
                     ..Default::default()
                 });
-                Reaction::Refused { answer, why: denied.to_string(), is_late: true }
+                SaslStep::Refused { answer, why: denied.to_string(), is_late: true }
             }
         }
     }
@@ -301,19 +303,21 @@ impl Authenticator {
     /// complete.
     fn token(
         &mut self,
-        machine: Machine,
+        machine: MechanismState,
         is_bare: bool,
         token: &[u8],
-        at: Surroundings<'_>,
-    ) -> Result<(Vec<u8>, Option<Identity>), Denied> {
-        if self.former.as_ref().is_some_and(|(former, _)| *former != machine.mechanism()) {
-            return Err(Denied::Kept("the client changed its SASL mechanism during re-authentication"));
+        at: SaslServerContext<'_>,
+    ) -> Result<(Vec<u8>, Option<Identity>), AuthenticationError> {
+        if self.previous.as_ref().is_some_and(|(previous, _)| *previous != machine.mechanism()) {
+            return Err(AuthenticationError::Kept(
+                "the client changed its SASL mechanism during re-authentication",
+            ));
         }
         let (answer, who) = match machine {
-            Machine::Plain => (Vec::new(), Identity::of(plain::verify(token, at.users)?)),
-            Machine::Scram(hash, mut machine) => match machine.receive(token, at.users, at.decoy)? {
+            MechanismState::Plain => (Vec::new(), Identity::of(plain::verify(token, at.users)?)),
+            MechanismState::Scram(hash, mut machine) => match machine.receive(token, at.users, at.decoy)? {
                 scram::Step::Challenge(answer) => {
-                    self.state = State::Tokens { machine: Machine::Scram(hash, machine), is_bare };
+                    self.state = State::Tokens { machine: MechanismState::Scram(hash, machine), is_bare };
                     return Ok((answer, None));
                 }
                 scram::Step::Done { answer, user, token_ms } => {
@@ -321,23 +325,31 @@ impl Authenticator {
                     (answer, Identity { user, expires_ms, by_token: token_ms.is_some() })
                 }
             },
-            Machine::Bearer(mut machine) => match machine.receive(token, at.users, at.now_ms)? {
+            MechanismState::Bearer(mut machine) => match machine.receive(token, at.users, at.now_ms)? {
                 oauthbearer::Step::Challenge(answer) => {
-                    self.state = State::Tokens { machine: Machine::Bearer(machine), is_bare };
+                    self.state = State::Tokens { machine: MechanismState::Bearer(machine), is_bare };
                     return Ok((answer, None));
                 }
                 oauthbearer::Step::Done(who) => (Vec::new(), who),
             },
         };
-        match &self.former {
-            Some((_, former)) if *former != who.user => Err(Denied::Told(format!(
-                "Cannot change principals during re-authentication from User.{former}: User.{}",
+        match &self.previous {
+            Some((_, previous)) if *previous != who.user => Err(AuthenticationError::Told(format!(
+                "Cannot change principals during re-authentication from User.{previous}: User.{}",
                 who.user
             ))),
             _ => Ok((answer, Some(who))),
         }
     }
 }
+
+/// Deprecated alias of [`SaslStep`].
+#[deprecated(note = "renamed to `SaslStep`")]
+pub use self::SaslStep as Reaction;
+
+/// Deprecated alias of [`SaslServerContext`].
+#[deprecated(note = "renamed to `SaslServerContext`")]
+pub type Surroundings<'a> = SaslServerContext<'a>;
 
 #[cfg(test)]
 mod tests;

@@ -90,9 +90,9 @@ pub trait Users {
     ///
     /// # Errors
     /// Returns the reason if the token is invalid. The default implementation rejects every token.
-    fn bearer(&self, _token: &str, _now_ms: i64) -> Result<Identity, oauthbearer::Refused> {
+    fn bearer(&self, _token: &str, _now_ms: i64) -> Result<Identity, oauthbearer::TokenError> {
         let why = "OAUTHBEARER token validation is not configured".to_owned();
-        Err(oauthbearer::Refused { why, scope: None, unknown_key: false })
+        Err(oauthbearer::TokenError { why, scope: None, unknown_key: false })
     }
 }
 
@@ -109,7 +109,7 @@ pub struct Token {
 
 /// An authentication failure. The variant determines how much of the cause the client may see.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Denied {
+pub enum AuthenticationError {
     /// A message that is safe to send to the client.
     #[error("{0}")]
     Told(String),
@@ -125,3 +125,7 @@ pub enum Denied {
         kept: String,
     },
 }
+
+/// Deprecated alias of [`AuthenticationError`].
+#[deprecated(note = "renamed to `AuthenticationError`")]
+pub use self::AuthenticationError as Denied;

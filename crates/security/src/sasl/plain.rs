@@ -2,7 +2,7 @@
 
 use subtle::ConstantTimeEq;
 
-use super::{Denied, Users};
+use super::{AuthenticationError, Users};
 
 /// Builds the client's message.
 #[must_use]
@@ -17,21 +17,21 @@ pub fn message(user: &str, password: &str) -> Vec<u8> {
 ///
 /// # Errors
 /// Returns [`AuthenticationError`] for the first check that fails, in Kafka's order.
-pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
-    let told = |text: &str| Err(Denied::Told(text.to_owned()));
+pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, AuthenticationError> {
+    let fail = |text: &str| Err(AuthenticationError::Told(text.to_owned()));
     let text = String::from_utf8_lossy(message);
     let parts: Vec<&str> = text.splitn(4, '\0').collect();
     let [authorization_id, user, password] = parts[..] else {
-        return Err(Denied::Told(format!(
+        return Err(AuthenticationError::Told(format!(
             "Invalid SASL/PLAIN response: expected 3 tokens, got {}",
             parts.len()
         )));
     };
     if user.is_empty() {
-        return told("Authentication failed: username not specified");
+        return fail("Authentication failed: username not specified");
     }
     if password.is_empty() {
-        return told("Authentication failed: password not specified");
+        return fail("Authentication failed: password not specified");
     }
     let name = as_utf8(user).filter(|_| users.password(user).is_none()).unwrap_or_else(|| user.to_owned());
     let known = users.password(&name);
@@ -41,10 +41,10 @@ pub fn verify(message: &[u8], users: &dyn Users) -> Result<String, Denied> {
     let equal = expected.ct_eq(password.as_bytes())
         | expected.ct_eq(repaired.as_deref().unwrap_or(password).as_bytes());
     if known.is_none() || !bool::from(equal) {
-        return told("Authentication failed: Invalid username or password");
+        return fail("Authentication failed: Invalid username or password");
     }
     if !authorization_id.is_empty() && authorization_id != user {
-        return told(
+        return fail(
             "Authentication failed: Client requested an authorization id that is different from username",
         );
     }
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_let_in_and_what_the_others_hear() {
+    fn credentials_are_verified_with_kafka_error_messages() {
         let said = |message: &[u8]| verify(message, &Bob).map_err(|denied| denied.to_string());
         assert_eq!(said(&message("bob", "bob-secret")).as_deref(), Ok("bob"));
         assert_eq!(said(b"bob\0bob\0bob-secret").as_deref(), Ok("bob"));

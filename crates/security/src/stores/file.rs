@@ -34,7 +34,7 @@ impl StoreError {
     }
 }
 
-fn wrong<T>(key: &'static str, why: impl Into<String>) -> Result<T, StoreError> {
+fn config_error<T>(key: &'static str, why: impl Into<String>) -> Result<T, StoreError> {
     Err(StoreError { key, why: why.into() })
 }
 
@@ -53,17 +53,19 @@ pub struct TrustStore(pub(crate) Vec<Vec<u8>>);
 /// The modification times and sizes of the key store and trust store files. Compare two values to detect a
 /// certificate rotation that needs a reload.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written([Option<(SystemTime, u64)>; 2]);
+pub struct StoreFileVersions([Option<(SystemTime, u64)>; 2]);
 
-impl Written {
+impl StoreFileVersions {
     /// Reads the metadata of the configured files. An inaccessible file counts as absent.
     #[must_use]
-    pub fn of(get: Settings<'_>) -> Written {
+    pub fn of(get: Settings<'_>) -> StoreFileVersions {
         let place = |key| get(key).filter(|place| !place.is_empty());
-        Written([place(KEY.location), place(TRUST.location).or_else(default_trust::location)].map(|place| {
-            let file = std::fs::metadata(place?).ok()?;
-            Some((file.modified().ok()?, file.len()))
-        }))
+        StoreFileVersions([place(KEY.location), place(TRUST.location).or_else(default_trust::location)].map(
+            |place| {
+                let file = std::fs::metadata(place?).ok()?;
+                Some((file.modified().ok()?, file.len()))
+            },
+        ))
     }
 }
 
@@ -95,7 +97,7 @@ impl Options {
         let text = |key: &str| get(key).filter(|value| !value.is_empty());
         let kind = text(keys.kind).unwrap_or_else(|| "JKS".to_owned()).to_uppercase();
         if !["JKS", "JCEKS", "PKCS12", "PEM"].contains(&kind.as_str()) {
-            return wrong(
+            return config_error(
                 keys.kind,
                 format!("{kind} is not supported: convert the store to PKCS12, JKS, JCEKS or PEM"),
             );
@@ -122,35 +124,36 @@ impl KeyStore {
             "SSL key store password cannot be specified with PEM format, only key password may be specified.";
         let (key, chain) = (text("ssl.keystore.key"), text("ssl.keystore.certificate.chain"));
         match (key, chain) {
-            (Some(_), _) if !options.is_pem => wrong(
+            (Some(_), _) if !options.is_pem => config_error(
                 KEY.kind,
                 format!(
                     "SSL private key can be specified only for PEM, but key store type is {}.",
                     options.kind
                 ),
             ),
-            (Some(_), None) => wrong(
+            (Some(_), None) => config_error(
                 "ssl.keystore.key",
                 "SSL private key is specified, but certificate chain is not specified.",
             ),
-            (Some(_), Some(_)) if options.location.is_some() => {
-                wrong(KEY.location, "Both SSL key store location and separate private key are specified.")
-            }
-            (Some(_), Some(_)) if options.password.is_some() => wrong(KEY.password, no_password),
+            (Some(_), Some(_)) if options.location.is_some() => config_error(
+                KEY.location,
+                "Both SSL key store location and separate private key are specified.",
+            ),
+            (Some(_), Some(_)) if options.password.is_some() => config_error(KEY.password, no_password),
             (Some(key), Some(chain)) => {
                 of_pem("ssl.keystore.key", &[&key, &chain], key_password.as_deref()).map(Some)
             }
-            (None, Some(_)) => wrong(
+            (None, Some(_)) => config_error(
                 "ssl.keystore.certificate.chain",
                 "SSL certificate chain is specified, but private key is not specified",
             ),
             (None, None) => match (&options.location, &options.password) {
                 (None, None) => Ok(None),
-                (None, Some(_)) => wrong(
+                (None, Some(_)) => config_error(
                     KEY.password,
                     "SSL key store is not specified, but key store password is specified.",
                 ),
-                (Some(_), Some(_)) if options.is_pem => wrong(KEY.password, no_password),
+                (Some(_), Some(_)) if options.is_pem => config_error(KEY.password, no_password),
                 (Some(path), None) if options.is_pem => {
                     let text = String::from_utf8_lossy(&bytes(KEY.location, path)?).into_owned();
                     let store = of_pem(KEY.location, &[&text], key_password.as_deref());
@@ -159,7 +162,7 @@ impl KeyStore {
                 (Some(path), _) => {
                     // The empty password is a password.
                     let Some(password) = get(KEY.password) else {
-                        return wrong(
+                        return config_error(
                             KEY.location,
                             "SSL key store is specified, but key store password is not specified.",
                         );
@@ -199,7 +202,7 @@ impl KeyStore {
 impl TrustStore {
     /// Returns the subject and expiry time, in Unix seconds, of each trusted certificate.
     #[must_use]
-    pub fn ends(&self) -> Vec<(String, i64)> {
+    pub fn expirations(&self) -> Vec<(String, i64)> {
         let read = self.0.iter().filter_map(|bytes| Certificate::parse(bytes));
         read.map(|known| (known.subject.rfc2253(), known.valid.1)).collect()
     }
@@ -215,23 +218,23 @@ impl TrustStore {
         if let Some(text) = get("ssl.truststore.certificates").filter(|text| !text.is_empty()) {
             const CERTIFICATES: &str = "ssl.truststore.certificates";
             return match options {
-                Options { is_pem: false, kind, .. } => wrong(
+                Options { is_pem: false, kind, .. } => config_error(
                     TRUST.kind,
                     format!(
                         "SSL trust store certs can be specified only for PEM, but trust store type is {kind}."
                     ),
                 ),
-                Options { location: Some(_), .. } => wrong(
+                Options { location: Some(_), .. } => config_error(
                     TRUST.location,
                     "Both SSL trust store location and separate trust certificates are specified.",
                 ),
-                Options { password: Some(_), .. } => wrong(TRUST.password, no_password),
+                Options { password: Some(_), .. } => config_error(TRUST.password, no_password),
                 _ => trusted_pem(CERTIFICATES, &text),
             };
         }
         let Some(path) = options.location else {
             if options.password.is_some() {
-                return wrong(
+                return config_error(
                     TRUST.password,
                     "SSL trust store is not specified, but trust store password is specified.",
                 );
@@ -240,7 +243,7 @@ impl TrustStore {
         };
         if options.is_pem {
             if options.password.is_some() {
-                return wrong(TRUST.password, no_password);
+                return config_error(TRUST.password, no_password);
             }
             let text = String::from_utf8_lossy(&bytes(TRUST.location, &path)?).into_owned();
             return trusted_pem(TRUST.location, &text).map_err(|error| error.of_file(&path));
@@ -252,12 +255,12 @@ impl TrustStore {
 pub(super) fn bytes(key: &'static str, path: &str) -> Result<Vec<u8>, StoreError> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
-        Ok(length) if length as u64 > MAX_FILE_BYTES => wrong(
+        Ok(length) if length as u64 > MAX_FILE_BYTES => config_error(
             key,
             format!("{path} is larger than {} MiB: check that it is the store", MAX_FILE_BYTES >> 20),
         ),
         Ok(_) => Ok(bytes),
-        Err(error) => wrong(key, format!("cannot read {path}: {error}")),
+        Err(error) => config_error(key, format!("cannot read {path}: {error}")),
     }
 }
 
@@ -266,17 +269,19 @@ fn binary(keys: &Keys, path: &str, bytes: &[u8], password: Option<&str>) -> Resu
     let read =
         if jks::is_java_store(bytes) { jks::read(bytes, password) } else { pkcs12::read(bytes, password) };
     read.or_else(|error| match error {
-        ReadError::Password if password.is_none() => {
-            wrong(keys.password, format!("{path}: its certificates are encrypted, and no password is given"))
-        }
-        ReadError::Password => {
-            wrong(keys.password, format!("{path}: keystore was tampered with, or password was incorrect"))
-        }
-        ReadError::Malformed => wrong(
+        ReadError::Password if password.is_none() => config_error(
+            keys.password,
+            format!("{path}: its certificates are encrypted, and no password is given"),
+        ),
+        ReadError::Password => config_error(
+            keys.password,
+            format!("{path}: keystore was tampered with, or password was incorrect"),
+        ),
+        ReadError::Malformed => config_error(
             keys.location,
             format!("{path} is not a valid JKS or PKCS12 store; for a file in PEM set {}=PEM", keys.kind),
         ),
-        ReadError::Unsupported(why) => wrong(keys.location, format!("{path}: {why}")),
+        ReadError::Unsupported(why) => config_error(keys.location, format!("{path}: {why}")),
     })
 }
 
@@ -291,7 +296,7 @@ pub(super) fn trusted_binary(
     // Of a key entry only its own certificate is trusted, not its issuers.
     contents.trusted.extend(contents.keys.into_iter().filter_map(|key| key.chain.into_iter().next()));
     if contents.trusted.is_empty() {
-        return wrong(
+        return config_error(
             keys.location,
             format!("{path} has no certificate: the trustAnchors parameter must be non-empty"),
         );
@@ -305,13 +310,13 @@ fn decrypted(key: &'static str, encrypted: &[u8], passwords: &[&str]) -> Result<
         match encryption::private_key(encrypted, password) {
             Ok(private) => return Ok(private),
             Err(ReadError::Password) => {}
-            Err(ReadError::Malformed) => return wrong(key, "the encrypted private key is malformed"),
+            Err(ReadError::Malformed) => return config_error(key, "the encrypted private key is malformed"),
             Err(ReadError::Unsupported(why)) => {
-                return wrong(key, format!("cannot decrypt the private key: {why}"));
+                return config_error(key, format!("cannot decrypt the private key: {why}"));
             }
         }
     }
-    wrong("ssl.key.password", "failed to decrypt the private key: the password was incorrect")
+    config_error("ssl.key.password", "failed to decrypt the private key: the password was incorrect")
 }
 
 /// Keeps the usable entries of a store. It is an error only if there is none.
@@ -322,9 +327,9 @@ fn of_entries(contents: Contents, passwords: &[&str]) -> Result<KeyStore, StoreE
             StoredKey::Plain(private) => Ok(private),
             StoredKey::Encrypted(bytes) => decrypted(KEY.location, &bytes, passwords),
         };
-        match private
-            .and_then(|private| Identity::new(private, entry.chain).or_else(|why| wrong(KEY.location, why)))
-        {
+        match private.and_then(|private| {
+            Identity::new(private, entry.chain).or_else(|why| config_error(KEY.location, why))
+        }) {
             Ok(identity) => identities.push(identity),
             Err(error) => errors.push((error.key, format!("alias '{}': {}", entry.alias, error.why))),
         }
@@ -333,8 +338,8 @@ fn of_entries(contents: Contents, passwords: &[&str]) -> Result<KeyStore, StoreE
     let skipped: Vec<String> = errors.into_iter().map(|(_, why)| why).collect();
     if identities.is_empty() {
         return match first_key {
-            Some(key) => wrong(key, skipped.join("; ")),
-            None => wrong(KEY.location, "the store has no private key with a certificate"),
+            Some(key) => config_error(key, skipped.join("; ")),
+            None => config_error(KEY.location, "the store has no private key with a certificate"),
         };
     }
     // The first entry gives a node its principal, so it should be current and able to authenticate a client.
@@ -349,7 +354,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
     let (mut keys, mut chain) = (Vec::new(), Vec::new());
     for text in texts {
         let Some(blocks) = pem::blocks(text) else {
-            return wrong(key, "a PEM block is truncated or is not valid base64");
+            return config_error(key, "a PEM block is truncated or is not valid base64");
         };
         for block in blocks {
             match block.label {
@@ -357,7 +362,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
                 "PRIVATE KEY" => keys.push(block.bytes),
                 "ENCRYPTED PRIVATE KEY" => {
                     let Some(password) = password else {
-                        return wrong(
+                        return config_error(
                             "ssl.key.password",
                             "the private key is encrypted, and no password is given",
                         );
@@ -365,7 +370,7 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
                     keys.push(decrypted(key, &block.bytes, &[password])?);
                 }
                 label if label.ends_with("PRIVATE KEY") => {
-                    return wrong(
+                    return config_error(
                         key,
                         format!(
                             "the private key is a {label}, not PKCS#8: convert it with openssl pkcs8 -topk8"
@@ -379,17 +384,17 @@ fn of_pem(key: &'static str, texts: &[&str], password: Option<&str>) -> Result<K
     match (keys.len(), chain.is_empty()) {
         (1, false) => match Identity::new(keys.remove(0), chain) {
             Ok(identity) => Ok(KeyStore { identities: vec![identity], skipped: Vec::new() }),
-            Err(why) => wrong(key, why),
+            Err(why) => config_error(key, why),
         },
-        (0, _) => wrong(key, "there is no private key"),
-        (1, true) => wrong(key, "there is a private key, and no certificate"),
-        (_, _) => wrong(key, "Expected one private key, but found more"),
+        (0, _) => config_error(key, "there is no private key"),
+        (1, true) => config_error(key, "there is a private key, and no certificate"),
+        (_, _) => config_error(key, "Expected one private key, but found more"),
     }
 }
 
 pub(super) fn trusted_pem(key: &'static str, text: &str) -> Result<TrustStore, StoreError> {
     let Some(blocks) = pem::blocks(text) else {
-        return wrong(key, "a PEM block is truncated or is not valid base64");
+        return config_error(key, "a PEM block is truncated or is not valid base64");
     };
     let certificates: Vec<Vec<u8>> = blocks
         .into_iter()
@@ -397,5 +402,9 @@ pub(super) fn trusted_pem(key: &'static str, text: &str) -> Result<TrustStore, S
         // OpenSSL's TRUSTED CERTIFICATE has more fields after the certificate.
         .map(|block| Der(&block.bytes).next().map_or(&block.bytes[..], |first| first.whole).to_vec())
         .collect();
-    if certificates.is_empty() { wrong(key, "there is no certificate") } else { Ok(TrustStore(certificates)) }
+    if certificates.is_empty() {
+        config_error(key, "there is no certificate")
+    } else {
+        Ok(TrustStore(certificates))
+    }
 }

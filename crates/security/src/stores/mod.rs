@@ -10,7 +10,7 @@ mod pkcs12;
 
 pub(crate) use default_trust::is_system as trusts_system;
 pub use default_trust::use_jvm_trust_store;
-pub use file::{KeyStore, Settings, StoreError, TrustStore, Written};
+pub use file::{KeyStore, Settings, StoreError, StoreFileVersions, TrustStore};
 pub(crate) use identity::Identity;
 
 /// The entries of a store.
@@ -45,6 +45,10 @@ enum ReadError {
     /// An algorithm or a type of entry is not supported: the cause and the fix.
     Unsupported(String),
 }
+
+/// Deprecated alias of [`StoreFileVersions`].
+#[deprecated(note = "renamed to `StoreFileVersions`")]
+pub type Written = StoreFileVersions;
 
 #[cfg(test)]
 pub(crate) mod fixtures;

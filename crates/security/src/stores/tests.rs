@@ -65,7 +65,7 @@ fn trust_stores_of_every_maker() {
 }
 
 #[test]
-fn what_is_wrong_is_said_without_secrets() {
+fn errors_contain_no_secrets() {
     for (lines, said) in [
         (
             "keystore.location=$java.p12",

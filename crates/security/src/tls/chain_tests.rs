@@ -86,17 +86,17 @@ fn verify(trust: &str, chain: &[Vec<u8>], role: Role) -> String {
 
 #[test]
 fn chains_are_accepted_or_rejected_with_their_cause() {
-    let mut wrong = Vec::new();
+    let mut config_error = Vec::new();
     for (trust, names, as_client, as_server) in LIKE_JAVA.iter().chain(STRICTER_THAN_JAVA) {
         let chain: Vec<Vec<u8>> = names.split(' ').map(certificate).collect();
         for (role, expected) in [(Role::Client, *as_client), (Role::Server, *as_server)] {
             let result = verify(trust, &chain, role);
             if if expected == OK { result != OK } else { !result.contains(expected) } {
-                wrong.push(format!("[{names}] as {role:?}, trusting [{trust}]: {result}"));
+                config_error.push(format!("[{names}] as {role:?}, trusting [{trust}]: {result}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(config_error.is_empty(), "{config_error:#?}");
 }
 
 /// The library does not see extensions, so a change to one must still break the signature.

@@ -3,7 +3,7 @@
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConnection, Connection, Error, ServerConnection};
 
-use super::{ClientAuth, OBSOLETE_PROTOCOLS, PROTOCOLS, Server, client, entries, wrong};
+use super::{ClientAuth, OBSOLETE_PROTOCOLS, PROTOCOLS, Server, client, config_error, entries};
 use crate::certificate::{Certificate, Role};
 use crate::stores::{KeyStore, Settings, StoreError, TrustStore, trusts_system};
 
@@ -49,7 +49,7 @@ pub fn check_listener(get: Settings<'_>, client_auth: ClientAuth, peers: Peers) 
     let mut obsolete = entries(get, PROTOCOLS);
     obsolete.retain(|name| OBSOLETE_PROTOCOLS.contains(&name.as_str()));
     if !obsolete.is_empty() {
-        report.warnings.push(wrong(
+        report.warnings.push(config_error(
             PROTOCOLS,
             format!(
                 "ignoring {}: versions before TLSv1.2 are unsafe; remove them from the list",
@@ -58,21 +58,23 @@ pub fn check_listener(get: Settings<'_>, client_auth: ClientAuth, peers: Peers) 
         ));
     }
     if client_auth != ClientAuth::None && trusts_system(get) {
-        report.warnings.push(wrong("ssl.client.auth", "no trust store is set, so client certificates of every public authority are accepted: set ssl.truststore.location"));
+        report.warnings.push(config_error("ssl.client.auth", "no trust store is set, so client certificates of every public authority are accepted: set ssl.truststore.location"));
     }
     if !trusts_system(get)
         && let Ok(trust) = TrustStore::load(get)
     {
         let malformed = trust.0.iter().filter(|bytes| Certificate::parse(bytes).is_none()).count();
         if malformed > 0 {
-            report.warnings.push(wrong(
+            report.warnings.push(config_error(
                 "ssl.truststore.location",
                 format!("skipping {malformed} malformed certificates: remove them from the trust store"),
             ));
         }
     }
     if let Ok(Some(store)) = KeyStore::load(get) {
-        report.warnings.extend(store.skipped.iter().map(|why| wrong(KEY_STORE, format!("skipping {why}"))));
+        report
+            .warnings
+            .extend(store.skipped.iter().map(|why| config_error(KEY_STORE, format!("skipping {why}"))));
         let served = store.identities.iter().min_by_key(|identity| !identity.allows(Role::Server));
         let chain = served
             .iter()
@@ -83,9 +85,10 @@ pub fn check_listener(get: Settings<'_>, client_auth: ClientAuth, peers: Peers) 
         {
             let usage = certificate.check_usage(Role::Server).err().filter(|_| index == 0).map(str::to_owned);
             for why in usage.into_iter().chain(certificate.check_signature_hash().err()) {
-                report
-                    .warnings
-                    .push(wrong(KEY_STORE, format!("clients may reject the {}", certificate.fault(why))));
+                report.warnings.push(config_error(
+                    KEY_STORE,
+                    format!("clients may reject the {}", certificate.fault(why)),
+                ));
             }
         }
     }
@@ -107,7 +110,7 @@ pub fn check_validity(get: Settings<'_>, now: i64) -> Result<(), StoreError> {
         }
         _ => "it has expired: renew it".to_owned(),
     };
-    Err(wrong(KEY_STORE, format!("certificate '{}': {why}", store.name().unwrap_or_default())))
+    Err(config_error(KEY_STORE, format!("certificate '{}': {why}", store.name().unwrap_or_default())))
 }
 
 /// Connects a client with these settings to a listener with the same settings, in memory and without checking host names.
@@ -140,7 +143,7 @@ pub fn handshake_with_itself(get: Settings<'_>, client_auth: ClientAuth) -> Resu
             }
             other => other.to_string(),
         };
-        wrong(KEY_STORE, format!("nodes with these settings cannot connect to each other: {why}"))
+        config_error(KEY_STORE, format!("nodes with these settings cannot connect to each other: {why}"))
     })
 }
 

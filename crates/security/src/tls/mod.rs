@@ -49,7 +49,7 @@ impl ClientAuth {
     ) -> Result<ClientAuth, StoreError> {
         let name = own.or(general.filter(|_| !uses_sasl)).map_or("none", str::trim);
         ClientAuth::of_name(name).ok_or_else(|| {
-            wrong("ssl.client.auth", format!("invalid value {name}: use required, requested or none"))
+            config_error("ssl.client.auth", format!("invalid value {name}: use required, requested or none"))
         })
     }
 
@@ -65,7 +65,7 @@ impl ClientAuth {
     }
 }
 
-fn wrong(key: &'static str, why: impl std::fmt::Display) -> StoreError {
+fn config_error(key: &'static str, why: impl std::fmt::Display) -> StoreError {
     StoreError { key, why: why.to_string() }
 }
 
@@ -83,7 +83,7 @@ fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>,
             "TLSv1.2" => out.push(&version::TLS12),
             old if OBSOLETE_PROTOCOLS.contains(&old) => {}
             other => {
-                return Err(wrong(
+                return Err(config_error(
                     PROTOCOLS,
                     format!("{other} is not a TLS version: use TLSv1.3 or TLSv1.2"),
                 ));
@@ -91,7 +91,7 @@ fn versions(get: Settings<'_>) -> Result<Vec<&'static SupportedProtocolVersion>,
         }
     }
     if out.is_empty() && !names.is_empty() {
-        return Err(wrong(
+        return Err(config_error(
             PROTOCOLS,
             format!("only unsafe versions are listed ({}): add TLSv1.3 or TLSv1.2", names.join(", ")),
         ));
@@ -122,7 +122,7 @@ fn provider(get: Settings<'_>) -> Result<Arc<CryptoProvider>, StoreError> {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         provider.cipher_suites.retain(|suite| wanted.contains(&name(suite)));
         if provider.cipher_suites.is_empty() {
-            return Err(wrong(
+            return Err(config_error(
                 KEY,
                 format!(
                     "none of the listed suites is supported (those with RC4, 3DES, CBC or without ECDHE are not): add one of {}",
@@ -154,17 +154,20 @@ impl Server {
     pub fn load(get: Settings<'_>, client_auth: ClientAuth) -> Result<Server, StoreError> {
         let provider = provider(get)?;
         let store = KeyStore::load(get)?.ok_or_else(|| {
-            wrong("ssl.keystore.location", "a listener with TLS needs a key store with its certificate")
+            config_error(
+                "ssl.keystore.location",
+                "a listener with TLS needs a key store with its certificate",
+            )
         })?;
         let keys = Arc::new(OwnKeys(store.identities));
         let versions = versions(get)?;
         let verifier: Arc<dyn ClientCertVerifier> = match client_auth {
             ClientAuth::None => WebPkiClientVerifier::no_client_auth(),
-            asked => {
+            mode => {
                 let trust = TrustStore::load(get)?;
-                let is_required = asked == ClientAuth::Required;
+                let is_required = mode == ClientAuth::Required;
                 if trust.0.is_empty() {
-                    return Err(wrong(
+                    return Err(config_error(
                         "ssl.truststore.location",
                         "ssl.client.auth needs a trust store, and this machine has no default one",
                     ));
@@ -175,7 +178,7 @@ impl Server {
         let with = |provider: Arc<CryptoProvider>| -> Result<ServerConfig, StoreError> {
             let builder = ServerConfig::builder_with_provider(provider)
                 .with_protocol_versions(&versions)
-                .map_err(|error| wrong("ssl.cipher.suites", error))?;
+                .map_err(|error| config_error("ssl.cipher.suites", error))?;
             let builder = builder.with_client_cert_verifier(verifier.clone());
             let mut config = builder.with_cert_resolver(keys.clone());
             // As in Java: a resuming client uses up its ticket and receives a new one.
@@ -222,7 +225,7 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
         "" => false,
         "https" => true,
         other => {
-            return Err(wrong(
+            return Err(config_error(
                 NAMES,
                 format!(
                     "unsupported value {other}: use https, or an empty value to disable host name verification"
@@ -233,7 +236,7 @@ pub fn client(get: Settings<'_>) -> Result<Arc<ClientConfig>, StoreError> {
     let trust = TrustStore::load(get)?;
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&versions(get)?)
-        .map_err(|error| wrong("ssl.cipher.suites", error))?
+        .map_err(|error| config_error("ssl.cipher.suites", error))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier::Servers::new(&trust, names, &provider)));
     Ok(Arc::new(match KeyStore::load(get)? {

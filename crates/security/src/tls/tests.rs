@@ -90,7 +90,7 @@ fn a_certificate_that_signed_itself_is_trusted_where_it_lies_in_the_store() {
 }
 
 #[test]
-fn clients_show_who_they_are() {
+fn mtls_identifies_clients() {
     let asking = format!("{JAVA} truststore.location=$trust.jks");
     let alice =
         format!("{TRUST} keystore.type=PEM keystore.location=$client-encrypted.pem key.password=key-secret");
@@ -153,7 +153,7 @@ fn no_byte_of_a_certificate_of_version_1_can_be_changed_and_it_has_its_time() {
 }
 
 #[test]
-fn a_certificate_has_its_time() {
+fn certificate_validity_period_is_enforced() {
     let trust =
         TrustStore::load(&settings("truststore.type=PEM truststore.location=$self-signed.pem")).unwrap();
     let verifier = verifier::Servers::new(&trust, false, &whole_provider());
@@ -219,7 +219,7 @@ fn our_clients_need_no_second_hello_with_a_server_that_knows_curves_alone() {
 }
 
 #[test]
-fn who_comes_again_goes_on_with_the_session() {
+fn sessions_are_resumed() {
     let listener = Server::load(&settings(JAVA), ClientAuth::None).unwrap();
     for protocol in ["TLSv1.3", "TLSv1.2"] {
         let client = client(&settings(&format!("{TRUST} enabled.protocols={protocol}"))).unwrap();

@@ -6,7 +6,7 @@ const T: Uuid = Uuid::from_u128(1);
 const U: Uuid = Uuid::from_u128(2);
 
 #[test]
-fn a_member_reads_in_its_group_and_knows_of_its_topics() {
+fn heartbeat_requires_group_read_and_topic_describe() {
     let join = |in_group, group: &str, topics: &[&str]| {
         let request = ShareGroupHeartbeatRequest {
             group_id: group.to_owned(),
@@ -20,11 +20,11 @@ fn a_member_reads_in_its_group_and_knows_of_its_topics() {
 }
 
 #[test]
-fn a_group_is_described_to_who_knows_of_it_and_its_topics() {
+fn describe_requires_describe_on_group_and_topics() {
     use share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
     let describe = |group: &str, topic: &str| {
         let request = ShareGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
-        let answer = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+        let response = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
             let topic = TopicPartitions { topic_name: topic.to_owned(), ..Default::default() };
             let member =
                 Member { assignment: Assignment { topic_partitions: vec![topic] }, ..Default::default() };
@@ -33,7 +33,7 @@ fn a_group_is_described_to_who_knows_of_it_and_its_topics() {
             let groups = request.group_ids.into_iter().map(group).collect();
             ShareGroupDescribeResponse { groups, ..Default::default() }
         });
-        answer.unwrap().groups.iter().map(|it| (it.error_code, it.members.len())).collect::<Vec<_>>()
+        response.unwrap().groups.iter().map(|it| (it.error_code, it.members.len())).collect::<Vec<_>>()
     };
     assert_eq!(
         [describe("g", "t"), describe("g", "u"), describe("h", "t")],
@@ -42,7 +42,7 @@ fn a_group_is_described_to_who_knows_of_it_and_its_topics() {
 }
 
 #[test]
-fn records_are_fetched_by_who_reads_in_the_group() {
+fn fetch_requires_group_read() {
     let request = ShareFetchRequest { group_id: Some("g".to_owned()), ..Default::default() };
     let told =
         |in_group| ask(1, &request, &rights(in_group, READ), |_| Default::default()).unwrap().error_code;
@@ -50,9 +50,9 @@ fn records_are_fetched_by_who_reads_in_the_group() {
 }
 
 #[test]
-fn records_are_acknowledged_by_who_reads_both() {
+fn acknowledge_requires_group_and_topic_read() {
     // Returns the top-level error, the topics that reach the handler, and the denied topics.
-    let asked = |in_group, with_topic| {
+    let context = |in_group, with_topic| {
         let topic = |topic_id| share_acknowledge_request::AcknowledgeTopic {
             topic_id,
             partitions: vec![Default::default()],
@@ -60,21 +60,21 @@ fn records_are_acknowledged_by_who_reads_both() {
         let (group_id, topics) = (Some("g".to_owned()), vec![topic(T), topic(U)]);
         let request = ShareAcknowledgeRequest { group_id, topics, ..Default::default() };
         let mut handled = Vec::new();
-        let answer = ask(1, &request, &rights(in_group, with_topic), |request| {
+        let response = ask(1, &request, &rights(in_group, with_topic), |request| {
             handled.extend(request.topics.iter().map(|topic| topic.topic_id));
             Default::default()
         });
-        let answer = answer.unwrap();
-        let denied = answer.responses.iter().filter(|topic| topic.partitions[0].error_code == 29);
-        (answer.error_code, handled, denied.map(|topic| topic.topic_id).collect::<Vec<_>>())
+        let response = response.unwrap();
+        let denied = response.responses.iter().filter(|topic| topic.partitions[0].error_code == 29);
+        (response.error_code, handled, denied.map(|topic| topic.topic_id).collect::<Vec<_>>())
     };
-    assert_eq!(asked(READ, READ), (0, vec![T], vec![U]));
-    assert_eq!(asked(READ, DESCRIBE), (0, vec![], vec![T, U]));
-    assert_eq!(asked(DESCRIBE, READ), (30, vec![], vec![]));
+    assert_eq!(context(READ, READ), (0, vec![T], vec![U]));
+    assert_eq!(context(READ, DESCRIBE), (0, vec![], vec![T, U]));
+    assert_eq!(context(DESCRIBE, READ), (30, vec![], vec![]));
 }
 
 #[test]
-fn offsets_are_told_of_the_topics_that_may_be_known() {
+fn describe_offsets_requires_topic_describe() {
     use describe_share_group_offsets_request::{
         DescribeShareGroupOffsetsRequestGroup as Group, DescribeShareGroupOffsetsRequestTopic as Topic,
     };
@@ -86,7 +86,7 @@ fn offsets_are_told_of_the_topics_that_may_be_known() {
     let told = |group: &str, topics| {
         let request =
             DescribeShareGroupOffsetsRequest { groups: vec![Group { group_id: group.to_owned(), topics }] };
-        let answer = ask(0, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+        let response = ask(0, &request, &rights(DESCRIBE, DESCRIBE), |request| {
             let topic = |topic: Topic| ToldTopic {
                 topic_name: topic.topic_name,
                 partitions: vec![Default::default()],
@@ -100,7 +100,7 @@ fn offsets_are_told_of_the_topics_that_may_be_known() {
             let groups = request.groups.into_iter().map(group).collect();
             DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
         });
-        let group = answer.unwrap().groups.remove(0);
+        let group = response.unwrap().groups.remove(0);
         let topics =
             group.topics.iter().map(|it| format!("{} {}", it.topic_name, it.partitions[0].error_code));
         (group.error_code, topics.collect::<Vec<_>>().join(", "))
@@ -111,36 +111,36 @@ fn offsets_are_told_of_the_topics_that_may_be_known() {
 }
 
 #[test]
-fn offsets_are_moved_by_who_reads_both() {
+fn alter_offsets_requires_group_and_topic_read() {
     use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic as Topic;
     let moved = |in_group, with_topic| {
         let topics = vec![Topic { topic_name: "t".to_owned(), partitions: vec![Default::default()] }];
         let request = AlterShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
         let mut handled = 0;
-        let answer = ask(0, &request, &rights(in_group, with_topic), |request| {
+        let response = ask(0, &request, &rights(in_group, with_topic), |request| {
             handled = request.topics.len();
             Default::default()
         });
-        let answer = answer.unwrap();
-        (answer.error_code, handled, answer.responses.first().map(|topic| topic.partitions[0].error_code))
+        let response = response.unwrap();
+        (response.error_code, handled, response.responses.first().map(|topic| topic.partitions[0].error_code))
     };
     assert_eq!(moved(READ, READ), (0, 1, None));
     assert_eq!((moved(READ, DESCRIBE), moved(DESCRIBE, READ)), ((0, 0, Some(29)), (30, 0, None)));
 }
 
 #[test]
-fn offsets_are_deleted_by_who_may_delete_the_group_and_read_the_topic() {
+fn delete_offsets_requires_group_delete_and_topic_read() {
     use delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic as Topic;
     let deleted = |in_group, with_topic| {
         let topics = vec![Topic { topic_name: "t".to_owned() }];
         let request = DeleteShareGroupOffsetsRequest { group_id: "g".to_owned(), topics };
         let mut handled = 0;
-        let answer = ask(0, &request, &rights(in_group, with_topic), |request| {
+        let response = ask(0, &request, &rights(in_group, with_topic), |request| {
             handled = request.topics.len();
             Default::default()
         });
-        let answer = answer.unwrap();
-        (answer.error_code, handled, answer.responses.first().map(|topic| topic.error_code))
+        let response = response.unwrap();
+        (response.error_code, handled, response.responses.first().map(|topic| topic.error_code))
     };
     assert_eq!(deleted(DELETE, READ), (0, 1, None));
     assert_eq!((deleted(DELETE, DESCRIBE), deleted(READ, READ)), ((0, 0, Some(29)), (30, 0, None)));

@@ -18,7 +18,7 @@ macro_rules! subtopology {
 }
 
 #[test]
-fn a_member_reads_in_its_group_and_knows_of_all_topics_of_its_topology() {
+fn heartbeat_requires_describe_on_all_topology_topics() {
     let join = |in_group, place: usize, topic: &str| {
         let subtopologies = vec![subtopology!(streams_group_heartbeat_request, place, topic)];
         let request = StreamsGroupHeartbeatRequest {
@@ -33,7 +33,7 @@ fn a_member_reads_in_its_group_and_knows_of_all_topics_of_its_topology() {
 }
 
 #[test]
-fn a_topology_is_told_by_who_reads_in_the_group() {
+fn topology_update_requires_group_read() {
     let request =
         StreamsGroupTopologyDescriptionUpdateRequest { group_id: "g".to_owned(), ..Default::default() };
     let told =
@@ -42,11 +42,11 @@ fn a_topology_is_told_by_who_reads_in_the_group() {
 }
 
 #[test]
-fn nothing_of_a_topology_is_shown_to_who_may_not_know_of_one_of_its_topics() {
+fn topology_is_hidden_if_any_topic_is_denied() {
     use streams_group_describe_response::{DescribedGroup, Topology};
     let describe = |group: &str, place: usize, topic: &str| {
         let request = StreamsGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() };
-        let answer = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
+        let response = ask(1, &request, &rights(DESCRIBE, DESCRIBE), |request| {
             let group = |group_id| DescribedGroup {
                 group_id,
                 members: vec![Default::default()],
@@ -60,7 +60,7 @@ fn nothing_of_a_topology_is_shown_to_who_may_not_know_of_one_of_its_topics() {
             let groups = request.group_ids.into_iter().map(group).collect();
             StreamsGroupDescribeResponse { groups, ..Default::default() }
         });
-        let group = answer.unwrap().groups.remove(0);
+        let group = response.unwrap().groups.remove(0);
         (
             group.error_code,
             [!group.members.is_empty(), group.topology.is_some(), group.topology_description.is_some()],

@@ -9,16 +9,16 @@ const ALL: i8 = 2;
 
 /// Requests both IDs with full access to the known topic. The handler sees only that one, and the other gets
 /// UNKNOWN_TOPIC_ID.
-macro_rules! refused {
+macro_rules! error_result {
     ($name:ident, $version:expr, |$topic_id:ident| $topic:expr, |$both:ident| $request:expr,
-     |$asked:ident| $topics:expr, |$answer:ident| $told:expr) => {
+     |$context:ident| $topics:expr, |$response:ident| $told:expr) => {
         #[test]
         fn $name() {
             let $both = [KNOWN, UNKNOWN].map(|$topic_id| $topic).to_vec();
             let entries =
                 [(ALLOW, "alice", ALL, "t"), (ALLOW, "alice", ALL, "group:g"), (ALLOW, "alice", ALL, "id:x")];
             let mut handled = Vec::new();
-            let $answer = ask($version, &$request, &entries, |$asked| {
+            let $response = ask($version, &$request, &entries, |$context| {
                 handled.extend($topics.iter().map(|topic| topic.topic_id));
                 Default::default()
             })
@@ -33,39 +33,39 @@ fn one<T: Default>() -> Vec<T> {
     vec![T::default()]
 }
 
-refused!(
+error_result!(
     produce,
     13,
     |topic_id| TopicProduceData { topic_id, partition_data: one(), ..Default::default() },
     |topic_data| ProduceRequest { acks: 1, topic_data, ..Default::default() },
-    |asked| asked.topic_data,
+    |context| context.topic_data,
     |told| (told.responses[0].topic_id, told.responses[0].partition_responses[0].error_code)
 );
-refused!(
+error_result!(
     fetch,
     13,
     |topic_id| fetch_request::FetchTopic { topic_id, partitions: one(), ..Default::default() },
     |topics| FetchRequest { topics, ..Default::default() },
-    |asked| asked.topics,
+    |context| context.topics,
     |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
 );
-refused!(
+error_result!(
     metadata,
     12,
     |topic_id| MetadataRequestTopic { topic_id, name: None },
     |topics| MetadataRequest { topics: Some(topics), ..Default::default() },
-    |asked| asked.topics.unwrap(),
+    |context| context.topics.unwrap(),
     |told| (told.topics[0].topic_id, told.topics[0].error_code)
 );
-refused!(
+error_result!(
     delete_topics,
     6,
     |topic_id| delete_topics_request::DeleteTopicState { topic_id, name: None },
     |topics| DeleteTopicsRequest { topics, ..Default::default() },
-    |asked| asked.topics,
+    |context| context.topics,
     |told| (told.responses[0].topic_id, told.responses[0].error_code)
 );
-refused!(
+error_result!(
     offset_commit,
     10,
     |topic_id| offset_commit_request::OffsetCommitRequestTopic {
@@ -74,10 +74,10 @@ refused!(
         ..Default::default()
     },
     |topics| OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() },
-    |asked| asked.topics,
+    |context| context.topics,
     |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
 );
-refused!(
+error_result!(
     txn_offset_commit,
     6,
     |topic_id| txn_offset_commit_request::TxnOffsetCommitRequestTopic {
@@ -91,15 +91,15 @@ refused!(
         topics,
         ..Default::default()
     },
-    |asked| asked.topics,
+    |context| context.topics,
     |told| (told.topics[0].topic_id, told.topics[0].partitions[0].error_code)
 );
-refused!(
+error_result!(
     share_acknowledge,
     1,
     |topic_id| share_acknowledge_request::AcknowledgeTopic { topic_id, partitions: one() },
     |topics| ShareAcknowledgeRequest { group_id: Some("g".into()), topics, ..Default::default() },
-    |asked| asked.topics,
+    |context| context.topics,
     |told| (told.responses[0].topic_id, told.responses[0].partitions[0].error_code)
 );
 
@@ -113,12 +113,12 @@ fn offset_fetch() {
         ..Default::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
-    let answer = ask(10, &request, &rights(READ, READ), |asked| {
-        assert_eq!(asked.groups[0].topics, Some(vec![topic(KNOWN)]));
+    let response = ask(10, &request, &rights(READ, READ), |context| {
+        assert_eq!(context.groups[0].topics, Some(vec![topic(KNOWN)]));
         let group =
             offset_fetch_response::OffsetFetchResponseGroup { group_id: "g".into(), ..Default::default() };
         OffsetFetchResponse { groups: vec![group], ..Default::default() }
     });
-    let told = &answer.unwrap().groups[0].topics[0];
+    let told = &response.unwrap().groups[0].topics[0];
     assert_eq!((told.topic_id, told.partitions[0].error_code), (UNKNOWN, ErrorCode::UnknownTopicId.code()));
 }

@@ -16,16 +16,18 @@ impl Users for Bob {
         (user == "bob").then(|| Credential { salt: b"salt".to_vec(), keys, iterations: 4096 })
     }
 
-    fn bearer(&self, token: &str, now_ms: i64) -> Result<Identity, oauthbearer::Refused> {
+    fn bearer(&self, token: &str, now_ms: i64) -> Result<Identity, oauthbearer::TokenError> {
         match token {
             "good" => Ok(Identity { expires_ms: Some(now_ms + 9_000), ..Identity::of("bob") }),
-            _ => Err(oauthbearer::Refused { why: "it is bad".to_owned(), scope: None, unknown_key: false }),
+            _ => {
+                Err(oauthbearer::TokenError { why: "it is bad".to_owned(), scope: None, unknown_key: false })
+            }
         }
     }
 }
 
-fn at(mechanisms: &[(Mechanism, i64)]) -> Surroundings<'_> {
-    Surroundings { mechanisms, users: &Bob, nonce: &|| "server".to_owned(), decoy: b"", now_ms: 0 }
+fn at(mechanisms: &[(Mechanism, i64)]) -> SaslServerContext<'_> {
+    SaslServerContext { mechanisms, users: &Bob, nonce: &|| "server".to_owned(), decoy: b"", now_ms: 0 }
 }
 
 fn hex(text: &str) -> Vec<u8> {
@@ -47,9 +49,9 @@ fn authenticate(token: &[u8]) -> Vec<u8> {
     [&head[..], token].concat()
 }
 
-fn welcome(answer: Vec<u8>) -> Reaction {
+fn welcome(answer: Vec<u8>) -> SaslStep {
     let (who, mechanism) = (Identity::of("bob"), Mechanism::Plain);
-    Reaction::Welcome { answer, who, mechanism, lifetime_ms: None }
+    SaslStep::Welcome { answer, who, mechanism, lifetime_ms: None }
 }
 
 #[test]
@@ -58,7 +60,7 @@ fn a_login_byte_for_byte() {
     let mut login = Authenticator::default();
     assert_eq!(handshake(1, "PLAIN"), hex("0011 0001 00000001 0001 63 0005 504c41494e"));
     let answer = hex("00000011 00000001 0000 00000001 0005 504c41494e");
-    assert_eq!(login.receive(&handshake(1, "PLAIN"), at), Reaction::Answer(answer));
+    assert_eq!(login.receive(&handshake(1, "PLAIN"), at), SaslStep::Answer(answer));
     let answer = hex("00000014 00000002 0000 0000 00000000 0000000000000000");
     let welcome = welcome(answer);
     assert_eq!(login.receive(&authenticate(b"\0bob\0bob-secret"), at), welcome);
@@ -68,15 +70,15 @@ fn a_login_byte_for_byte() {
 fn old_clients_send_bare_tokens() {
     let at = at(&[(Mechanism::Plain, 0), (SCRAM, 0)]);
     let mut login = Authenticator::default();
-    assert!(matches!(login.receive(&handshake(0, "PLAIN"), at), Reaction::Answer(_)));
+    assert!(matches!(login.receive(&handshake(0, "PLAIN"), at), SaslStep::Answer(_)));
     let welcome = welcome(vec![0; 4]);
     assert_eq!(login.receive(b"\0bob\0bob-secret", at), welcome);
     let mut login = Authenticator::default();
     login.receive(&handshake(0, "SCRAM-SHA-256"), at);
-    let Reaction::Answer(challenge) = login.receive(b"n,,n=bob,r=client", at) else { panic!("a challenge") };
+    let SaslStep::Answer(challenge) = login.receive(b"n,,n=bob,r=client", at) else { panic!("a challenge") };
     assert_eq!(challenge[..4], (challenge.len() as i32 - 4).to_be_bytes());
     let refused = login.receive(b"c=biws,r=clientserver,p=AAAA", at);
-    assert!(matches!(refused, Reaction::Refused { answer, is_late: true, .. } if answer.is_empty()));
+    assert!(matches!(refused, SaslStep::Refused { answer, is_late: true, .. } if answer.is_empty()));
 }
 
 #[test]
@@ -84,11 +86,11 @@ fn versions_are_asked_once_unless_that_fails() {
     let at = at(&[(Mechanism::Plain, 0)]);
     let versions = [0, 18, 0, 0, 0, 0, 0, 1, 0, 1, b'c'];
     let mut login = Authenticator::default();
-    assert_eq!(login.receive(&versions, at), Reaction::Versions);
-    login.versions_told(true);
-    assert_eq!(login.receive(&versions, at), Reaction::Versions);
-    login.versions_told(false);
-    assert!(matches!(login.receive(&versions, at), Reaction::Refused { answer, .. } if answer.is_empty()));
+    assert_eq!(login.receive(&versions, at), SaslStep::Versions);
+    login.api_versions_sent(true);
+    assert_eq!(login.receive(&versions, at), SaslStep::Versions);
+    login.api_versions_sent(false);
+    assert!(matches!(login.receive(&versions, at), SaslStep::Refused { answer, .. } if answer.is_empty()));
 }
 
 #[test]
@@ -100,12 +102,12 @@ fn nothing_else_is_answered_before_the_login() {
         if begun {
             login.receive(&handshake(1, "PLAIN"), at);
         }
-        let Reaction::Refused { answer, why, is_late } = login.receive(&metadata, at) else {
+        let SaslStep::Refused { answer, why, is_late } = login.receive(&metadata, at) else {
             panic!("refused")
         };
         assert!(answer.is_empty() && !is_late && why.contains("Metadata"), "{why}");
     }
-    assert!(matches!(Authenticator::default().receive(b"GET / HTTP/1.1", at), Reaction::Refused { .. }));
+    assert!(matches!(Authenticator::default().receive(b"GET / HTTP/1.1", at), SaslStep::Refused { .. }));
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn api_versions_or_a_second_handshake_after_the_handshake_get_illegal_sasl_state
     for request in [versions("0000"), versions("0063"), handshake(1, "PLAIN")] {
         let mut login = Authenticator::default();
         login.receive(&handshake(1, "PLAIN"), at);
-        let Reaction::Refused { answer, .. } = login.receive(&request, at) else { panic!("rejected") };
+        let SaslStep::Refused { answer, .. } = login.receive(&request, at) else { panic!("rejected") };
         assert_eq!(answer, hex("0000000a 00000001 0022 00000000"));
     }
 }
@@ -124,7 +126,7 @@ fn api_versions_or_a_second_handshake_after_the_handshake_get_illegal_sasl_state
 fn a_mechanism_that_is_not_enabled() {
     let at = at(&[(Mechanism::Plain, 0)]);
     for name in ["SCRAM-SHA-256", "plain", "GSSAPI"] {
-        let Reaction::Refused { answer, .. } = Authenticator::default().receive(&handshake(1, name), at)
+        let SaslStep::Refused { answer, .. } = Authenticator::default().receive(&handshake(1, name), at)
         else {
             panic!("refused")
         };
@@ -133,16 +135,16 @@ fn a_mechanism_that_is_not_enabled() {
 }
 
 #[test]
-fn a_wrong_password_is_told_late_and_in_kafkas_words() {
+fn wrong_password_gets_a_delayed_kafka_error() {
     let at = at(&[(Mechanism::Plain, 0), (SCRAM, 0)]);
     let mut login = Authenticator::default();
     login.receive(&handshake(1, "PLAIN"), at);
     let refused = login.receive(&authenticate(b"\0bob\0wrong"), at);
-    let Reaction::Refused { answer, is_late: true, .. } = refused else { panic!("refused") };
+    let SaslStep::Refused { answer, is_late: true, .. } = refused else { panic!("refused") };
     assert!(String::from_utf8_lossy(&answer).contains("Authentication failed: Invalid username or password"));
     let mut login = Authenticator::default();
     login.receive(&handshake(1, "SCRAM-SHA-256"), at);
-    let Reaction::Refused { answer, .. } = login.receive(&authenticate(b"rubbish"), at) else {
+    let SaslStep::Refused { answer, .. } = login.receive(&authenticate(b"rubbish"), at) else {
         panic!("refused")
     };
     assert!(String::from_utf8_lossy(&answer).contains(
@@ -151,43 +153,43 @@ fn a_wrong_password_is_told_late_and_in_kafkas_words() {
 }
 
 #[test]
-fn who_logs_in_again_stays_who_he_is() {
+fn reauthentication_cannot_change_the_principal() {
     let at = at(&[(Mechanism::Plain, 60_000), (SCRAM, 0)]);
     let again = |mechanism: &str, former: &str| {
-        let mut login = Authenticator::again(Mechanism::Plain, former);
-        assert!(matches!(login.receive(&handshake(1, mechanism), at), Reaction::Answer(_)));
+        let mut login = Authenticator::for_reauthentication(Mechanism::Plain, former);
+        assert!(matches!(login.receive(&handshake(1, mechanism), at), SaslStep::Answer(_)));
         login.receive(&authenticate(b"\0bob\0bob-secret"), at)
     };
-    let Reaction::Welcome { answer, .. } = again("PLAIN", "bob") else { panic!("welcome") };
+    let SaslStep::Welcome { answer, .. } = again("PLAIN", "bob") else { panic!("welcome") };
     assert!(answer.ends_with(&60_000i64.to_be_bytes()));
-    let Reaction::Refused { answer, .. } = again("PLAIN", "eve") else { panic!("refused") };
+    let SaslStep::Refused { answer, .. } = again("PLAIN", "eve") else { panic!("refused") };
     let text = String::from_utf8_lossy(&answer).into_owned();
     assert!(
         text.contains("Cannot change principals during re-authentication from User.eve: User.bob"),
         "{text}"
     );
-    assert!(matches!(again("SCRAM-SHA-256", "bob"), Reaction::Refused { .. }));
+    assert!(matches!(again("SCRAM-SHA-256", "bob"), SaslStep::Refused { .. }));
 }
 
 #[test]
-fn a_token_counts_as_long_as_it_says_and_a_bad_one_is_explained_first() {
+fn token_expiry_limits_the_session_and_invalid_tokens_get_a_challenge() {
     let at = at(&[(Mechanism::OAuthBearer, 60_000)]);
     let begun = || {
         let mut login = Authenticator::default();
-        assert!(matches!(login.receive(&handshake(1, "OAUTHBEARER"), at), Reaction::Answer(_)));
+        assert!(matches!(login.receive(&handshake(1, "OAUTHBEARER"), at), SaslStep::Answer(_)));
         login
     };
     let reaction = begun().receive(&authenticate(b"n,,\x01auth=Bearer good\x01\x01"), at);
-    let Reaction::Welcome { answer, who, lifetime_ms, .. } = reaction else { panic!("welcome") };
+    let SaslStep::Welcome { answer, who, lifetime_ms, .. } = reaction else { panic!("welcome") };
     assert_eq!((who.user.as_str(), lifetime_ms), ("bob", Some(9_000)));
     assert!(answer.ends_with(&9_000i64.to_be_bytes()));
     let mut login = begun();
-    let Reaction::Answer(told) = login.receive(&authenticate(b"n,,\x01auth=Bearer bad\x01\x01"), at) else {
+    let SaslStep::Answer(told) = login.receive(&authenticate(b"n,,\x01auth=Bearer bad\x01\x01"), at) else {
         panic!("the reason")
     };
     let json = b"{\"status\":\"invalid_token\"}";
     assert!(told[8..10] == [0, 0] && told.windows(json.len()).any(|part| part == json));
-    let Reaction::Refused { answer, why, is_late: true } = login.receive(&authenticate(b"\x01"), at) else {
+    let SaslStep::Refused { answer, why, is_late: true } = login.receive(&authenticate(b"\x01"), at) else {
         panic!("refused")
     };
     assert!(answer.windows(json.len()).any(|part| part == json) && why == "it is bad");
@@ -195,7 +197,7 @@ fn a_token_counts_as_long_as_it_says_and_a_bad_one_is_explained_first() {
         [&b"n,,\x01auth=Basic good\x01\x01"[..], b"auth=Bearer good", b"n,a=eve,\x01auth=Bearer good\x01\x01"]
     {
         let refused = begun().receive(&authenticate(malformed), at);
-        assert!(matches!(refused, Reaction::Refused { is_late: true, .. }));
+        assert!(matches!(refused, SaslStep::Refused { is_late: true, .. }));
     }
 }
 

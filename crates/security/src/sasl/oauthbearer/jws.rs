@@ -14,7 +14,7 @@ use jsonwebtoken::crypto::aws_lc::DEFAULT_PROVIDER;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use super::token::Refused;
+use super::token::TokenError;
 
 const RSA_ALGORITHMS: [&str; 6] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
 const OTHER_ALGORITHMS: [&str; 4] = ["ES256", "ES384", "ES512", "EdDSA"];
@@ -181,20 +181,22 @@ pub fn key_id(message: &[u8]) -> Option<String> {
 }
 
 /// Verifies a token's signature against `keys` and returns its claims.
-pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, Refused> {
-    let malformed = || Refused::because("the token is not a signed JWT");
+pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, TokenError> {
+    let malformed = || TokenError::because("the token is not a signed JWT");
     let (signed, signature) = token.rsplit_once('.').ok_or_else(malformed)?;
     let (header, claims) = signed.split_once('.').ok_or_else(malformed)?;
     let header = object(header).ok_or_else(malformed)?;
     let named = header.get("alg").and_then(Value::as_str);
     let supported = RSA_ALGORITHMS.into_iter().chain(OTHER_ALGORITHMS).find(|known| Some(*known) == named);
     let Some(algorithm) = supported else {
-        return Err(Refused::because(
+        return Err(TokenError::because(
             "the token is unsigned or uses an unsupported algorithm (alg): have the issuer sign with RSA, ECDSA or Ed25519",
         ));
     };
     if header.contains_key("crit") {
-        return Err(Refused::because("the token requires header extensions that are not supported (crit)"));
+        return Err(TokenError::because(
+            "the token requires header extensions that are not supported (crit)",
+        ));
     }
     let id = match header.get("kid") {
         None | Some(Value::Null) => None,
@@ -202,7 +204,7 @@ pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, R
     };
     if let Some(id) = id.filter(|id| !keys.has(id)) {
         let why = format!("the issuer's JWKS has no key with the token's key ID ({})", id.escape_debug());
-        return Err(Refused { unknown_key: true, ..Refused::because(why) });
+        return Err(TokenError { unknown_key: true, ..TokenError::because(why) });
     }
     let mut why = format!("the token's {algorithm} signature does not match any key of the issuer");
     for key in keys.0.iter().filter(|key| (id.is_none() || key.id.as_deref() == id) && key.is_for(algorithm))
@@ -215,5 +217,5 @@ pub(super) fn claims(token: &str, keys: &KeySet) -> Result<Map<String, Value>, R
             return object(claims).ok_or_else(malformed);
         }
     }
-    Err(Refused::because(why))
+    Err(TokenError::because(why))
 }

@@ -1,13 +1,13 @@
 //! The client's OAUTHBEARER messages (Kafka's `OAuthBearerClientInitialResponse`).
 
-use crate::sasl::Denied;
+use crate::sasl::AuthenticationError;
 
 /// The client's reply to an error challenge, which lets the server end the exchange.
 pub const ACKNOWLEDGED: &[u8] = b"\x01";
 
-const MALFORMED: Denied = Denied::Kept("Invalid OAUTHBEARER client first message");
-const SCHEME: Denied =
-    Denied::Kept("Invalid scheme in OAUTHBEARER client first message: it has to be Bearer");
+const MALFORMED: AuthenticationError = AuthenticationError::Kept("Invalid OAUTHBEARER client first message");
+const SCHEME: AuthenticationError =
+    AuthenticationError::Kept("Invalid scheme in OAUTHBEARER client first message: it has to be Bearer");
 
 /// Builds the client's first message from a token and SASL extensions.
 #[must_use]
@@ -23,7 +23,7 @@ pub(super) struct ClientFirst<'a> {
 }
 
 impl ClientFirst<'_> {
-    pub(super) fn parse(message: &[u8]) -> Result<ClientFirst<'_>, Denied> {
+    pub(super) fn parse(message: &[u8]) -> Result<ClientFirst<'_>, AuthenticationError> {
         let text = std::str::from_utf8(message).map_err(|_| MALFORMED)?;
         let (authorization_id, rest) =
             text.strip_prefix("n,").and_then(|rest| rest.split_once(",\x01")).ok_or(MALFORMED)?;

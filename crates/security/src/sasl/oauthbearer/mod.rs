@@ -10,8 +10,8 @@ mod unsecured;
 pub use jws::{KeySet, KeySetError, key_id};
 pub use message::{ACKNOWLEDGED, message};
 pub use server::{Server, Step};
-pub use token::{Refused, Signed};
-pub use unsecured::{InvalidClockSkew, Unsecured, unsecured};
+pub use token::{JwtValidator, TokenError};
+pub use unsecured::{InvalidClockSkew, UnsecuredJwtValidator, unsecured};
 
 use std::io;
 
@@ -23,6 +23,18 @@ pub fn read_file(place: &str) -> io::Result<String> {
     let path = place.strip_prefix("file:").map_or(place, |path| path.strip_prefix("//").unwrap_or(path));
     std::fs::read_to_string(path)
 }
+
+/// Deprecated alias of [`TokenError`].
+#[deprecated(note = "renamed to `TokenError`")]
+pub type Refused = TokenError;
+
+/// Deprecated alias of [`JwtValidator`].
+#[deprecated(note = "renamed to `JwtValidator`")]
+pub type Signed = JwtValidator;
+
+/// Deprecated alias of [`UnsecuredJwtValidator`].
+#[deprecated(note = "renamed to `UnsecuredJwtValidator`")]
+pub type Unsecured = UnsecuredJwtValidator;
 
 #[cfg(test)]
 mod tests;

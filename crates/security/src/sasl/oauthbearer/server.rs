@@ -2,7 +2,7 @@
 //! challenge, and authentication fails when the client acknowledges it.
 
 use super::message::ClientFirst;
-use crate::sasl::{Denied, Identity, Users};
+use crate::sasl::{AuthenticationError, Identity, Users};
 
 /// The result of processing a client message.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub struct Server {
 impl Server {
     /// Returns why the token was rejected, for logging, while the client's acknowledgement is pending.
     #[must_use]
-    pub fn refusal(&self) -> Option<&str> {
+    pub fn pending_failure(&self) -> Option<&str> {
         self.refused.as_ref().map(|(_, kept)| kept.as_str())
     }
 
@@ -31,18 +31,23 @@ impl Server {
     ///
     /// # Errors
     /// Returns [`AuthenticationError`] if authentication fails, which ends the exchange.
-    pub fn receive(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Result<Step, Denied> {
+    pub fn receive(
+        &mut self,
+        message: &[u8],
+        users: &dyn Users,
+        now_ms: i64,
+    ) -> Result<Step, AuthenticationError> {
         if let Some((told, kept)) = self.refused.take() {
-            return Err(Denied::Both { told, kept });
+            return Err(AuthenticationError::Both { told, kept });
         }
         let first = ClientFirst::parse(message)?;
         match users.bearer(first.token, now_ms) {
-            Ok(who) if first.authorization_id.is_empty() || first.authorization_id == who.user => {
-                Ok(Step::Done(who))
+            Ok(identity) if first.authorization_id.is_empty() || first.authorization_id == identity.user => {
+                Ok(Step::Done(identity))
             }
-            Ok(who) => Err(Denied::Told(format!(
+            Ok(identity) => Err(AuthenticationError::Told(format!(
                 "Authentication failed: Client requested an authorization id ({}) that is different from the token's principal name ({})",
-                first.authorization_id, who.user
+                first.authorization_id, identity.user
             ))),
             Err(refused) => {
                 let told = refused.json();

@@ -48,8 +48,8 @@ impl Issuer {
     }
 }
 
-fn rules() -> Signed {
-    Signed {
+fn rules() -> JwtValidator {
+    JwtValidator {
         issuer: Some("https://issuer".to_owned()),
         audiences: vec!["kafka".to_owned()],
         subject_claim: "sub".to_owned(),
@@ -76,7 +76,7 @@ fn a_good_token_names_its_user_and_its_end() {
     assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some((NOW + 60) * 1_000)));
     // Without a key ID, every key of the right type is tried.
     assert!(rules().verify(&issuer.token(&json!({"alg": "ES256"}), &claims()), &keys, NOW_MS).is_ok());
-    let other = Signed { subject_claim: "email".to_owned(), ..rules() };
+    let other = JwtValidator { subject_claim: "email".to_owned(), ..rules() };
     let token = issuer.token(&head, &with("email", json!("a@b")));
     assert_eq!(other.verify(&token, &keys, NOW_MS).unwrap().user, "a@b");
     let message = message(&token, [("traceId", "1")]);
@@ -99,7 +99,7 @@ fn a_token_may_be_signed_by_ed25519() {
 }
 
 #[test]
-fn whatever_is_not_known_to_be_right_is_refused() {
+fn invalid_tokens_are_rejected() {
     let (issuer, keys) = (Issuer::new(), Issuer::new());
     let head = json!({"alg": "ES256", "kid": "k1"});
     let own = issuer.keys("k1");
@@ -128,7 +128,7 @@ fn whatever_is_not_known_to_be_right_is_refused() {
         let why = refused(&issuer.token(&head, &with(name, value.clone())), &own).why;
         assert!(why.contains(word), "{name}={value}: {why}");
     }
-    let open = Signed { audiences: Vec::new(), ..rules() };
+    let open = JwtValidator { audiences: Vec::new(), ..rules() };
     let why = open.verify(&good, &own, NOW_MS).unwrap_err().why;
     assert!(why.contains("expected.audience is not set"), "{why}");
     // Unsigned, signed with a shared secret or the wrong algorithm, and with a truncated or transplanted
@@ -149,7 +149,7 @@ fn whatever_is_not_known_to_be_right_is_refused() {
 }
 
 #[test]
-fn a_set_of_keys_without_one_is_none() {
+fn jwks_without_usable_keys_is_rejected() {
     for text in ["", "{}", "[]", "{\"keys\":[]}", "{\"keys\":[{\"kty\":\"oct\",\"k\":\"c2VjcmV0\"}]}"] {
         assert!(KeySet::parse(text).is_err(), "{text}");
     }
@@ -161,8 +161,8 @@ fn unsigned_tokens_are_for_tests_and_checked_all_the_same() {
     let client = entry("unsecuredLoginStringClaim_sub=\"alice\" unsecuredLoginListClaim_scope=\",a,b\"");
     let (token, lifetime_ms) = unsecured(&client, NOW_MS).unwrap();
     assert_eq!(lifetime_ms, 3_600_000);
-    let rules = |options: &str| Unsecured::from_jaas(Some(&entry(options))).unwrap();
-    let who = Unsecured::from_jaas(None).unwrap().verify(&token, NOW_MS).unwrap();
+    let rules = |options: &str| UnsecuredJwtValidator::from_jaas(Some(&entry(options))).unwrap();
+    let who = UnsecuredJwtValidator::from_jaas(None).unwrap().verify(&token, NOW_MS).unwrap();
     assert_eq!((who.user.as_str(), who.expires_ms), ("alice", Some(NOW_MS + 3_600_000)));
     assert!(rules("unsecuredValidatorRequiredScope=\"a b\"").verify(&token, NOW_MS).is_ok());
     let lacking = rules("unsecuredValidatorRequiredScope=\"a c\"").verify(&token, NOW_MS).unwrap_err();

@@ -8,7 +8,7 @@ use crate::sasl::Identity;
 
 /// The reason an OAUTHBEARER token was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct TokenError {
     /// The cause, for the server log. It never contains the token.
     pub why: String,
     /// The required scope, if the token lacks it.
@@ -17,9 +17,9 @@ pub struct Refused {
     pub unknown_key: bool,
 }
 
-impl Refused {
-    pub(super) fn because(why: impl Into<String>) -> Refused {
-        Refused { why: why.into(), scope: None, unknown_key: false }
+impl TokenError {
+    pub(super) fn because(why: impl Into<String>) -> TokenError {
+        TokenError { why: why.into(), scope: None, unknown_key: false }
     }
 
     /// Returns the JSON error for the client (RFC 7628, 3.2.2).
@@ -36,7 +36,7 @@ impl Refused {
 
 /// The validation settings for signed JWTs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Signed {
+pub struct JwtValidator {
     /// `sasl.oauthbearer.expected.issuer`
     pub issuer: Option<String>,
     /// `sasl.oauthbearer.expected.audience`: the token must name one of these. If the list is empty, a token
@@ -50,32 +50,32 @@ pub struct Signed {
     pub skew_ms: i64,
 }
 
-impl Signed {
+impl JwtValidator {
     /// Validates a token at Unix time `now_ms` and returns its identity.
     ///
     /// # Errors
     /// Returns [`TokenError`] if the signature or a claim is invalid.
-    pub fn verify(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Identity, Refused> {
+    pub fn verify(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Identity, TokenError> {
         let claims = jws::claims(token, keys)?;
         let expires_ms = times(&claims, now_ms, self.skew_ms)?;
         if millis(&claims, "iat")?.is_none() {
-            return Err(Refused::because("the token has no issued-at time (iat)"));
+            return Err(TokenError::because("the token has no issued-at time (iat)"));
         }
         if let Some(wanted) = &self.issuer
             && claims.get("iss").and_then(Value::as_str) != Some(wanted)
         {
-            return Err(Refused::because(format!("the token is not from {wanted} (iss)")));
+            return Err(TokenError::because(format!("the token is not from {wanted} (iss)")));
         }
         let audiences = texts(&claims, "aud")?;
         if self.audiences.is_empty() && !audiences.is_empty() {
-            return Err(Refused::because(
+            return Err(TokenError::because(
                 "the token is for an audience (aud), and sasl.oauthbearer.expected.audience is not set",
             ));
         }
         if !self.audiences.is_empty()
             && !audiences.iter().any(|known| self.audiences.iter().any(|a| a == known))
         {
-            return Err(Refused::because(format!(
+            return Err(TokenError::because(format!(
                 "the token is not for {} (aud)",
                 self.audiences.join(", ")
             )));
@@ -90,32 +90,33 @@ pub(super) fn identity(
     claims: &Map<String, Value>,
     claim: &str,
     expires_ms: i64,
-) -> Result<Identity, Refused> {
+) -> Result<Identity, TokenError> {
     let user = claims.get(claim).and_then(Value::as_str).map(str::trim).filter(|user| !user.is_empty());
-    let user = user.ok_or_else(|| Refused::because(format!("the token has no subject ({claim})")))?;
+    let user = user.ok_or_else(|| TokenError::because(format!("the token has no subject ({claim})")))?;
     Ok(Identity { user: user.to_owned(), expires_ms: Some(expires_ms), by_token: false })
 }
 
 /// Reads a time claim, given in possibly fractional seconds, as milliseconds.
-pub(super) fn millis(claims: &Map<String, Value>, claim: &str) -> Result<Option<i64>, Refused> {
+pub(super) fn millis(claims: &Map<String, Value>, claim: &str) -> Result<Option<i64>, TokenError> {
     match claims.get(claim) {
         None | Some(Value::Null) => Ok(None),
         Some(value) => {
             let seconds = value.as_f64().filter(|seconds| (0.0..1e12).contains(seconds));
-            let seconds = seconds
-                .ok_or_else(|| Refused::because(format!("the token's {claim} claim is not a valid time")))?;
+            let seconds = seconds.ok_or_else(|| {
+                TokenError::because(format!("the token's {claim} claim is not a valid time"))
+            })?;
             Ok(Some((seconds * 1_000.0) as i64))
         }
     }
 }
 
 /// Checks `exp`, `iat` and `nbf` against the current time, and returns the expiry time.
-pub(super) fn times(claims: &Map<String, Value>, now_ms: i64, skew_ms: i64) -> Result<i64, Refused> {
+pub(super) fn times(claims: &Map<String, Value>, now_ms: i64, skew_ms: i64) -> Result<i64, TokenError> {
     let Some(expires_ms) = millis(claims, "exp")? else {
-        return Err(Refused::because("the token has no expiry time (exp)"));
+        return Err(TokenError::because("the token has no expiry time (exp)"));
     };
     if expires_ms.saturating_add(skew_ms) <= now_ms {
-        return Err(Refused::because(format!(
+        return Err(TokenError::because(format!(
             "the token expired {} s ago (exp)",
             (now_ms - expires_ms) / 1_000
         )));
@@ -124,19 +125,19 @@ pub(super) fn times(claims: &Map<String, Value>, now_ms: i64, skew_ms: i64) -> R
         let Some(from_ms) = millis(claims, claim)? else { continue };
         if from_ms.saturating_sub(skew_ms) > now_ms {
             let ahead = (from_ms - now_ms) / 1_000;
-            return Err(Refused::because(format!(
+            return Err(TokenError::because(format!(
                 "the token is not valid for another {ahead} s ({claim}): check the clocks of this node and the issuer"
             )));
         }
         if from_ms > expires_ms {
-            return Err(Refused::because(format!("the token expires before it becomes valid ({claim})")));
+            return Err(TokenError::because(format!("the token expires before it becomes valid ({claim})")));
         }
     }
     Ok(expires_ms)
 }
 
 /// Reads a claim that is a string or an array of strings.
-pub(super) fn texts(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, Refused> {
+pub(super) fn texts(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, TokenError> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let found = match claims.get(claim) {
         None | Some(Value::Null) => Some(Vec::new()),
@@ -144,6 +145,6 @@ pub(super) fn texts(claims: &Map<String, Value>, claim: &str) -> Result<Vec<Stri
         Some(one) => text(one).map(|one| vec![one]),
     };
     found.ok_or_else(|| {
-        Refused::because(format!("the token's {claim} claim is not a string or an array of strings"))
+        TokenError::because(format!("the token's {claim} claim is not a string or an array of strings"))
     })
 }

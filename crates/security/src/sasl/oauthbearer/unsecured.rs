@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
-use super::token::{Refused, identity, texts, times};
+use super::token::{TokenError, identity, texts, times};
 use crate::jaas::Entry;
 use crate::sasl::Identity;
 
@@ -17,20 +17,20 @@ pub struct InvalidClockSkew(String);
 
 /// The validation settings for unsigned JWTs: the login module's `unsecuredValidator...` options.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unsecured {
+pub struct UnsecuredJwtValidator {
     principal_claim: String,
     scope_claim: String,
     required: Vec<String>,
     skew_ms: i64,
 }
 
-impl Unsecured {
+impl UnsecuredJwtValidator {
     /// Like [`Self::from_jaas`], with the error as a string.
     ///
     /// # Errors
     /// See [`Self::from_jaas`].
     #[deprecated(note = "use `from_jaas`, which returns a typed error")]
-    pub fn of(entry: Option<&Entry>) -> Result<Unsecured, String> {
+    pub fn of(entry: Option<&Entry>) -> Result<UnsecuredJwtValidator, String> {
         Self::from_jaas(entry).map_err(|error| error.to_string())
     }
 
@@ -38,10 +38,10 @@ impl Unsecured {
     ///
     /// # Errors
     /// Fails if `unsecuredValidatorAllowableClockSkewMs` is not a non-negative integer.
-    pub fn from_jaas(entry: Option<&Entry>) -> Result<Unsecured, InvalidClockSkew> {
+    pub fn from_jaas(entry: Option<&Entry>) -> Result<UnsecuredJwtValidator, InvalidClockSkew> {
         let option = |name: &str| entry?.option(&format!("unsecuredValidator{name}")).map(str::to_owned);
         let skew = option("AllowableClockSkewMs").unwrap_or_else(|| "0".to_owned());
-        Ok(Unsecured {
+        Ok(UnsecuredJwtValidator {
             principal_claim: option("PrincipalClaimName").unwrap_or_else(|| "sub".to_owned()),
             scope_claim: option("ScopeClaimName").unwrap_or_else(|| "scope".to_owned()),
             required: option("RequiredScope")
@@ -62,10 +62,10 @@ impl Unsecured {
     ///
     /// # Errors
     /// Returns [`TokenError`] if the token is signed or malformed, or if a claim is invalid.
-    pub fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
+    pub fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, TokenError> {
         let parts: Vec<&str> = token.split('.').collect();
         let [head, claims, ""] = parts[..] else {
-            return Err(Refused::because(
+            return Err(TokenError::because(
                 "the token is signed, and this listener has no keys to check it: set sasl.oauthbearer.jwks.endpoint.url",
             ));
         };
@@ -73,10 +73,12 @@ impl Unsecured {
             serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
         };
         let (Some(head), Some(claims)) = (read(head), read(claims)) else {
-            return Err(Refused::because("the token is not a valid JWT"));
+            return Err(TokenError::because("the token is not a valid JWT"));
         };
         if head.get("alg").and_then(Value::as_str) != Some("none") {
-            return Err(Refused::because("the token has no signature, but its algorithm (alg) is not none"));
+            return Err(TokenError::because(
+                "the token has no signature, but its algorithm (alg) is not none",
+            ));
         }
         let expires_ms = times(&claims, now_ms, self.skew_ms)?;
         let scopes = texts(&claims, &self.scope_claim)?;
@@ -85,9 +87,9 @@ impl Unsecured {
         };
         if !self.required.iter().all(has) {
             let scope = self.required.join(" ");
-            return Err(Refused {
+            return Err(TokenError {
                 scope: Some(scope),
-                ..Refused::because("the token lacks a required scope")
+                ..TokenError::because("the token lacks a required scope")
             });
         }
         identity(&claims, &self.principal_claim, expires_ms)
@@ -100,13 +102,13 @@ impl Unsecured {
 pub fn unsecured(entry: &Entry, now_ms: i64) -> Option<(String, i64)> {
     let option = |name: &str| entry.option(&format!("unsecuredLogin{name}"));
     let mut claims = Map::new();
-    for (name, value) in entry.beginning("unsecuredLoginStringClaim_") {
+    for (name, value) in entry.options_with_prefix("unsecuredLoginStringClaim_") {
         claims.insert(name.to_owned(), json!(value));
     }
-    for (name, value) in entry.beginning("unsecuredLoginNumberClaim_") {
+    for (name, value) in entry.options_with_prefix("unsecuredLoginNumberClaim_") {
         claims.insert(name.to_owned(), json!(value.trim().parse::<f64>().ok()?));
     }
-    for (name, value) in entry.beginning("unsecuredLoginListClaim_") {
+    for (name, value) in entry.options_with_prefix("unsecuredLoginListClaim_") {
         // The first character is the list's delimiter.
         let divider = value.chars().next()?;
         let all: Vec<&str> = value[divider.len_utf8()..].split(divider).collect();

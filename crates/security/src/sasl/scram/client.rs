@@ -6,11 +6,11 @@ use subtle::ConstantTimeEq;
 
 use super::message::{self, MALFORMED, NO_BINDING, ServerFirst};
 use super::{DEFAULT_ITERATIONS, Hash, xor};
-use crate::sasl::Denied;
+use crate::sasl::AuthenticationError;
 
 /// The iteration limit. It exceeds any real server's count, and stops a malicious server from exhausting the
 /// client's CPU.
-const MOST_ITERATIONS: i32 = 1 << 20;
+const MAX_ITERATIONS: i32 = 1 << 20;
 
 /// The client state of one SCRAM exchange.
 pub struct Client {
@@ -51,14 +51,14 @@ impl Client {
     /// # Errors
     /// Returns [`AuthenticationError`] if the challenge is malformed, or has an invalid nonce or iteration
     /// count.
-    pub fn answer(self, challenge: &[u8]) -> Result<(Vec<u8>, Proven), Denied> {
+    pub fn respond(self, challenge: &[u8]) -> Result<(Vec<u8>, Proven), AuthenticationError> {
         let first = ServerFirst::parse(challenge).ok_or(MALFORMED)?;
         if !first.nonce.starts_with(&self.nonce) || first.nonce.len() == self.nonce.len() {
-            return Err(Denied::Kept("Invalid server nonce: does not start with client nonce"));
+            return Err(AuthenticationError::Kept("Invalid server nonce: does not start with client nonce"));
         }
-        if !(DEFAULT_ITERATIONS..=MOST_ITERATIONS).contains(&first.iterations) {
-            return Err(Denied::Told(format!(
-                "Requested iterations {} is less than the minimum {DEFAULT_ITERATIONS}, or more than {MOST_ITERATIONS}",
+        if !(DEFAULT_ITERATIONS..=MAX_ITERATIONS).contains(&first.iterations) {
+            return Err(AuthenticationError::Told(format!(
+                "Requested iterations {} is less than the minimum {DEFAULT_ITERATIONS}, or more than {MAX_ITERATIONS}",
                 first.iterations
             )));
         }
@@ -71,7 +71,7 @@ impl Client {
         let stored_key = self.hash.digest(&client_key);
         let proof = xor(&client_key, &self.hash.hmac(&stored_key, signed.as_bytes()));
         let signature = self.hash.hmac(&self.hash.keys(&salted).server, signed.as_bytes());
-        Ok((message::told_proof(&without_proof, &proof), Proven { signature }))
+        Ok((message::client_final(&without_proof, &proof), Proven { signature }))
     }
 }
 
@@ -81,12 +81,23 @@ impl Proven {
     /// # Errors
     /// Returns [`AuthenticationError`] if the server reports an error or its signature is invalid. Do not
     /// trust the connection then.
-    pub fn verify(&self, last: &[u8]) -> Result<(), Denied> {
+    pub fn verify(&self, last: &[u8]) -> Result<(), AuthenticationError> {
         let signature = message::signature(last)?;
         if bool::from(signature.ct_eq(&self.signature)) {
             Ok(())
         } else {
-            Err(Denied::Kept("Invalid server signature in server final message"))
+            Err(AuthenticationError::Kept("Invalid server signature in server final message"))
         }
+    }
+}
+
+impl Client {
+    /// Deprecated alias of [`Self::respond`].
+    ///
+    /// # Errors
+    /// See [`Self::respond`].
+    #[deprecated(note = "renamed to `respond`")]
+    pub fn answer(self, challenge: &[u8]) -> Result<(Vec<u8>, Proven), AuthenticationError> {
+        self.respond(challenge)
     }
 }

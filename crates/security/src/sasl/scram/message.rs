@@ -3,12 +3,12 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::sasl::Denied;
+use crate::sasl::AuthenticationError;
 
 /// `n,,` in base64: no channel binding.
 pub(super) const NO_BINDING: &str = "biws";
 
-pub(super) const MALFORMED: Denied = Denied::Kept("malformed SCRAM message");
+pub(super) const MALFORMED: AuthenticationError = AuthenticationError::Kept("malformed SCRAM message");
 
 /// `n,[a=id],n=user,r=nonce[,extension=value]*`.
 #[derive(Debug, PartialEq, Eq)]
@@ -83,22 +83,22 @@ impl<'a> ClientFinal<'a> {
 }
 
 /// Parses the server-final message: `v=signature` or `e=error`.
-pub(super) fn signature(message: &[u8]) -> Result<Vec<u8>, Denied> {
+pub(super) fn signature(message: &[u8]) -> Result<Vec<u8>, AuthenticationError> {
     let text = ascii(message).ok_or(MALFORMED)?;
     if let Some(error) = text.strip_prefix("e=") {
-        return Err(Denied::Told(format!("the server reported the SCRAM error {error}")));
+        return Err(AuthenticationError::Told(format!("the server reported the SCRAM error {error}")));
     }
     let first = text.split(',').next().unwrap_or_default();
     first.strip_prefix("v=").and_then(|value| STANDARD.decode(value).ok()).ok_or(MALFORMED)
 }
 
 /// Builds the server-final message.
-pub(super) fn told_signature(signature: &[u8]) -> Vec<u8> {
+pub(super) fn server_final(signature: &[u8]) -> Vec<u8> {
     format!("v={}", STANDARD.encode(signature)).into_bytes()
 }
 
 /// Builds the client-final message.
-pub(super) fn told_proof(without_proof: &str, proof: &[u8]) -> Vec<u8> {
+pub(super) fn client_final(without_proof: &str, proof: &[u8]) -> Vec<u8> {
     format!("{without_proof},p={}", STANDARD.encode(proof)).into_bytes()
 }
 

@@ -4,9 +4,10 @@ use subtle::ConstantTimeEq;
 
 use super::message::{ClientFinal, ClientFirst, MALFORMED, ServerFirst};
 use super::{Credential, DEFAULT_ITERATIONS, Hash, Keys, salt, xor};
-use crate::sasl::{Denied, Users};
+use crate::sasl::{AuthenticationError, Users};
 
-const INVALID: Denied = Denied::Kept("Authentication failed: Invalid user credentials");
+const INVALID: AuthenticationError =
+    AuthenticationError::Kept("Authentication failed: Invalid user credentials");
 
 /// The result of processing a client message.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,7 +68,12 @@ impl Server {
     ///
     /// # Errors
     /// Returns [`AuthenticationError`] if authentication fails, which ends the exchange.
-    pub fn receive(&mut self, message: &[u8], users: &dyn Users, decoy: &[u8]) -> Result<Step, Denied> {
+    pub fn receive(
+        &mut self,
+        message: &[u8],
+        users: &dyn Users,
+        decoy: &[u8],
+    ) -> Result<Step, AuthenticationError> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::First(own) => {
                 let first = ClientFirst::parse(message).ok_or(MALFORMED)?;
@@ -90,11 +96,11 @@ impl Server {
         own: &str,
         users: &dyn Users,
         decoy: &[u8],
-    ) -> Result<(Challenged, String), Denied> {
+    ) -> Result<(Challenged, String), AuthenticationError> {
         if !first.authorization_id.is_empty() && first.authorization_id != first.user {
             let text =
                 "Authentication failed: Client requested an authorization id that is different from username";
-            return Err(Denied::Told(text.to_owned()));
+            return Err(AuthenticationError::Told(text.to_owned()));
         }
         let (mut user, mut token_ms) = (first.user.clone(), None);
         let known = if first.by_token {
@@ -106,7 +112,7 @@ impl Server {
             users.credential(self.hash, &first.user)
         };
         let is_known = known.is_some();
-        let credential = known.unwrap_or_else(|| self.unmeetable(&first.user, decoy));
+        let credential = known.unwrap_or_else(|| self.fake_credential(&first.user, decoy));
         let nonce = format!("{}{own}", first.nonce);
         let answer =
             ServerFirst { nonce: &nonce, salt: credential.salt.clone(), iterations: credential.iterations }
@@ -117,15 +123,19 @@ impl Server {
 
     /// Returns a fake credential for an unknown user. It is stable for the life of the process, so repeated
     /// attempts see the same salt.
-    fn unmeetable(&self, user: &str, decoy: &[u8]) -> Credential {
+    fn fake_credential(&self, user: &str, decoy: &[u8]) -> Credential {
         let secret = self.hash.hmac(decoy, user.as_bytes());
         let keys = Keys { stored: secret.clone(), server: secret.clone() };
         Credential { salt: salt(&secret), keys, iterations: DEFAULT_ITERATIONS }
     }
 
-    fn verify(&self, challenged: &Challenged, last: &ClientFinal<'_>) -> Result<Vec<u8>, Denied> {
+    fn verify(
+        &self,
+        challenged: &Challenged,
+        last: &ClientFinal<'_>,
+    ) -> Result<Vec<u8>, AuthenticationError> {
         if last.nonce != challenged.nonce {
-            return Err(Denied::Kept("Invalid client nonce in the final client message."));
+            return Err(AuthenticationError::Kept("Invalid client nonce in the final client message."));
         }
         let signed = format!("{},{}", challenged.signed, last.without_proof);
         let keys = &challenged.credential.keys;
@@ -137,6 +147,6 @@ impl Server {
             return Err(INVALID);
         }
         let signature = self.hash.hmac(&keys.server, signed.as_bytes());
-        Ok(super::message::told_signature(&signature))
+        Ok(super::message::server_final(&signature))
     }
 }

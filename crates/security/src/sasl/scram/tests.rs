@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::*;
-use crate::sasl::{Denied, Token, Users};
+use crate::sasl::{AuthenticationError, Token, Users};
 
 struct One(&'static str, Hash, Credential);
 
@@ -47,7 +47,7 @@ fn the_conversation_of_the_rfc() {
         challenge,
         b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
     );
-    let (last, proven) = client.answer(&challenge).unwrap();
+    let (last, proven) = client.respond(&challenge).unwrap();
     assert_eq!(
         last,
         b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
@@ -64,7 +64,7 @@ fn the_conversation_of_the_rfc() {
 }
 
 /// Authenticates with extensions that are signed but otherwise ignored.
-fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, Denied> {
+fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, AuthenticationError> {
     let users = One("a,b", hash, credential(hash, "right", b"salt", 4096));
     let mut server = Server::new(hash, "server".to_owned());
     let client = Client::new(hash, user, password, "client");
@@ -72,7 +72,7 @@ fn log_in(hash: Hash, user: &str, password: &str) -> Result<String, Denied> {
         Step::Challenge(challenge) => challenge,
         Step::Done { .. } => panic!("nobody is let in by a name"),
     };
-    let (last, proven) = client.answer(&challenge)?;
+    let (last, proven) = client.respond(&challenge)?;
     match server.receive(&last, &users, b"decoy")? {
         Step::Done { answer, user, .. } => proven.verify(&answer).map(|()| user),
         Step::Challenge(_) => panic!("two messages are all"),
@@ -102,7 +102,7 @@ fn a_nonce_is_compared_whole_and_a_proof_is_not_taken_twice() {
 #[test]
 fn a_server_cannot_keep_a_client_busy() {
     let answers =
-        |challenge: &str| Client::new(Hash::Sha256, "u", "p", "client").answer(challenge.as_bytes()).is_ok();
+        |challenge: &str| Client::new(Hash::Sha256, "u", "p", "client").respond(challenge.as_bytes()).is_ok();
     assert!(answers("r=clientserver,s=c2FsdA==,i=4096"));
     for iterations in [i32::MAX, 4095, 1, 0, -1] {
         assert!(!answers(&format!("r=clientserver,s=c2FsdA==,i={iterations}")), "{iterations}");
@@ -135,13 +135,13 @@ impl Users for Holder {
 }
 
 #[test]
-fn a_token_speaks_for_its_owner() {
+fn delegation_token_authenticates_as_its_owner() {
     let log_in = |client: Client| {
         let mut server = Server::new(Hash::Sha512, "server".to_owned());
         let Step::Challenge(challenge) = server.receive(&client.first(), &Holder, b"")? else {
             panic!("a challenge")
         };
-        let (last, proven) = client.answer(&challenge)?;
+        let (last, proven) = client.respond(&challenge)?;
         match server.receive(&last, &Holder, b"")? {
             Step::Done { answer, user, token_ms } => proven.verify(&answer).map(|()| (user, token_ms)),
             Step::Challenge(_) => panic!("two messages are all"),

@@ -6,27 +6,28 @@ const TRANSACTIONAL: u8 = 0x10;
 
 struct Producer {
     access: Access,
-    permits: WritePermits,
+    permits: ProduceAuthorizationCache,
 }
 
 impl Producer {
     fn with(entries: &[(i8, &str, i8, &str)]) -> Producer {
-        Producer { access: access("alice", entries), permits: WritePermits::default() }
+        Producer { access: access("alice", entries), permits: ProduceAuthorizationCache::default() }
     }
 
     /// Authorizes a request as a broker does, and returns which path decided it.
     fn sends(&mut self, version: i16, request: &ProduceRequest) -> &'static str {
         let body = encoded(request, version).unwrap();
-        if self.permits.cover(&self.access.acls, version, &body) {
+        if self.permits.allows(&self.access.acls, version, &body) {
             return "remembered";
         }
         let topics: Arc<dyn Topics> = Arc::new(Two);
         let listener = Listener::Broker;
-        let asked = Asked { api: ApiKey::Produce, version, body: &body, listener, topics: &topics };
-        if !matches!(check(asked, &self.access).unwrap(), Verdict::Allowed) {
+        let context =
+            RequestContext { api: ApiKey::Produce, version, body: &body, listener, topics: &topics };
+        if !matches!(check(context, &self.access).unwrap(), AuthorizationResult::Allowed) {
             return "denied";
         }
-        self.permits.remember(asked, &self.access);
+        self.permits.remember(context, &self.access);
         "decided"
     }
 
@@ -42,7 +43,7 @@ fn by_id(id: u128) -> ProduceRequest {
 }
 
 #[test]
-fn a_permit_is_for_its_topic_and_ends_with_the_entries() {
+fn cache_is_per_topic_and_invalidated_by_acl_changes() {
     let mut alice = Producer::with(&[(ALLOW, "alice", WRITE, "t")]);
     assert_eq!(alice.twice(9, &produce(1, &["t"], 0)), ["decided", "remembered"]);
     assert_eq!(alice.twice(9, &produce(1, &["t", "u"], 0)), ["denied"; 2]);
@@ -60,7 +61,7 @@ fn a_permit_is_for_its_topic_and_ends_with_the_entries() {
 }
 
 #[test]
-fn a_permit_for_a_topic_is_none_for_a_transaction() {
+fn cached_topic_does_not_authorize_a_transactional_id() {
     let mut alice = Producer::with(&[(ALLOW, "alice", WRITE, "t"), (ALLOW, "alice", WRITE, "id:mine")]);
     let under = |id: Option<&str>, attributes| ProduceRequest {
         transactional_id: id.map(str::to_owned),
@@ -75,7 +76,7 @@ fn a_permit_for_a_topic_is_none_for_a_transaction() {
 }
 
 #[test]
-fn little_is_remembered_and_nothing_where_all_is_written_down() {
+fn cache_is_bounded_and_disabled_by_allow_logging() {
     let mut alice = Producer::with(&[(ALLOW, "alice", WRITE, "*")]);
     let mut to = |name: &str| alice.twice(9, &produce(1, &[name], 0))[1];
     assert_eq!(to(&"x".repeat(250)), "decided");

@@ -7,20 +7,20 @@ use ottla_protocol::messages::ProduceRequestView;
 use ottla_protocol::wire::View;
 use uuid::Uuid;
 
-use super::Asked;
+use super::RequestContext;
 use super::records::is_transactional;
 use crate::authorizer::{Access, Acls};
 
 /// The maximum number of cached topics. Further topics are checked on every request.
-const TOPICS: usize = 16;
+const MAX_TOPICS: usize = 16;
 /// The maximum length of a topic name. Longer transactional IDs are not cached.
-const NAME_BYTES: usize = 249;
+const MAX_NAME_BYTES: usize = 249;
 
 /// The topics and the transactional ID that one principal, from one host, has been authorized to write to.
 ///
 /// The cache does not record the principal or the host, so the caller must discard it if either changes.
 #[derive(Debug, Default)]
-pub struct WritePermits {
+pub struct ProduceAuthorizationCache {
     /// The ACL snapshot that the cached decisions came from. The weak reference keeps the allocation alive,
     /// so no later snapshot can have the same address.
     acls: Weak<Acls>,
@@ -29,47 +29,50 @@ pub struct WritePermits {
     transactional_id: Option<String>,
 }
 
-impl WritePermits {
+impl ProduceAuthorizationCache {
     /// Returns whether cached decisions from this exact ACL snapshot allow the whole Produce request. If not,
     /// call [`check`](super::check).
     #[must_use]
-    pub fn cover(&self, acls: &Arc<Acls>, version: i16, body: &[u8]) -> bool {
+    pub fn allows(&self, acls: &Arc<Acls>, version: i16, body: &[u8]) -> bool {
         let covers = |request: ProduceRequestView<'_>| {
-            let owns_id = self.transactional_id.is_some()
+            let can_use_transactional_id = self.transactional_id.is_some()
                 && self.transactional_id.as_deref() == request.transactional_id;
-            (owns_id || !is_transactional(&request))
+            (can_use_transactional_id || !is_transactional(&request))
                 && request.topic_data.iter().all(|topic| self.has(topic.name, topic.topic_id))
         };
-        self.are_of(acls) && ProduceRequestView::view_front(body, version).is_ok_and(covers)
+        self.is_for_snapshot(acls) && ProduceRequestView::view_front(body, version).is_ok_and(covers)
     }
 
     /// Caches a Produce request. Call this only after [`check`](super::check) returned
     /// [`Allowed`](super::AuthorizationResult::Allowed) for it.
     ///
     /// Nothing is cached while allowed operations are logged, so that each one appears in the log.
-    pub fn remember(&mut self, asked: Asked<'_>, access: &Access) {
+    pub fn remember(&mut self, context: RequestContext<'_>, access: &Access) {
         if access.authorizer.audit_allowed.is_some() {
             return;
         }
-        let Ok(request) = ProduceRequestView::view_front(asked.body, asked.version) else { return };
-        if !self.are_of(&access.acls) {
-            *self = WritePermits { acls: Arc::downgrade(&access.acls), ..WritePermits::default() };
+        let Ok(request) = ProduceRequestView::view_front(context.body, context.version) else { return };
+        if !self.is_for_snapshot(&access.acls) {
+            *self = ProduceAuthorizationCache {
+                acls: Arc::downgrade(&access.acls),
+                ..ProduceAuthorizationCache::default()
+            };
         }
         if is_transactional(&request) {
             self.transactional_id =
-                request.transactional_id.filter(|id| id.len() <= NAME_BYTES).map(Into::into);
+                request.transactional_id.filter(|id| id.len() <= MAX_NAME_BYTES).map(Into::into);
         }
         for topic in request.topic_data.iter() {
-            if self.topics.len() == TOPICS {
+            if self.topics.len() == MAX_TOPICS {
                 break;
             }
-            if topic.name.len() <= NAME_BYTES && !self.has(topic.name, topic.topic_id) {
+            if topic.name.len() <= MAX_NAME_BYTES && !self.has(topic.name, topic.topic_id) {
                 self.topics.push((topic.name.to_owned(), topic.topic_id));
             }
         }
     }
 
-    fn are_of(&self, acls: &Arc<Acls>) -> bool {
+    fn is_for_snapshot(&self, acls: &Arc<Acls>) -> bool {
         self.acls.as_ptr() == Arc::as_ptr(acls)
     }
 

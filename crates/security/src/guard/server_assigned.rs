@@ -6,14 +6,21 @@
 
 use ottla_protocol::messages::*;
 
-use super::{Asked, GROUP_DENIED, Left, NOT_ASKED, TOPIC_DENIED, part, sentence, watched};
+use super::{
+    Decision, GROUP_DENIED, OPERATIONS_OMITTED, RequestContext, TOPIC_DENIED, default_message,
+    filter_response, rewrite_and_filter,
+};
 use crate::authorizer::{Access, Operation, Resource};
 
 /// Returns the error code unless the principal has READ on the group and DESCRIBE on all of `topics`.
-fn refusal<'a>(access: &Access, group: &str, mut topics: impl Iterator<Item = &'a String>) -> Option<i16> {
-    if !access.may(Operation::Read, Resource::Group(group)) {
+fn member_error<'a>(
+    access: &Access,
+    group: &str,
+    mut topics: impl Iterator<Item = &'a String>,
+) -> Option<i16> {
+    if !access.authorize(Operation::Read, Resource::Group(group)) {
         Some(GROUP_DENIED)
-    } else if !topics.all(|name| access.may(Operation::Describe, Resource::Topic(name))) {
+    } else if !topics.all(|name| access.authorize(Operation::Describe, Resource::Topic(name))) {
         Some(TOPIC_DENIED)
     } else {
         None
@@ -24,13 +31,13 @@ fn refusal<'a>(access: &Access, group: &str, mut topics: impl Iterator<Item = &'
 pub(super) fn describe_topology(
     request: &mut StreamsGroupTopologyDescriptionUpdateRequest,
     access: &Access,
-    _: Asked<'_>,
-) -> Left<StreamsGroupTopologyDescriptionUpdateRequest> {
-    match refusal(access, &request.group_id, std::iter::empty()) {
-        None => Left::Whole,
-        Some(error_code) => Left::Nothing(StreamsGroupTopologyDescriptionUpdateResponse {
+    _: RequestContext<'_>,
+) -> Decision<StreamsGroupTopologyDescriptionUpdateRequest> {
+    match member_error(access, &request.group_id, std::iter::empty()) {
+        None => Decision::Allow,
+        Some(error_code) => Decision::Deny(StreamsGroupTopologyDescriptionUpdateResponse {
             error_code,
-            error_message: sentence(error_code),
+            error_message: default_message(error_code),
             ..Default::default()
         }),
     }
@@ -48,13 +55,13 @@ macro_rules! group {
         pub(super) fn $heartbeat(
             $request: &mut $HeartbeatRequest,
             access: &Access,
-            _: Asked<'_>,
-        ) -> Left<$HeartbeatRequest> {
-            match refusal(access, &$request.group_id, $named) {
-                None => Left::Whole,
-                Some(error_code) => Left::Nothing($HeartbeatResponse {
+            _: RequestContext<'_>,
+        ) -> Decision<$HeartbeatRequest> {
+            match member_error(access, &$request.group_id, $named) {
+                None => Decision::Allow,
+                Some(error_code) => Decision::Deny($HeartbeatResponse {
                     error_code,
-                    error_message: sentence(error_code),
+                    error_message: default_message(error_code),
                     ..Default::default()
                 }),
             }
@@ -63,38 +70,39 @@ macro_rules! group {
         pub(super) fn $describe(
             request: &mut $DescribeRequest,
             access: &Access,
-            _: Asked<'_>,
-        ) -> Left<$DescribeRequest> {
+            _: RequestContext<'_>,
+        ) -> Decision<$DescribeRequest> {
             use $module::DescribedGroup;
-            let is_denied = |group: &mut String| !access.may(Operation::Describe, Resource::Group(group));
+            let is_denied = |group: &mut String| !access.authorize(Operation::Describe, Resource::Group(group));
             let denied = request.group_ids.extract_if(.., is_denied).map(|group_id| DescribedGroup {
                 error_code: GROUP_DENIED,
-                error_message: sentence(GROUP_DENIED),
+                error_message: default_message(GROUP_DENIED),
                 group_id,
                 ..Default::default()
             });
             let denied: Vec<DescribedGroup> = denied.collect();
-            let (access, is_whole) = (access.clone(), denied.is_empty());
-            let complete = move |answer: &mut $DescribeResponse| {
-                for $group in &mut answer.groups {
-                    if $group.authorized_operations != NOT_ASKED {
+            let (access, none_denied) = (access.clone(), denied.is_empty());
+            let filter = move |response: &mut $DescribeResponse| {
+                for $group in &mut response.groups {
+                    if $group.authorized_operations != OPERATIONS_OMITTED {
                         $group.authorized_operations = access.operations(Resource::Group(&$group.group_id));
                     }
-                    let sees = |name: &String| access.sees(Operation::Describe, Resource::Topic(name));
-                    if !$shown.all(sees) {
+                    let can_describe = |name: &String| access.authorize_silently(Operation::Describe, Resource::Topic(name));
+                    if !$shown.all(can_describe) {
                         $group.error_code = TOPIC_DENIED;
-                        $group.error_message = Some(HIDDEN.to_owned());
+                        $group.error_message = Some(HIDDEN_TOPICS_MESSAGE.to_owned());
                         $($group.$hidden = Default::default();)+
                     }
                 }
-                answer.groups.extend(denied);
+                response.groups.extend(denied);
             };
-            if is_whole { watched(complete) } else { part(complete) }
+            if none_denied { filter_response(filter) } else { rewrite_and_filter(filter) }
         }
     };
 }
 
-const HIDDEN: &str = "The group has described topic(s) that the client is not authorized to describe.";
+const HIDDEN_TOPICS_MESSAGE: &str =
+    "The group has described topic(s) that the client is not authorized to describe.";
 
 group! {
     consumer_heartbeat(request: ConsumerGroupHeartbeatRequest -> ConsumerGroupHeartbeatResponse)
@@ -117,15 +125,15 @@ group! {
 
 group! {
     streams_heartbeat(request: StreamsGroupHeartbeatRequest -> StreamsGroupHeartbeatResponse)
-        names request.topology.iter().flat_map(|topology| &topology.subtopologies).flat_map(|part| {
-            let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
-            let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        names request.topology.iter().flat_map(|topology| &topology.subtopologies).flat_map(|subtopology| {
+            let internal = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
+            let named = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
             named.chain(internal.map(|topic| &topic.name))
         });
     describe_streams(group: StreamsGroupDescribeRequest -> StreamsGroupDescribeResponse in streams_group_describe_response)
-        shows group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()).flat_map(|part| {
-            let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
-            let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+        shows group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()).flat_map(|subtopology| {
+            let internal = subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics);
+            let named = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
             named.chain(internal.map(|topic| &topic.name))
         });
     without members, topology, topology_description, topology_description_status;
