@@ -23,12 +23,13 @@ use tonic_prost::ProstCodec;
 use tracing::{debug, info, warn};
 
 /// The queue capacity. Further pushes are rejected.
-const WAITING: usize = 64;
-/// The timeout of one export call, and (next) the total time for which a push is retried.
-const ANSWER: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(30);
+const QUEUE_CAPACITY: usize = 64;
+/// The timeout of one export call.
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The total time for which a push is retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial retry backoff. It doubles after each attempt.
-const PAUSE: Duration = Duration::from_millis(200);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
 const EXPORT: &str = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
 
 /// A background exporter to an OpenTelemetry collector. Dropping it stops the thread and discards queued
@@ -51,12 +52,12 @@ impl Collector {
             .enable_time()
             .max_blocking_threads(1)
             .build()?;
-        let (pushes, waiting) = mpsc::channel(WAITING);
+        let (pushes, waiting) = mpsc::channel(QUEUE_CAPACITY);
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name("telemetry".into()).spawn(move || {
             runtime.block_on(async move {
                 tokio::select! {
-                    () = Way { address, grpc: None, is_silent: false }.run(waiting) => {}
+                    () = Exporter { address, grpc: None, is_failing: false }.run(waiting) => {}
                     _ = stopped => {}
                 }
             });
@@ -107,23 +108,23 @@ struct PartialSuccess {
 }
 
 /// The exporter's connection state.
-struct Way {
+struct Exporter {
     address: String,
     grpc: Option<Grpc<Connection>>,
     /// Whether the last push failed. A failure is logged once, until a push succeeds again.
-    is_silent: bool,
+    is_failing: bool,
 }
 
-impl Way {
+impl Exporter {
     async fn run(mut self, mut waiting: mpsc::Receiver<Bytes>) {
         while let Some(push) = waiting.recv().await {
             let Ok(push) = ExportMetricsServiceRequest::decode(push) else { continue };
             let sent = self.send(push).await;
             match &sent {
-                Ok(()) if self.is_silent => {
+                Ok(()) if self.is_failing => {
                     info!("the collector at {} is accepting client metrics again", self.address)
                 }
-                Err(status) if !self.is_silent => warn!(
+                Err(status) if !self.is_failing => warn!(
                     "failed to export client metrics to the collector at {}, dropping them: {}: {}; next: check that it serves OTLP over gRPC, or remove ottla.telemetry.collector",
                     self.address,
                     status.code(),
@@ -131,15 +132,15 @@ impl Way {
                 ),
                 _ => {}
             }
-            self.is_silent = sent.is_err();
+            self.is_failing = sent.is_err();
         }
     }
 
     /// Sends a push, retrying on retriable errors.
     async fn send(&mut self, push: ExportMetricsServiceRequest) -> Result<(), Status> {
-        let (since, mut pause) = (Instant::now(), PAUSE);
+        let (since, mut pause) = (Instant::now(), INITIAL_BACKOFF);
         loop {
-            let sent = timeout(ANSWER, self.export(push.clone())).await;
+            let sent = timeout(EXPORT_TIMEOUT, self.export(push.clone())).await;
             let Err(status) = sent
                 .unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the collector")))
             else {
@@ -147,7 +148,7 @@ impl Way {
             };
             // Reconnect after any error.
             self.grpc = None;
-            if !may_help(status.code()) || since.elapsed() + pause > PATIENCE {
+            if !is_retriable(status.code()) || since.elapsed() + pause > RETRY_TIMEOUT {
                 return Err(status);
             }
             debug!("retrying the export of client metrics: {status}");
@@ -165,9 +166,10 @@ impl Way {
         };
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let codec = ProstCodec::<ExportMetricsServiceRequest, ExportMetricsServiceResponse>::default();
-        let answer = grpc.unary(tonic::Request::new(push), PathAndQuery::from_static(EXPORT), codec).await?;
+        let response =
+            grpc.unary(tonic::Request::new(push), PathAndQuery::from_static(EXPORT), codec).await?;
         if let Some(partly) =
-            answer.into_inner().partial_success.filter(|partly| partly.rejected_data_points > 0)
+            response.into_inner().partial_success.filter(|partly| partly.rejected_data_points > 0)
         {
             let PartialSuccess { rejected_data_points, error_message } = partly;
             debug!("the collector rejected {rejected_data_points} data points: {error_message}");
@@ -177,7 +179,7 @@ impl Way {
 }
 
 /// Returns whether OTLP defines this status as retriable.
-fn may_help(code: Code) -> bool {
+fn is_retriable(code: Code) -> bool {
     use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
     matches!(code, Aborted | Cancelled | DataLoss | DeadlineExceeded | OutOfRange | Unavailable)
 }

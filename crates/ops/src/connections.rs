@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use tokio::task::AbortHandle;
 
-/// What one connection is doing.
+/// The activity of one connection.
 #[derive(Debug)]
 pub(crate) struct Activity {
     requests: AtomicUsize,

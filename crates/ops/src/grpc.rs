@@ -15,12 +15,12 @@ use tonic::codegen::Service;
 use tonic::server::NamedService;
 use tonic_health::pb::health_server::HealthServer;
 
-use crate::api::Problem;
+use crate::api::ApiError;
+use crate::auth::{AuthError, ConsoleUser, Peer};
 use crate::guard;
 use crate::messages::cluster_server::{Cluster, ClusterServer};
 use crate::messages::{WatchRequest, WatchResponse};
 use crate::route::Shared;
-use crate::visitors::{Peer, Stranger, Visitor};
 use crate::watch::{self, Watches};
 
 mod health;
@@ -31,10 +31,10 @@ use health::Health;
 const DESCRIPTORS: &[u8] = include_bytes!("messages/descriptors.bin");
 
 /// The maximum request size. All requests here are small.
-const MOST_BYTES: usize = 64 * 1024;
+const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 
 /// Returns whether a request is a gRPC call.
-pub(crate) fn is_asked(request: &Request<Incoming>) -> bool {
+pub(crate) fn is_grpc(request: &Request<Incoming>) -> bool {
     request.version() == hyper::Version::HTTP_2
         && request
             .headers()
@@ -43,16 +43,16 @@ pub(crate) fn is_asked(request: &Request<Incoming>) -> bool {
 }
 
 /// Handles a gRPC call.
-pub(crate) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>, from: Peer) -> Response<Body> {
+pub(crate) async fn handle(shared: &Arc<Shared>, request: Request<Incoming>, from: Peer) -> Response<Body> {
     let (mut head, body) = request.into_parts();
     let name = head.uri.path().split('/').nth(1).unwrap_or_default().to_owned();
     if name == HealthServer::<Health>::NAME {
-        let health = HealthServer::new(Health(shared.clone())).max_decoding_message_size(MOST_BYTES);
-        return answered(health, Request::from_parts(head, body)).await;
+        let health = HealthServer::new(Health(shared.clone())).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        return call_service(health, Request::from_parts(head, body)).await;
     }
-    match admitted(shared, &head, from).await {
-        Ok(visitor) => drop(head.extensions.insert(visitor)),
-        Err(refused) => return refused.into_http(),
+    match admit(shared, &head, from).await {
+        Ok(caller) => drop(head.extensions.insert(caller)),
+        Err(rejection) => return rejection.into_http(),
     }
     let request = Request::from_parts(head, body);
     let reflection = || {
@@ -62,17 +62,18 @@ pub(crate) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>, fro
     };
     let unreadable = |error: tonic_reflection::server::Error| Status::internal(error.to_string()).into_http();
     match name.as_str() {
-        ClusterServer::<Watched>::NAME => {
-            let cluster = ClusterServer::new(Watched(shared.clone())).max_decoding_message_size(MOST_BYTES);
-            answered(cluster, request).await
+        ClusterServer::<ClusterService>::NAME => {
+            let cluster = ClusterServer::new(ClusterService(shared.clone()))
+                .max_decoding_message_size(MAX_MESSAGE_BYTES);
+            call_service(cluster, request).await
         }
         "grpc.reflection.v1.ServerReflection" => match reflection().build_v1() {
-            Ok(service) => answered(service.max_decoding_message_size(MOST_BYTES), request).await,
+            Ok(service) => call_service(service.max_decoding_message_size(MAX_MESSAGE_BYTES), request).await,
             Err(error) => unreadable(error),
         },
         // Older clients use v1alpha.
         "grpc.reflection.v1alpha.ServerReflection" => match reflection().build_v1alpha() {
-            Ok(service) => answered(service.max_decoding_message_size(MOST_BYTES), request).await,
+            Ok(service) => call_service(service.max_decoding_message_size(MAX_MESSAGE_BYTES), request).await,
             Err(error) => unreadable(error),
         },
         _ => Status::unimplemented(format!(
@@ -82,55 +83,57 @@ pub(crate) async fn answer(shared: &Arc<Shared>, request: Request<Incoming>, fro
     }
 }
 
-async fn answered<S>(mut service: S, request: Request<Incoming>) -> Response<Body>
+async fn call_service<S>(mut service: S, request: Request<Incoming>) -> Response<Body>
 where
     S: Service<Request<Incoming>, Response = Response<Body>, Error = Infallible>,
 {
-    let Ok(answer) = service.call(request).await;
-    answer
+    let Ok(response) = service.call(request).await;
+    response
 }
 
 /// Checks the Host and Origin headers, then authenticates the caller.
-async fn admitted(shared: &Shared, head: &Parts, from: Peer) -> Result<Arc<Visitor>, Status> {
-    guard::check_host(head, &shared.names).map_err(|refused| Status::permission_denied(refused.why))?;
-    shared.visitors.of(head, from).await.map_err(|stranger| {
-        let why = stranger.to_string();
-        match stranger {
-            Stranger::Unnamed | Stranger::Denied => Status::unauthenticated(why),
-            Stranger::Wait(_) => Status::resource_exhausted(why),
-            Stranger::Overheard | Stranger::RestrictedHost(_) => Status::permission_denied(why),
-            Stranger::NoDoor | Stranger::Early | Stranger::Trouble(_) => Status::unavailable(why),
+async fn admit(shared: &Shared, head: &Parts, from: Peer) -> Result<Arc<ConsoleUser>, Status> {
+    guard::check_host(head, &shared.names).map_err(|rejection| Status::permission_denied(rejection.why))?;
+    shared.sessions.of(head, from).await.map_err(|auth_error| {
+        let why = auth_error.to_string();
+        match auth_error {
+            AuthError::MissingCredentials | AuthError::InvalidCredentials => Status::unauthenticated(why),
+            AuthError::RateLimited(_) => Status::resource_exhausted(why),
+            AuthError::TlsRequired | AuthError::RestrictedHost(_) => Status::permission_denied(why),
+            AuthError::NoSaslListener | AuthError::NotStarted | AuthError::ClusterUnavailable(_) => {
+                Status::unavailable(why)
+            }
         }
     })
 }
 
-impl From<Problem> for Status {
-    fn from(problem: Problem) -> Status {
-        match problem.status {
-            StatusCode::FORBIDDEN => Status::permission_denied(problem.why),
-            StatusCode::NOT_IMPLEMENTED => Status::failed_precondition(problem.why),
-            StatusCode::TOO_MANY_REQUESTS => Status::resource_exhausted(problem.why),
-            _ => Status::unavailable(problem.why),
+impl From<ApiError> for Status {
+    fn from(api_error: ApiError) -> Status {
+        match api_error.status {
+            StatusCode::FORBIDDEN => Status::permission_denied(api_error.why),
+            StatusCode::NOT_IMPLEMENTED => Status::failed_precondition(api_error.why),
+            StatusCode::TOO_MANY_REQUESTS => Status::resource_exhausted(api_error.why),
+            _ => Status::unavailable(api_error.why),
         }
     }
 }
 
 /// The `Cluster` gRPC service.
-struct Watched(Arc<Shared>);
+struct ClusterService(Arc<Shared>);
 
 #[tonic::async_trait]
-impl Cluster for Watched {
+impl Cluster for ClusterService {
     type WatchStream = ReceiverStream<Result<WatchResponse, Status>>;
 
     async fn watch(
         &self,
         request: tonic::Request<WatchRequest>,
     ) -> Result<tonic::Response<Self::WatchStream>, Status> {
-        let visitor = request.extensions().get::<Arc<Visitor>>();
-        let visitor = visitor.ok_or_else(|| Status::unauthenticated("the call is not authenticated"))?;
-        let place = self.0.place()?;
-        let seen = Watches::join(&self.0.node, visitor).await?;
-        Ok(tonic::Response::new(watch::tell(seen, place, Ok)))
+        let caller = request.extensions().get::<Arc<ConsoleUser>>();
+        let caller = caller.ok_or_else(|| Status::unauthenticated("the call is not authenticated"))?;
+        let permit = self.0.permit()?;
+        let seen = Watches::join(&self.0.node, caller).await?;
+        Ok(tonic::Response::new(watch::stream_changes(seen, permit, Ok)))
     }
 }
 

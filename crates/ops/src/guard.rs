@@ -10,36 +10,36 @@ use hyper::header::{CONTENT_LENGTH, HOST, HeaderMap, ORIGIN, TRANSFER_ENCODING};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
+use crate::auth::Peer;
 use crate::query::Target;
-use crate::visitors::Peer;
 
 /// Probe and scrape paths, which are exempt from the Host and Origin checks. They expose no record data, and
 /// monitoring systems may use any host name.
-const OPEN: [&str; 3] = ["/livez", "/metrics", "/readyz"];
+const PROBE_PATHS: [&str; 3] = ["/livez", "/metrics", "/readyz"];
 
 /// The header that marks the console's own requests. A cross-origin page cannot set it without a CORS
 /// preflight, which is rejected.
-pub(crate) const CONSOLE: &str = "x-ottla-console";
+pub(crate) const CONSOLE_HEADER: &str = "x-ottla-console";
 
 /// The kind of operation that a URL path selects. The path is percent-decoded first, as in the router, so
 /// `%6Fffsets` cannot bypass the check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Deed {
+pub(crate) enum RouteKind {
     /// A read-only route.
-    None,
+    Read,
     /// Login or logout.
-    Visit,
+    Session,
     /// A route that changes the cluster: resetting a group's offsets.
     Change,
 }
 
-impl Deed {
-    pub(crate) fn of(path: &str) -> Deed {
+impl RouteKind {
+    pub(crate) fn of(path: &str) -> RouteKind {
         let parts = Target::read(path, None).map(|target| target.path).unwrap_or_default();
         match parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["login" | "logout"] => Deed::Visit,
-            ["api", "groups", _, "offsets"] => Deed::Change,
-            _ => Deed::None,
+            ["login" | "logout"] => RouteKind::Session,
+            ["api", "groups", _, "offsets"] => RouteKind::Change,
+            _ => RouteKind::Read,
         }
     }
 }
@@ -49,7 +49,7 @@ const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "via"];
 
 /// Returns whether the request comes from loopback and not through a proxy. A local proxy that adds none of
 /// these headers looks like a local client.
-pub(crate) fn is_near(head: &Parts, from: Peer) -> bool {
+pub(crate) fn is_local(head: &Parts, from: Peer) -> bool {
     from.address.to_canonical().is_loopback()
         && !FORWARDED.iter().any(|name| head.headers.contains_key(*name))
 }
@@ -80,36 +80,36 @@ fn canonical(name: &str) -> String {
 
 /// A rejected request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct Rejection {
     pub(crate) status: StatusCode,
     pub(crate) why: String,
 }
 
-fn refused(status: StatusCode, why: impl Into<String>) -> Result<(), Refused> {
-    Err(Refused { status, why: why.into() })
+fn reject(status: StatusCode, why: impl Into<String>) -> Result<(), Rejection> {
+    Err(Rejection { status, why: why.into() })
 }
 
 /// Checks a request's method, body, CSRF header, Host and Origin.
-pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Refused> {
-    let deed = Deed::of(head.uri.path());
-    if deed != Deed::None && head.method != Method::POST {
-        return refused(StatusCode::METHOD_NOT_ALLOWED, "this route accepts only POST");
+pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Rejection> {
+    let route_kind = RouteKind::of(head.uri.path());
+    if route_kind != RouteKind::Read && head.method != Method::POST {
+        return reject(StatusCode::METHOD_NOT_ALLOWED, "this route accepts only POST");
     }
-    if deed == Deed::None && !matches!(head.method, Method::GET | Method::HEAD) {
-        return refused(
+    if route_kind == RouteKind::Read && !matches!(head.method, Method::GET | Method::HEAD) {
+        return reject(
             StatusCode::METHOD_NOT_ALLOWED,
             "this route is read-only and accepts only GET and HEAD",
         );
     }
     let has_body = head.headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0");
     if has_body || head.headers.contains_key(TRANSFER_ENCODING) {
-        return refused(StatusCode::PAYLOAD_TOO_LARGE, "requests to this port must not have a body");
+        return reject(StatusCode::PAYLOAD_TOO_LARGE, "requests to this port must not have a body");
     }
-    if OPEN.contains(&head.uri.path()) {
+    if PROBE_PATHS.contains(&head.uri.path()) {
         return Ok(());
     }
-    if deed == Deed::Change && !head.headers.contains_key(CONSOLE) {
-        return refused(
+    if route_kind == RouteKind::Change && !head.headers.contains_key(CONSOLE_HEADER) {
+        return reject(
             StatusCode::FORBIDDEN,
             "requests that change the cluster require the header x-ottla-console: 1",
         );
@@ -118,20 +118,20 @@ pub(crate) fn check(head: &Parts, names: &Names) -> Result<(), Refused> {
 }
 
 /// Checks that the Host header names this node and that the request is same-origin.
-pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Refused> {
-    let host = asked_host(head)?;
+pub(crate) fn check_host(head: &Parts, names: &Names) -> Result<(), Rejection> {
+    let host = requested_host(head)?;
     if !names.has(name_of(&host)) {
         let why = format!(
             "{} is not a host name of this node: use an IP address, localhost, or a name in ottla.ops.listener or advertised.listeners",
             name_of(&host)
         );
-        return refused(StatusCode::MISDIRECTED_REQUEST, why);
+        return reject(StatusCode::MISDIRECTED_REQUEST, why);
     }
     same_origin(&head.headers, &host)
 }
 
 /// Returns the requested host, with its port if any, from the single Host header or the URI authority.
-fn asked_host(head: &Parts) -> Result<String, Refused> {
+fn requested_host(head: &Parts) -> Result<String, Rejection> {
     let mut hosts = head.headers.get_all(HOST).iter();
     let host = match (hosts.next(), hosts.next()) {
         (Some(one), None) => one.to_str().ok().map(str::to_owned),
@@ -144,7 +144,7 @@ fn asked_host(head: &Parts) -> Result<String, Refused> {
         Some(authority) => host.filter(|host| host == authority.as_str()),
         None => host,
     };
-    host.ok_or(Refused {
+    host.ok_or(Rejection {
         status: StatusCode::BAD_REQUEST,
         why: "exactly one Host header is required".to_owned(),
     })
@@ -158,7 +158,7 @@ fn name_of(host: &str) -> &str {
     host.rsplit_once(':').map_or(host, |(name, _)| name)
 }
 
-fn same_origin(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
+fn same_origin(headers: &HeaderMap, host: &str) -> Result<(), Rejection> {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     if let Some(origin) = headers.get(ORIGIN) {
         let bare = origin
@@ -166,13 +166,13 @@ fn same_origin(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
             .ok()
             .and_then(|origin| origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://")));
         if bare.is_none_or(|bare| !bare.eq_ignore_ascii_case(host)) {
-            return refused(StatusCode::FORBIDDEN, "cross-origin requests are not allowed");
+            return reject(StatusCode::FORBIDDEN, "cross-origin requests are not allowed");
         }
     }
     // Another site may link here, but may not load resources from here.
     let is_foreign = matches!(text("sec-fetch-site"), Some(site) if site != "same-origin" && site != "none");
     if is_foreign && text("sec-fetch-mode") != Some("navigate") {
-        return refused(StatusCode::FORBIDDEN, "cross-site requests are not allowed");
+        return reject(StatusCode::FORBIDDEN, "cross-site requests are not allowed");
     }
     Ok(())
 }
@@ -182,18 +182,18 @@ mod tests {
     use super::*;
     use hyper::Request;
 
-    fn asked(method: &str, path: &str, headers: &[(&str, &str)]) -> Result<(), u16> {
+    fn check_request(method: &str, path: &str, headers: &[(&str, &str)]) -> Result<(), u16> {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let (head, ()) = request.body(()).expect("a request").into_parts();
         let names = Names::new(["Kafka1.example.com".to_owned(), String::new()]);
-        check(&head, &names).map_err(|refused| refused.status.as_u16())
+        check(&head, &names).map_err(|reject| reject.status.as_u16())
     }
 
     fn by_host(host: &str) -> Result<(), u16> {
-        asked("GET", "/api/overview", &[("host", host)])
+        check_request("GET", "/api/overview", &[("host", host)])
     }
 
     #[test]
@@ -227,28 +227,28 @@ mod tests {
 
     #[test]
     fn probes_and_scrapers_may_use_any_name() {
-        for path in OPEN {
-            assert_eq!(asked("GET", path, &[("host", "kafka-0.kafka.svc:8781")]), Ok(()), "{path}");
-            assert_eq!(asked("GET", path, &[]), Ok(()), "{path}");
+        for path in PROBE_PATHS {
+            assert_eq!(check_request("GET", path, &[("host", "kafka-0.kafka.svc:8781")]), Ok(()), "{path}");
+            assert_eq!(check_request("GET", path, &[]), Ok(()), "{path}");
         }
-        assert_eq!(asked("GET", "/healthz", &[("host", "kafka-0.kafka.svc:8781")]), Err(421));
-        assert_eq!(asked("GET", "/metrics/", &[("host", "evil.example")]), Err(421));
+        assert_eq!(check_request("GET", "/healthz", &[("host", "kafka-0.kafka.svc:8781")]), Err(421));
+        assert_eq!(check_request("GET", "/metrics/", &[("host", "evil.example")]), Err(421));
     }
 
     #[test]
     fn one_host_is_needed_and_the_target_may_not_say_another() {
-        assert_eq!(asked("GET", "/", &[]), Err(400));
-        assert_eq!(asked("GET", "/", &[("host", "localhost"), ("host", "evil.example")]), Err(400));
-        assert_eq!(asked("GET", "http://localhost/", &[("host", "localhost")]), Ok(()));
-        assert_eq!(asked("GET", "http://localhost/", &[("host", "evil.example")]), Err(400));
-        assert_eq!(asked("GET", "http://evil.example/", &[("host", "evil.example")]), Err(421));
+        assert_eq!(check_request("GET", "/", &[]), Err(400));
+        assert_eq!(check_request("GET", "/", &[("host", "localhost"), ("host", "evil.example")]), Err(400));
+        assert_eq!(check_request("GET", "http://localhost/", &[("host", "localhost")]), Ok(()));
+        assert_eq!(check_request("GET", "http://localhost/", &[("host", "evil.example")]), Err(400));
+        assert_eq!(check_request("GET", "http://evil.example/", &[("host", "evil.example")]), Err(421));
     }
 
     #[test]
-    fn pages_of_others_get_nothing() {
+    fn cross_origin_requests_are_rejected() {
         let from = |headers: &[(&str, &str)]| {
             let all: Vec<_> = [("host", "localhost:8781")].iter().chain(headers).copied().collect();
-            asked("GET", "/api/overview", &all)
+            check_request("GET", "/api/overview", &all)
         };
         assert_eq!(from(&[("origin", "http://localhost:8781")]), Ok(()));
         assert_eq!(from(&[("origin", "http://localhost:3000")]), Err(403));
@@ -260,24 +260,24 @@ mod tests {
     }
 
     #[test]
-    fn a_visit_begins_and_ends_by_the_console_alone() {
-        let deed = |method, headers: &[(&str, &str)]| {
+    fn login_and_logout_require_a_same_origin_post() {
+        let route_kind = |method, headers: &[(&str, &str)]| {
             let all: Vec<_> = [("host", "localhost:8781")].iter().chain(headers).copied().collect();
-            asked(method, "/login", &all)
+            check_request(method, "/login", &all)
         };
-        assert_eq!((deed("POST", &[]), deed("GET", &[])), (Ok(()), Err(405)));
-        assert_eq!(deed("POST", &[("origin", "http://localhost:8781")]), Ok(()));
-        assert_eq!(deed("POST", &[("origin", "http://localhost:8782")]), Err(403));
-        assert_eq!(deed("POST", &[("content-length", "9")]), Err(413));
-        assert_eq!(asked("POST", "/logout", &[("host", "evil.example")]), Err(421));
-        assert_eq!(asked("GET", "/%6Cogout", &[("host", "localhost")]), Err(405));
+        assert_eq!((route_kind("POST", &[]), route_kind("GET", &[])), (Ok(()), Err(405)));
+        assert_eq!(route_kind("POST", &[("origin", "http://localhost:8781")]), Ok(()));
+        assert_eq!(route_kind("POST", &[("origin", "http://localhost:8782")]), Err(403));
+        assert_eq!(route_kind("POST", &[("content-length", "9")]), Err(413));
+        assert_eq!(check_request("POST", "/logout", &[("host", "evil.example")]), Err(421));
+        assert_eq!(check_request("GET", "/%6Cogout", &[("host", "localhost")]), Err(405));
     }
 
     #[test]
-    fn a_group_is_moved_by_the_console_alone() {
+    fn offset_reset_requires_the_console_header() {
         let moved = |method, path, headers: &[(&str, &str)]| {
             let all: Vec<_> = [("host", "localhost:8781")].iter().chain(headers).copied().collect();
-            asked(method, path, &all)
+            check_request(method, path, &all)
         };
         let (path, own) = ("/api/groups/a%2Fb/offsets", ("x-ottla-console", "1"));
         assert_eq!((moved("POST", path, &[own]), moved("GET", path, &[own])), (Ok(()), Err(405)));
@@ -297,10 +297,10 @@ mod tests {
     #[test]
     fn nothing_else_is_written() {
         for method in ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"] {
-            assert_eq!(asked(method, "/livez", &[]), Err(405), "{method}");
+            assert_eq!(check_request(method, "/livez", &[]), Err(405), "{method}");
         }
-        assert_eq!(asked("GET", "/livez", &[("content-length", "1")]), Err(413));
-        assert_eq!(asked("GET", "/livez", &[("content-length", "0")]), Ok(()));
-        assert_eq!(asked("GET", "/livez", &[("transfer-encoding", "chunked")]), Err(413));
+        assert_eq!(check_request("GET", "/livez", &[("content-length", "1")]), Err(413));
+        assert_eq!(check_request("GET", "/livez", &[("content-length", "0")]), Ok(()));
+        assert_eq!(check_request("GET", "/livez", &[("transfer-encoding", "chunked")]), Err(413));
     }
 }

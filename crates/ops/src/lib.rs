@@ -28,29 +28,55 @@
 #![recursion_limit = "256"]
 
 mod api;
-mod attempts;
 mod collector;
 mod connections;
 mod grpc;
 mod guard;
 mod health;
+mod login_throttle;
 #[rustfmt::skip]
 #[allow(missing_docs, unreachable_pub, dead_code, clippy::all)]
 mod messages;
+mod auth;
+mod cluster_client;
 mod metrics;
 mod observed;
+mod offset_metrics;
 mod port;
 mod query;
-mod reach;
 mod route;
-mod survey;
-mod visitors;
 mod watch;
 
 pub use collector::Collector;
-pub use observed::{Door, Figure, Kind, NodeStatus, Observed, Open, State, WayIn};
+pub use observed::{
+    LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, PublicEndpoints, SaslListener, State,
+};
 pub use port::{Bound, Ops};
 
 /// Deprecated alias of [`NodeStatus`].
 #[deprecated(note = "renamed to `NodeStatus`")]
 pub type Standing = NodeStatus;
+
+/// Deprecated alias of [`MetricSample`].
+#[deprecated(note = "renamed to `MetricSample`")]
+pub type Figure<'a> = MetricSample<'a>;
+
+/// Deprecated alias of [`MetricType`].
+#[deprecated(note = "renamed to `MetricType`")]
+pub use self::MetricType as Kind;
+
+/// Deprecated alias of [`LocalEndpoint`].
+#[deprecated(note = "renamed to `LocalEndpoint`")]
+pub type WayIn = LocalEndpoint;
+
+/// Deprecated alias of [`SaslListener`].
+#[deprecated(note = "renamed to `SaslListener`")]
+pub type Door = SaslListener;
+
+/// Deprecated alias of [`PublicEndpoints`].
+#[deprecated(note = "renamed to `PublicEndpoints`")]
+pub type Open = PublicEndpoints;
+
+/// Deprecated alias of [`MonitoredNode`].
+#[deprecated(note = "renamed to `MonitoredNode`")]
+pub use self::MonitoredNode as Observed;

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use hyper::header::{ACCEPT, HeaderMap};
 
-use crate::observed::{Figure, Kind, Observed};
-use crate::survey::Survey;
+use crate::observed::{MetricSample, MetricType, MonitoredNode};
+use crate::offset_metrics::OffsetSnapshot;
 
 /// The sums that clients push. As an OpenMetrics counter, this family would have the same name as the gauge `ottla_client_metric`,
 /// and could not have the negative values that a client may send.
@@ -45,19 +45,19 @@ impl Format {
 /// The metrics that a scrape selects. Cluster metrics are identical on every node, so a scraper that sums
 /// over nodes should collect them only once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Whose {
+pub(crate) enum MetricScope {
     All,
     Node,
     Cluster,
 }
 
-impl Whose {
+impl MetricScope {
     /// Parses the `only` query parameter.
-    pub(crate) fn read(only: Option<&str>) -> Result<Whose, String> {
+    pub(crate) fn read(only: Option<&str>) -> Result<MetricScope, String> {
         match only {
-            None => Ok(Whose::All),
-            Some("node") => Ok(Whose::Node),
-            Some("cluster") => Ok(Whose::Cluster),
+            None => Ok(MetricScope::All),
+            Some("node") => Ok(MetricScope::Node),
+            Some("cluster") => Ok(MetricScope::Cluster),
             Some(other) => Err(format!("invalid only={other}: use node or cluster, or omit it for both\n")),
         }
     }
@@ -69,35 +69,35 @@ impl Whose {
             || ["kafka_broker_", "kafka_topic_", "kafka_consumergroup_", "ottla_metrics_groups_"]
                 .iter()
                 .any(|start| family.starts_with(start));
-        self == Whose::All || of_cluster == (self == Whose::Cluster)
+        self == MetricScope::All || of_cluster == (self == MetricScope::Cluster)
     }
 }
 
 /// Renders the node's metrics and the cluster's offset metrics. If `visible_topics` is set, the node's
 /// metrics of other topics are omitted.
 pub(crate) fn text(
-    node: &dyn Observed,
-    survey: Option<&Survey>,
-    (whose, seen): (Whose, Option<&HashSet<String>>),
+    node: &dyn MonitoredNode,
+    survey: Option<&OffsetSnapshot>,
+    (scope, visible_topics): (MetricScope, Option<&HashSet<String>>),
     format: Format,
 ) -> String {
     let mut page = Page::new(format);
-    let is_seen = |figure: &Figure<'_>| {
-        let topic = figure.labels.iter().find(|(key, _)| *key == "topic").map(|(_, topic)| *topic);
-        seen.is_none_or(|seen| topic.is_none_or(|topic| seen.contains(topic)))
+    let is_visible = |sample: &MetricSample<'_>| {
+        let topic = sample.labels.iter().find(|(key, _)| *key == "topic").map(|(_, topic)| *topic);
+        visible_topics.is_none_or(|visible_topics| topic.is_none_or(|topic| visible_topics.contains(topic)))
     };
-    node.measure(&mut |figure| {
-        if is_seen(&figure)
-            && whose.has(figure.name)
-            && !survey.is_some_and(|survey| survey.replaces(figure.name))
+    node.measure(&mut |sample| {
+        if is_visible(&sample)
+            && scope.has(sample.name)
+            && !survey.is_some_and(|survey| survey.replaces(sample.name))
         {
-            page.add(&figure);
+            page.add(&sample);
         }
     });
     if let Some(survey) = survey {
-        survey.tell(&mut |figure| {
-            if whose.has(figure.name) {
-                page.add(&figure);
+        survey.emit(&mut |sample| {
+            if scope.has(sample.name) {
+                page.add(&sample);
             }
         });
     }
@@ -115,35 +115,35 @@ impl Page {
         Page { out: String::with_capacity(8 * 1024), family: "", format }
     }
 
-    fn add(&mut self, figure: &Figure<'_>) {
-        if self.family != figure.name {
-            self.family = figure.name;
-            let (name, kind) = match (self.format, figure.kind) {
-                (_, Kind::Gauge) => (figure.name, "gauge"),
-                (Format::Text, Kind::Counter) => (figure.name, "counter"),
-                (Format::OpenMetrics, Kind::Counter) if figure.name == CLIENT_TOTALS => {
-                    (figure.name, "unknown")
+    fn add(&mut self, sample: &MetricSample<'_>) {
+        if self.family != sample.name {
+            self.family = sample.name;
+            let (name, kind) = match (self.format, sample.kind) {
+                (_, MetricType::Gauge) => (sample.name, "gauge"),
+                (Format::Text, MetricType::Counter) => (sample.name, "counter"),
+                (Format::OpenMetrics, MetricType::Counter) if sample.name == CLIENT_TOTALS => {
+                    (sample.name, "unknown")
                 }
                 // In OpenMetrics a counter's family is named without the suffix of its samples.
-                (Format::OpenMetrics, Kind::Counter) => {
-                    (figure.name.strip_suffix("_total").unwrap_or(figure.name), "counter")
+                (Format::OpenMetrics, MetricType::Counter) => {
+                    (sample.name.strip_suffix("_total").unwrap_or(sample.name), "counter")
                 }
             };
-            let _ = writeln!(self.out, "# HELP {name} {}", figure.help);
+            let _ = writeln!(self.out, "# HELP {name} {}", sample.help);
             let _ = writeln!(self.out, "# TYPE {name} {kind}");
         }
-        self.out.push_str(figure.name);
-        for (at, (key, value)) in figure.labels.iter().enumerate() {
+        self.out.push_str(sample.name);
+        for (at, (key, value)) in sample.labels.iter().enumerate() {
             self.out.push(if at == 0 { '{' } else { ',' });
             self.out.push_str(key);
             self.out.push_str("=\"");
             escape(value, &mut self.out);
             self.out.push('"');
         }
-        if !figure.labels.is_empty() {
+        if !sample.labels.is_empty() {
             self.out.push('}');
         }
-        let _ = match figure.value {
+        let _ = match sample.value {
             f64::INFINITY => writeln!(self.out, " +Inf"),
             f64::NEG_INFINITY => writeln!(self.out, " -Inf"),
             value => writeln!(self.out, " {value}"),
@@ -177,12 +177,12 @@ mod tests {
     fn page(format: Format) -> String {
         let mut page = Page::new(format);
         let mut add = |name, kind, labels: &[(&str, &str)], value| {
-            page.add(&Figure { name, help: "What it is.", kind, labels, value });
+            page.add(&MetricSample { name, help: "What it is.", kind, labels, value });
         };
-        add("in_total", Kind::Counter, &[("topic", "a\"b\\c\nd")], 3.0);
-        add("in_total", Kind::Counter, &[("topic", "e"), ("partition", "0")], 0.0);
-        add("led", Kind::Gauge, &[], 2.5);
-        add("end", Kind::Gauge, &[], 1e15);
+        add("in_total", MetricType::Counter, &[("topic", "a\"b\\c\nd")], 3.0);
+        add("in_total", MetricType::Counter, &[("topic", "e"), ("partition", "0")], 0.0);
+        add("led", MetricType::Gauge, &[], 2.5);
+        add("end", MetricType::Gauge, &[], 1e15);
         page.end()
     }
 
@@ -206,8 +206,9 @@ mod tests {
     #[test]
     fn the_sums_and_gauges_of_clients_are_different_families() {
         let mut page = Page::new(Format::OpenMetrics);
-        for (name, kind) in [(CLIENT_TOTALS, Kind::Counter), ("ottla_client_metric", Kind::Gauge)] {
-            page.add(&Figure { name, help: "Help.", kind, labels: &[], value: f64::NEG_INFINITY });
+        for (name, kind) in [(CLIENT_TOTALS, MetricType::Counter), ("ottla_client_metric", MetricType::Gauge)]
+        {
+            page.add(&MetricSample { name, help: "Help.", kind, labels: &[], value: f64::NEG_INFINITY });
         }
         let text = page.end();
         assert!(
@@ -218,30 +219,30 @@ mod tests {
     }
 
     #[test]
-    fn what_a_survey_knows_stands_there_once() {
+    fn offset_metrics_are_not_duplicated() {
         struct Leads;
-        impl Observed for Leads {
+        impl MonitoredNode for Leads {
             fn standing(&self) -> crate::observed::NodeStatus {
                 crate::health::tests::standing()
             }
-            fn measure(&self, tell: &mut dyn FnMut(Figure<'_>)) {
+            fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
                 let name = "kafka_topic_partition_current_offset";
                 let labels = &[("topic", "t"), ("partition", "1")];
-                tell(Figure { name, help: "Here.", kind: Kind::Gauge, labels, value: 1.0 });
+                emit(MetricSample { name, help: "Here.", kind: MetricType::Gauge, labels, value: 1.0 });
             }
-            fn way_in(&self) -> Option<crate::observed::WayIn> {
+            fn way_in(&self) -> Option<crate::observed::LocalEndpoint> {
                 None
             }
         }
-        let survey = crate::survey::tests::survey();
-        let all = text(&Leads, Some(&survey), (Whose::All, None), Format::Text);
+        let survey = crate::offset_metrics::tests::survey();
+        let all = text(&Leads, Some(&survey), (MetricScope::All, None), Format::Text);
         assert_eq!(all.matches("# TYPE kafka_topic_partition_current_offset gauge").count(), 1, "{all}");
         assert!(all.contains("current_offset{topic=\"t\",partition=\"1\"} 2\n"), "{all}");
-        assert!(text(&Leads, None, (Whose::All, None), Format::Text).contains("partition=\"1\"} 1\n"));
-        assert_eq!(text(&Leads, Some(&survey), (Whose::Node, None), Format::Text), "");
+        assert!(text(&Leads, None, (MetricScope::All, None), Format::Text).contains("partition=\"1\"} 1\n"));
+        assert_eq!(text(&Leads, Some(&survey), (MetricScope::Node, None), Format::Text), "");
         let others = HashSet::from(["u".to_owned()]);
         assert_eq!(
-            text(&Leads, None, (Whose::All, Some(&others)), Format::Text),
+            text(&Leads, None, (MetricScope::All, Some(&others)), Format::Text),
             "",
             "of topics that are not seen"
         );

@@ -65,7 +65,7 @@ pub struct NodeStatus {
 
 /// The type of a metric family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricType {
     /// A value that only increases. Its name ends with `_total`.
     Counter,
     /// A value that can increase and decrease.
@@ -74,13 +74,13 @@ pub enum Kind {
 
 /// One sample of a metric family.
 #[derive(Debug, Clone, Copy)]
-pub struct Figure<'a> {
+pub struct MetricSample<'a> {
     /// The family name.
     pub name: &'static str,
     /// The family's one-line help text.
     pub help: &'static str,
     /// The family's type.
-    pub kind: Kind,
+    pub kind: MetricType,
     /// The labels that distinguish this sample within its family.
     pub labels: &'a [(&'a str, &'a str)],
     /// The sample's value.
@@ -89,7 +89,7 @@ pub struct Figure<'a> {
 
 /// A listener through which an in-process client can reach the cluster without credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct WayIn {
+pub struct LocalEndpoint {
     /// The listener's address.
     pub address: SocketAddr,
     /// Whether it is a controller listener, which serves no offset or group APIs.
@@ -98,7 +98,7 @@ pub struct WayIn {
 
 /// A SASL listener against which console users' passwords or tokens are verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Door {
+pub struct SaslListener {
     /// The advertised `host:port`.
     pub address: String,
     /// Whether it is a controller listener.
@@ -111,7 +111,7 @@ pub struct Door {
 
 /// The information that is available without a login when authentication is required (`ottla.ops.open`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Open {
+pub struct PublicEndpoints {
     /// The readiness reasons and warnings. Plain liveness and readiness are always public.
     pub health: bool,
     /// The node's own metrics.
@@ -120,18 +120,18 @@ pub struct Open {
 
 /// A node, as seen by its operations port. All methods are called on the port's single thread and must not
 /// block.
-pub trait Observed: Send + Sync + 'static {
+pub trait MonitoredNode: Send + Sync + 'static {
     /// Returns the node's current status.
     #[doc(alias = "status")]
     fn standing(&self) -> NodeStatus;
 
     /// Passes every metric sample to `emit`. Samples of one family must be consecutive.
     #[doc(alias = "collect_metrics")]
-    fn measure(&self, tell: &mut dyn FnMut(Figure<'_>));
+    fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>));
 
     /// Returns a listener for an in-process client, or `None` if there is none or the node is not serving yet.
     #[doc(alias = "local_endpoint")]
-    fn way_in(&self) -> Option<WayIn>;
+    fn way_in(&self) -> Option<LocalEndpoint>;
     /// Returns whether console users must authenticate, because Kafka clients must.
     #[doc(alias = "requires_authentication")]
     fn asks(&self) -> bool {
@@ -139,21 +139,21 @@ pub trait Observed: Send + Sync + 'static {
     }
 
     /// Returns the information that is available without a login.
-    fn open(&self) -> Open {
-        Open { health: true, metrics: true }
+    fn open(&self) -> PublicEndpoints {
+        PublicEndpoints { health: true, metrics: true }
     }
 
     /// Returns the listeners that can verify `user`'s password: those that know the user, or else any one, so
     /// that the result does not reveal which users exist. Empty if no listener accepts passwords.
     #[doc(alias = "sasl_listeners")]
-    fn doors(&self, _user: &str) -> Vec<Door> {
+    fn doors(&self, _user: &str) -> Vec<SaslListener> {
         Vec::new()
     }
 
     /// Returns the listeners that accept OAUTHBEARER tokens. If no listener accepts passwords or tokens, only
-    /// the [public information](Observed::open) is available.
+    /// the [public information](MonitoredNode::open) is available.
     #[doc(alias = "oauthbearer_listeners")]
-    fn doors_for_tokens(&self) -> Vec<Door> {
+    fn doors_for_tokens(&self) -> Vec<SaslListener> {
         Vec::new()
     }
 

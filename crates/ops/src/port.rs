@@ -20,18 +20,18 @@ use tokio_rustls::rustls::ServerConfig;
 use tonic::body::Body;
 use tracing::{debug, warn};
 
+use crate::auth::Peer;
 use crate::connections::{Activity, Connections};
 use crate::grpc;
 use crate::guard::Names;
-use crate::observed::Observed;
+use crate::observed::MonitoredNode;
 use crate::route::{self, Shared};
-use crate::visitors::Peer;
 
 /// The most open connections. One more closes the least important of them.
 const CONNECTIONS: usize = 256;
 /// The timeout for reading request headers, which is also the idle timeout.
 /// Unit tests use a longer one, so that a busy machine cannot trigger it.
-const HEAD: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 15 });
+const HEADER_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 120 } else { 15 });
 /// The limits on the size and the number of request headers.
 const HEAD_BYTES: usize = 16 * 1024;
 const HEAD_FIELDS: usize = 64;
@@ -39,8 +39,9 @@ const HEAD_FIELDS: usize = 64;
 const STREAMS: u32 = 32;
 /// The ALPN identifier of HTTP/2.
 const HTTP2: &[u8] = b"h2";
-/// The lifetime of a connection, and (next) the extra time allowed for a response in progress.
-const LIFE: Duration = Duration::from_secs(120);
+/// The lifetime of a connection.
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(120);
+/// The extra time allowed for a response in progress when that lifetime ends.
 const GRACE: Duration = Duration::from_secs(30);
 /// The backoff after a failed `accept`.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -91,7 +92,7 @@ impl Ops {
     pub fn serve(
         bound: Bound,
         names: impl IntoIterator<Item = String>,
-        node: Arc<dyn Observed>,
+        node: Arc<dyn MonitoredNode>,
     ) -> io::Result<Ops> {
         let address = bound.address()?;
         bound.0.set_nonblocking(true)?;
@@ -156,7 +157,7 @@ async fn accept(socket: TcpListener, shared: Arc<Shared>) {
 
 /// The protocol detected from a connection's first bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Beginning {
+enum Protocol {
     Tls,
     Http1,
     Http2,
@@ -164,25 +165,27 @@ enum Beginning {
 
 async fn serve(stream: TcpStream, shared: Arc<Shared>, activity: Arc<Activity>) {
     let Ok(address) = stream.peer_addr().map(|peer| peer.ip()) else { return };
-    let Ok(Ok(beginning)) = timeout(HEAD, beginning(&stream)).await else { return };
+    let Ok(Ok(protocol)) = timeout(HEADER_TIMEOUT, detect_protocol(&stream)).await else { return };
     let from = |is_encrypted| Peer { address, is_encrypted };
     match shared.node.tls() {
-        Some(tls) if beginning == Beginning::Tls => {
-            match timeout(HEAD, for_both(&tls).accept(stream)).await {
+        Some(tls) if protocol == Protocol::Tls => {
+            match timeout(HEADER_TIMEOUT, tls_acceptor(&tls).accept(stream)).await {
                 Ok(Ok(stream)) => {
                     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
-                    talk(TokioIo::new(stream), is_http2, shared, from(true), activity).await;
+                    serve_http(TokioIo::new(stream), is_http2, shared, from(true), activity).await;
                 }
                 Ok(Err(error)) => debug!("TLS handshake failed on the operations port: {error}"),
                 Err(_) => {}
             }
         }
-        _ => talk(TokioIo::new(stream), beginning == Beginning::Http2, shared, from(false), activity).await,
+        _ => {
+            serve_http(TokioIo::new(stream), protocol == Protocol::Http2, shared, from(false), activity).await
+        }
     }
 }
 
 /// Builds a TLS acceptor that offers HTTP/2 and HTTP/1.1 by ALPN.
-fn for_both(tls: &ServerConfig) -> TlsAcceptor {
+fn tls_acceptor(tls: &ServerConfig) -> TlsAcceptor {
     let mut tls = tls.clone();
     tls.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
     TlsAcceptor::from(Arc::new(tls))
@@ -190,36 +193,36 @@ fn for_both(tls: &ServerConfig) -> TlsAcceptor {
 
 /// Peeks at the first bytes to detect the protocol. No HTTP/1 request starts like a TLS handshake or the
 /// HTTP/2 preface.
-async fn beginning(stream: &TcpStream) -> io::Result<Beginning> {
+async fn detect_protocol(stream: &TcpStream) -> io::Result<Protocol> {
     const HANDSHAKE: u8 = 0x16;
     const PREFACE: [u8; 3] = *b"PRI";
     let mut first = [0; PREFACE.len()];
     loop {
-        let came = stream.peek(&mut first).await?;
-        match &first[..came] {
+        let count = stream.peek(&mut first).await?;
+        match &first[..count] {
             [] => return Err(io::ErrorKind::UnexpectedEof.into()),
-            [HANDSHAKE, ..] => return Ok(Beginning::Tls),
-            bytes if *bytes == PREFACE => return Ok(Beginning::Http2),
-            bytes if !PREFACE.starts_with(bytes) => return Ok(Beginning::Http1),
+            [HANDSHAKE, ..] => return Ok(Protocol::Tls),
+            bytes if *bytes == PREFACE => return Ok(Protocol::Http2),
+            bytes if !PREFACE.starts_with(bytes) => return Ok(Protocol::Http1),
             // The next byte decides.
             _ => sleep(PAUSE / 10).await,
         }
     }
 }
 
-async fn talk<S>(stream: S, is_http2: bool, shared: Arc<Shared>, from: Peer, activity: Arc<Activity>)
+async fn serve_http<S>(stream: S, is_http2: bool, shared: Arc<Shared>, from: Peer, activity: Arc<Activity>)
 where
     S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
     let requests = activity.clone();
-    let answers = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+    let service = service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
         let (shared, mut in_progress) = (shared.clone(), requests.begin_request());
         async move {
             let is_watch = request.uri().path().to_ascii_lowercase().ends_with("/watch");
-            let response = if grpc::is_asked(&request) {
-                grpc::answer(&shared, request, from).await
+            let response = if grpc::is_grpc(&request) {
+                grpc::handle(&shared, request, from).await
             } else {
-                route::answer(&shared, &request.into_parts().0, from).await
+                route::handle(&shared, &request.into_parts().0, from).await
             };
             if is_watch && response.status().is_success() {
                 in_progress.become_watch();
@@ -240,18 +243,18 @@ where
             .max_header_list_size(HEAD_BYTES as u32)
             .max_send_buf_size(HEAD_BYTES)
             // Detect peers that vanish without closing the connection.
-            .keep_alive_interval(HEAD)
-            .keep_alive_timeout(HEAD)
-            .serve_connection(stream, answers);
-        live(connection, &activity, http2::Connection::graceful_shutdown).await
+            .keep_alive_interval(HEADER_TIMEOUT)
+            .keep_alive_timeout(HEADER_TIMEOUT)
+            .serve_connection(stream, service);
+        drive(connection, &activity, http2::Connection::graceful_shutdown).await
     } else {
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEAD)
+            .header_read_timeout(HEADER_TIMEOUT)
             .max_buf_size(HEAD_BYTES)
             .max_headers(HEAD_FIELDS)
-            .serve_connection(stream, answers);
-        live(connection, &activity, http1::Connection::graceful_shutdown).await
+            .serve_connection(stream, service);
+        drive(connection, &activity, http1::Connection::graceful_shutdown).await
     };
     if let Err(error) = ended {
         debug!("a connection to the operations port failed: {error}");
@@ -260,7 +263,7 @@ where
 
 /// Drives a connection until it closes. After its lifetime it accepts no new requests: those in progress get
 /// a grace period, and watches continue indefinitely.
-async fn live<C: Future<Output = hyper::Result<()>>>(
+async fn drive<C: Future<Output = hyper::Result<()>>>(
     connection: C,
     activity: &Activity,
     end: impl FnOnce(Pin<&mut C>),
@@ -268,7 +271,7 @@ async fn live<C: Future<Output = hyper::Result<()>>>(
     let mut connection = pin!(connection);
     tokio::select! {
         ended = connection.as_mut() => return ended,
-        () = sleep(LIFE) => end(connection.as_mut()),
+        () = sleep(MAX_CONNECTION_AGE) => end(connection.as_mut()),
     }
     if activity.is_watching() {
         return connection.await;
@@ -281,16 +284,16 @@ mod tests {
     use std::io::{Read as _, Write as _};
 
     use super::*;
-    use crate::observed::{Figure, NodeStatus, WayIn};
+    use crate::observed::{LocalEndpoint, MetricSample, NodeStatus};
 
     struct Node;
 
-    impl Observed for Node {
+    impl MonitoredNode for Node {
         fn standing(&self) -> NodeStatus {
             crate::health::tests::standing()
         }
-        fn measure(&self, _: &mut dyn FnMut(Figure<'_>)) {}
-        fn way_in(&self) -> Option<WayIn> {
+        fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
+        fn way_in(&self) -> Option<LocalEndpoint> {
             None
         }
     }

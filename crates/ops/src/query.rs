@@ -34,11 +34,11 @@ impl Target {
 
     /// Parses a number and clamps it to the bounds, or returns `default` if it is absent. The error names the
     /// key.
-    pub(crate) fn number(&self, key: &str, otherwise: i64, least: i64, most: i64) -> Result<i64, String> {
+    pub(crate) fn number(&self, key: &str, default: i64, min: i64, max: i64) -> Result<i64, String> {
         match self.text(key) {
-            None => Ok(otherwise),
+            None => Ok(default),
             Some(text) => match text.parse::<i64>() {
-                Ok(number) => Ok(number.clamp(least, most)),
+                Ok(number) => Ok(number.clamp(min, max)),
                 Err(_) => Err(format!("{key}={text} is not a number")),
             },
         }

@@ -18,12 +18,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
 
-use crate::api::{self, Problem};
-use crate::guard::{self, CONSOLE, Deed, Names};
+use crate::api::{self, ApiError};
+use crate::auth::{AuthError, ConsoleUser, Peer, Sessions};
+use crate::guard::{self, CONSOLE_HEADER, Names, RouteKind};
 use crate::messages::WatchResponse;
-use crate::observed::Observed;
+use crate::observed::MonitoredNode;
 use crate::query::Target;
-use crate::visitors::{Peer, Stranger, Visitor, Visitors};
 use crate::watch::{self, Watches};
 use crate::{health, metrics};
 
@@ -34,7 +34,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const WATCHERS: usize = 24;
 
 /// The error for a remote change request when authentication is disabled.
-const FAR: &str = "this node has no authentication, so changes are accepted only from its own machine: use `ottla group reset` from other hosts";
+const REMOTE_CHANGE_DENIED: &str = "this node has no authentication, so changes are accepted only from its own machine: use `ottla group reset` from other hosts";
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
@@ -57,35 +57,39 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// The state shared by all connections.
 pub(crate) struct Shared {
     pub(crate) names: Names,
-    pub(crate) node: Arc<dyn Observed>,
-    pub(crate) visitors: Visitors,
-    places: Arc<Semaphore>,
+    pub(crate) node: Arc<dyn MonitoredNode>,
+    pub(crate) sessions: Sessions,
+    watch_permits: Arc<Semaphore>,
 }
 
 impl Shared {
-    pub(crate) fn new(names: Names, node: Arc<dyn Observed>) -> Arc<Shared> {
-        let places = Arc::new(Semaphore::new(WATCHERS));
-        Arc::new(Shared { names, visitors: Visitors::new(node.clone()), node, places })
+    pub(crate) fn new(names: Names, node: Arc<dyn MonitoredNode>) -> Arc<Shared> {
+        let watch_permits = Arc::new(Semaphore::new(WATCHERS));
+        Arc::new(Shared { names, sessions: Sessions::new(node.clone()), node, watch_permits })
     }
 
     /// Acquires a permit for a watch stream, or fails with 429.
-    pub(crate) fn place(&self) -> Result<OwnedSemaphorePermit, Problem> {
+    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, ApiError> {
         let why = format!("too many watch streams: this node allows {WATCHERS}");
-        self.places.clone().try_acquire_owned().map_err(|_| Problem::new(StatusCode::TOO_MANY_REQUESTS, why))
+        self.watch_permits
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| ApiError::new(StatusCode::TOO_MANY_REQUESTS, why))
     }
 }
 
 pub(crate) type HttpResponse = Response<Body>;
 
 /// Handles one HTTP request. Every failure, including a timeout, becomes a response.
-pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpResponse {
-    if let Err(refused) = guard::check(head, &shared.names) {
-        let mut answer = with(refused.status, TEXT, refused.why + "\n");
-        if refused.status == StatusCode::METHOD_NOT_ALLOWED {
-            let allowed = if Deed::of(head.uri.path()) == Deed::None { "GET, HEAD" } else { "POST" };
-            answer.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+pub(crate) async fn handle(shared: &Shared, head: &Parts, from: Peer) -> HttpResponse {
+    if let Err(rejection) = guard::check(head, &shared.names) {
+        let mut response = with(rejection.status, TEXT, rejection.why + "\n");
+        if rejection.status == StatusCode::METHOD_NOT_ALLOWED {
+            let allowed =
+                if RouteKind::of(head.uri.path()) == RouteKind::Read { "GET, HEAD" } else { "POST" };
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
         }
-        return answer;
+        return response;
     }
     let path = head.uri.path();
     if let Some((_, kind, body)) = PAGE.iter().find(|(known, ..)| *known == path) {
@@ -99,44 +103,44 @@ pub(crate) async fn answer(shared: &Shared, head: &Parts, from: Peer) -> HttpRes
         );
     };
     let parts: Vec<&str> = target.path.iter().map(String::as_str).collect();
-    let asked = Asked { shared, head, from, target: &target };
-    let answered = match parts[..] {
-        ["login"] => match shared.visitors.log_in(head, from).await {
-            Ok(cookie) => Ok(visit(&cookie)),
-            Err(stranger) => Err(stranger),
+    let context = RequestContext { shared, head, from, target: &target };
+    let result = match parts[..] {
+        ["login"] => match shared.sessions.log_in(head, from).await {
+            Ok(cookie) => Ok(session_response(&cookie)),
+            Err(auth_error) => Err(auth_error),
         },
-        ["logout"] => Ok(visit(&shared.visitors.log_out(head, from).await)),
-        ["livez" | "readyz" | "healthz"] | ["v1", "broker-state"] => asked.health(&parts).await,
-        ["metrics"] => asked.metrics().await,
-        ["api", "watch"] => asked.watch().await,
-        ["api", ref rest @ ..] => asked.api(rest).await,
+        ["logout"] => Ok(session_response(&shared.sessions.log_out(head, from).await)),
+        ["livez" | "readyz" | "healthz"] | ["v1", "broker-state"] => context.health(&parts).await,
+        ["metrics"] => context.metrics().await,
+        ["api", "watch"] => context.watch().await,
+        ["api", ref rest @ ..] => context.api(rest).await,
         _ => return with(StatusCode::NOT_FOUND, TEXT, "not found; the console is at /\n"),
     };
-    answered.unwrap_or_else(|stranger| turned_away(&shared.visitors, head, &stranger))
+    result.unwrap_or_else(|auth_error| auth_error_response(&shared.sessions, head, &auth_error))
 }
 
 /// The context of one HTTP request.
-struct Asked<'a> {
+struct RequestContext<'a> {
     shared: &'a Shared,
     head: &'a Parts,
     from: Peer,
     target: &'a Target,
 }
 
-impl Asked<'_> {
-    async fn visitor(&self) -> Result<Arc<Visitor>, Stranger> {
-        self.shared.visitors.of(self.head, self.from).await
+impl RequestContext<'_> {
+    async fn caller(&self) -> Result<Arc<ConsoleUser>, AuthError> {
+        self.shared.sessions.of(self.head, self.from).await
     }
 
     /// Liveness and readiness need no login, because probes have no credentials. The details may.
-    async fn health(&self, parts: &[&str]) -> Result<HttpResponse, Stranger> {
+    async fn health(&self, parts: &[&str]) -> Result<HttpResponse, AuthError> {
         let node = &self.shared.node;
         // If the node is stuck, this blocks and the probe times out, as intended.
         let standing = node.standing();
         let is_open = !node.asks() || node.open().health;
         let is_verbose = parts == ["healthz"] && self.target.has("verbose");
         if is_verbose && !is_open {
-            self.visitor().await?;
+            self.caller().await?;
         }
         Ok(match parts {
             ["livez"] => with(
@@ -157,109 +161,111 @@ impl Asked<'_> {
         })
     }
 
-    async fn metrics(&self) -> Result<HttpResponse, Stranger> {
+    async fn metrics(&self) -> Result<HttpResponse, AuthError> {
         let node = &self.shared.node;
         let format = metrics::Format::wanted(&self.head.headers);
-        let whose = match metrics::Whose::read(self.target.text("only")) {
-            Ok(whose) => whose,
+        let scope = match metrics::MetricScope::read(self.target.text("only")) {
+            Ok(scope) => scope,
             Err(why) => return Ok(with(StatusCode::BAD_REQUEST, TEXT, why)),
         };
-        let visitor = match self.visitor().await {
+        let caller = match self.caller().await {
             // The node's own metrics are public here.
-            Err(Stranger::Unnamed | Stranger::NoDoor | Stranger::Early) if node.open().metrics => {
-                self.shared.visitors.everybody().clone()
+            Err(AuthError::MissingCredentials | AuthError::NoSaslListener | AuthError::NotStarted)
+                if node.open().metrics =>
+            {
+                self.shared.sessions.anonymous().clone()
             }
             // The node's own metrics are open there; those of the cluster would be read with the node's address.
-            Err(Stranger::RestrictedHost(_)) if !node.asks() || node.open().metrics => {
-                let text = metrics::text(&**node, None, (whose, None), format);
+            Err(AuthError::RestrictedHost(_)) if !node.asks() || node.open().metrics => {
+                let text = metrics::text(&**node, None, (scope, None), format);
                 return Ok(with(StatusCode::OK, format.content_type(), text));
             }
-            visitor => visitor?,
+            caller => caller?,
         };
-        let survey = match whose {
-            metrics::Whose::Node => None,
-            _ => visitor.surveys.newest(&visitor.reach).await,
+        let survey = match scope {
+            metrics::MetricScope::Node => None,
+            _ => caller.offset_cache.newest(&caller.client_handle).await,
         };
         // Hide the metrics of topics that the user may not describe.
-        let seen = match visitor.seen().await {
+        let seen = match caller.visible_topics().await {
             Ok(seen) => seen,
-            Err(problem) => return Ok(with(problem.status, TEXT, problem.why + "\n")),
+            Err(api_error) => return Ok(with(api_error.status, TEXT, api_error.why + "\n")),
         };
-        let text = metrics::text(&**node, survey.as_deref(), (whose, seen.as_ref()), format);
+        let text = metrics::text(&**node, survey.as_deref(), (scope, seen.as_ref()), format);
         Ok(with(StatusCode::OK, format.content_type(), text))
     }
 
     /// Streams cluster changes, one JSON object per line.
-    async fn watch(&self) -> Result<HttpResponse, Stranger> {
-        let visitor = self.visitor().await?;
-        let place = match self.shared.place() {
-            Ok(place) => Watches::join(&self.shared.node, &visitor).await.map(|seen| (seen, place)),
-            Err(problem) => Err(problem),
+    async fn watch(&self) -> Result<HttpResponse, AuthError> {
+        let caller = self.caller().await?;
+        let permit = match self.shared.permit() {
+            Ok(permit) => Watches::join(&self.shared.node, &caller).await.map(|seen| (seen, permit)),
+            Err(api_error) => Err(api_error),
         };
-        Ok(match place {
-            Ok((seen, place)) => {
-                let lines = StreamBody::new(watch::tell(seen, place, line));
+        Ok(match permit {
+            Ok((seen, permit)) => {
+                let lines = StreamBody::new(watch::stream_changes(seen, permit, line));
                 with_body(StatusCode::OK, "application/x-ndjson", Body::new(lines))
             }
-            Err(problem) => json(problem.status, &Refused { error: problem.why }),
+            Err(api_error) => json(api_error.status, &ErrorBody { error: api_error.why }),
         })
     }
 
-    async fn api(&self, rest: &[&str]) -> Result<HttpResponse, Stranger> {
-        let visitor = self.visitor().await?;
+    async fn api(&self, rest: &[&str]) -> Result<HttpResponse, AuthError> {
+        let caller = self.caller().await?;
         // Without authentication, more hosts may reach this port than can reach the brokers, so only local
         // clients may make changes.
-        let is_change = Deed::of(self.head.uri.path()) == Deed::Change;
-        if is_change && visitor.user.is_none() && !guard::is_near(self.head, self.from) {
-            return Ok(json(StatusCode::FORBIDDEN, &Refused { error: FAR.to_owned() }));
+        let is_change = RouteKind::of(self.head.uri.path()) == RouteKind::Change;
+        if is_change && caller.user.is_none() && !guard::is_local(self.head, self.from) {
+            return Ok(json(StatusCode::FORBIDDEN, &ErrorBody { error: REMOTE_CHANGE_DENIED.to_owned() }));
         }
         if is_change {
-            self.shared.visitors.confirm(&visitor).await?;
+            self.shared.sessions.confirm(&caller).await?;
         }
-        let late = || Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster"));
-        let answer = timeout(DEADLINE, api::answer(self.shared, &visitor, rest, self.target)).await;
-        Ok(match answer.unwrap_or_else(|_| late()) {
+        let late = || Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster"));
+        let response = timeout(DEADLINE, api::handle(self.shared, &caller, rest, self.target)).await;
+        Ok(match response.unwrap_or_else(|_| late()) {
             Ok(value) => json(StatusCode::OK, &value),
-            Err(problem) => json(problem.status, &Refused { error: problem.why }),
+            Err(api_error) => json(api_error.status, &ErrorBody { error: api_error.why }),
         })
     }
 }
 
 /// Builds the login or logout response, which sets the session cookie.
-fn visit(cookie: &str) -> HttpResponse {
-    let mut answer = with(StatusCode::NO_CONTENT, TEXT, "");
+fn session_response(cookie: &str) -> HttpResponse {
+    let mut response = with(StatusCode::NO_CONTENT, TEXT, "");
     let cookie =
         HeaderValue::from_str(cookie).expect("OPS-1 the cookie contains only valid header characters");
-    answer.headers_mut().insert(SET_COOKIE, cookie);
-    answer
+    response.headers_mut().insert(SET_COOKIE, cookie);
+    response
 }
 
-fn turned_away(visitors: &Visitors, head: &Parts, stranger: &Stranger) -> HttpResponse {
-    let status = match stranger {
-        Stranger::Unnamed | Stranger::Denied => StatusCode::UNAUTHORIZED,
-        Stranger::Wait(_) => StatusCode::TOO_MANY_REQUESTS,
-        Stranger::Overheard | Stranger::RestrictedHost(_) => StatusCode::FORBIDDEN,
-        Stranger::NoDoor | Stranger::Early => StatusCode::SERVICE_UNAVAILABLE,
-        Stranger::Trouble(_) => StatusCode::BAD_GATEWAY,
+fn auth_error_response(sessions: &Sessions, head: &Parts, auth_error: &AuthError) -> HttpResponse {
+    let status = match auth_error {
+        AuthError::MissingCredentials | AuthError::InvalidCredentials => StatusCode::UNAUTHORIZED,
+        AuthError::RateLimited(_) => StatusCode::TOO_MANY_REQUESTS,
+        AuthError::TlsRequired | AuthError::RestrictedHost(_) => StatusCode::FORBIDDEN,
+        AuthError::NoSaslListener | AuthError::NotStarted => StatusCode::SERVICE_UNAVAILABLE,
+        AuthError::ClusterUnavailable(_) => StatusCode::BAD_GATEWAY,
     };
-    let mut answer = json(status, &Refused { error: stranger.to_string() });
-    let headers = answer.headers_mut();
+    let mut response = json(status, &ErrorBody { error: auth_error.to_string() });
+    let headers = response.headers_mut();
     // The console has its own login form. With a challenge, the browser would prompt for the password itself
     // and keep it after logout.
-    if status == StatusCode::UNAUTHORIZED && !head.headers.contains_key(CONSOLE) {
-        for challenge in visitors.challenges() {
+    if status == StatusCode::UNAUTHORIZED && !head.headers.contains_key(CONSOLE_HEADER) {
+        for challenge in sessions.challenges() {
             headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
     }
-    if let Stranger::Wait(wait) = stranger {
+    if let AuthError::RateLimited(wait) = auth_error {
         headers.insert(RETRY_AFTER, HeaderValue::from(wait.as_secs() + 1));
     }
-    answer
+    response
 }
 
 /// The JSON body of an error response.
 #[derive(Serialize)]
-struct Refused {
+struct ErrorBody {
     error: String,
 }
 
@@ -278,9 +284,9 @@ fn with(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> HttpR
 }
 
 fn with_body(status: StatusCode, kind: &'static str, body: Body) -> HttpResponse {
-    let mut answer = Response::new(body);
-    *answer.status_mut() = status;
-    let headers = answer.headers_mut();
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     // Data is valid only momentarily, and the console's files change with each release.
@@ -293,7 +299,7 @@ fn with_body(status: StatusCode, kind: &'static str, body: Body) -> HttpResponse
     ] {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
-    answer
+    response
 }
 
 #[cfg(test)]

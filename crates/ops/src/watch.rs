@@ -12,23 +12,23 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::api::Problem;
+use crate::api::ApiError;
+use crate::auth::{AuthError, ConsoleUser};
 use crate::messages::{Group, Lag, Node, Partition, Topic, WatchResponse};
-use crate::observed::Observed;
-use crate::visitors::{Stranger, Visitor};
+use crate::observed::MonitoredNode;
 
-/// The minimum poll interval. The actual interval is at least the next constant times the duration of the
-/// last poll.
+/// The minimum poll interval.
 const PERIOD: Duration = Duration::from_millis(250);
+/// The interval is also at least this many times the duration of the last poll.
 const REST: u32 = 10;
 /// An empty keep-alive message is sent after this long without a change.
-const SILENCE: Duration = Duration::from_secs(30);
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// The maximum number of partitions per message.
-const MOST_PARTITIONS: usize = 5_000;
+const MAX_PARTITIONS: usize = 5_000;
 
 /// A snapshot of the cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Seen {
+pub(crate) struct ClusterSnapshot {
     cluster_id: String,
     controller_id: i32,
     nodes: BTreeMap<i32, Node>,
@@ -36,30 +36,30 @@ pub(crate) struct Seen {
     groups: BTreeMap<String, BTreeMap<String, i64>>,
 }
 
-impl Seen {
+impl ClusterSnapshot {
     fn of(
         metadata: MetadataResponse,
         controller: Option<i32>,
         groups: BTreeMap<String, BTreeMap<String, i64>>,
-    ) -> Seen {
+    ) -> ClusterSnapshot {
         let nodes = metadata.brokers.into_iter().map(|broker| {
             let (rack, id) = (broker.rack.unwrap_or_default(), broker.node_id);
             (id, Node { id, host: broker.host, port: broker.port, rack })
         });
         let topics = metadata.topics.into_iter().filter_map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
-                let told = Partition {
+                let state = Partition {
                     index: partition.partition_index,
                     leader_id: partition.leader_id,
                     leader_epoch: partition.leader_epoch,
                     replicas: partition.replica_nodes,
                     in_sync: partition.isr_nodes,
                 };
-                (told.index, told)
+                (state.index, state)
             });
             Some((topic.name?, partitions.collect()))
         });
-        Seen {
+        ClusterSnapshot {
             cluster_id: metadata.cluster_id.unwrap_or_default(),
             controller_id: controller.unwrap_or(-1),
             nodes: nodes.collect(),
@@ -69,8 +69,8 @@ impl Seen {
     }
 
     /// Returns the changes since `before`, or the full state if it is `None`.
-    pub(crate) fn since(&self, before: Option<&Seen>) -> Vec<WatchResponse> {
-        let nothing = Seen::default();
+    pub(crate) fn since(&self, before: Option<&ClusterSnapshot>) -> Vec<WatchResponse> {
+        let nothing = ClusterSnapshot::default();
         let is_first = before.is_none();
         let before = before.unwrap_or(&nothing);
         let mut first = WatchResponse {
@@ -92,10 +92,10 @@ impl Seen {
         let (none, mut held) = (BTreeMap::new(), 0);
         for (name, partitions) in changed(&before.topics, &self.topics) {
             let known = before.topics.get(name).unwrap_or(&none);
-            let told: Vec<Partition> =
+            let updated: Vec<Partition> =
                 changed(known, partitions).map(|(_, partition)| partition.clone()).collect();
-            for part in told.chunks(MOST_PARTITIONS) {
-                if held + part.len() > MOST_PARTITIONS {
+            for part in updated.chunks(MAX_PARTITIONS) {
+                if held + part.len() > MAX_PARTITIONS {
                     held = 0;
                     all.push(WatchResponse::default());
                 }
@@ -123,47 +123,54 @@ fn gone<K: Ord + Clone, V>(before: &BTreeMap<K, V>, now: &BTreeMap<K, V>) -> Vec
 
 /// The snapshot channel shared by one user's watchers. It exists only while a watch is open.
 #[derive(Default)]
-pub(crate) struct Watches(Mutex<Weak<watch::Sender<Arc<Seen>>>>);
+pub(crate) struct Watches(Mutex<Weak<watch::Sender<Arc<ClusterSnapshot>>>>);
 
 impl Watches {
     /// Subscribes to the user's snapshots, and starts polling if necessary.
     pub(crate) async fn join(
-        node: &Arc<dyn Observed>,
-        visitor: &Arc<Visitor>,
-    ) -> Result<watch::Receiver<Arc<Seen>>, Problem> {
-        let mut held = visitor.watches.0.lock().await;
-        if let Some(seen) = held.upgrade() {
-            return Ok(seen.subscribe());
+        node: &Arc<dyn MonitoredNode>,
+        caller: &Arc<ConsoleUser>,
+    ) -> Result<watch::Receiver<Arc<ClusterSnapshot>>, ApiError> {
+        let mut held = caller.watches.0.lock().await;
+        if let Some(snapshot) = held.upgrade() {
+            return Ok(snapshot.subscribe());
         }
-        let (seen, watching) = watch::channel(Arc::new(ask(node, visitor).await?));
-        let seen = Arc::new(seen);
-        *held = Arc::downgrade(&seen);
-        tokio::spawn(ask_on(node.clone(), visitor.clone(), seen));
+        let (snapshot, watching) = watch::channel(Arc::new(fetch_snapshot(node, caller).await?));
+        let snapshot = Arc::new(snapshot);
+        *held = Arc::downgrade(&snapshot);
+        tokio::spawn(poll_cluster(node.clone(), caller.clone(), snapshot));
         Ok(watching)
     }
 }
 
-async fn ask(node: &Arc<dyn Observed>, visitor: &Visitor) -> Result<Seen, Problem> {
-    let metadata = visitor.reach.brokers().await?.metadata(None).await?;
-    let survey = visitor.surveys.begun(&visitor.reach);
+async fn fetch_snapshot(
+    node: &Arc<dyn MonitoredNode>,
+    caller: &ConsoleUser,
+) -> Result<ClusterSnapshot, ApiError> {
+    let metadata = caller.client_handle.brokers().await?.metadata(None).await?;
+    let survey = caller.offset_cache.begun(&caller.client_handle);
     let lags = survey.map(|survey| survey.lags()).unwrap_or_default();
-    Ok(Seen::of(metadata, node.standing().leader, lags))
+    Ok(ClusterSnapshot::of(metadata, node.standing().leader, lags))
 }
 
 /// Polls until the last watcher leaves or the user's credentials are rejected. A failed poll leaves the
 /// snapshot unchanged.
-async fn ask_on(node: Arc<dyn Observed>, visitor: Arc<Visitor>, seen: Arc<watch::Sender<Arc<Seen>>>) {
+async fn poll_cluster(
+    node: Arc<dyn MonitoredNode>,
+    caller: Arc<ConsoleUser>,
+    snapshot: Arc<watch::Sender<Arc<ClusterSnapshot>>>,
+) {
     let mut pause = PERIOD;
-    while timeout(pause, seen.closed()).await.is_err() {
-        let asked = Instant::now();
-        let counts = visitor.still_counts().await;
-        if matches!(counts, Err(Stranger::Denied)) {
+    while timeout(pause, snapshot.closed()).await.is_err() {
+        let started = Instant::now();
+        let counts = caller.reverify_if_due().await;
+        if matches!(counts, Err(AuthError::InvalidCredentials)) {
             return;
         }
         if counts.is_ok()
-            && let Ok(now) = ask(&node, &visitor).await
+            && let Ok(now) = fetch_snapshot(&node, &caller).await
         {
-            seen.send_if_modified(|before| {
+            snapshot.send_if_modified(|before| {
                 let has_changed = **before != now;
                 if has_changed {
                     *before = Arc::new(now);
@@ -171,36 +178,36 @@ async fn ask_on(node: Arc<dyn Observed>, visitor: Arc<Visitor>, seen: Arc<watch:
                 has_changed
             });
         }
-        pause = PERIOD.max(REST * asked.elapsed());
+        pause = PERIOD.max(REST * started.elapsed());
     }
 }
 
 /// Streams changes to one watcher, encoded by `write`, until it disconnects. Holds `permit` until then.
-pub(crate) fn tell<T: Send + 'static>(
-    mut seen: watch::Receiver<Arc<Seen>>,
-    place: OwnedSemaphorePermit,
+pub(crate) fn stream_changes<T: Send + 'static>(
+    mut snapshot: watch::Receiver<Arc<ClusterSnapshot>>,
+    permit: OwnedSemaphorePermit,
     write: fn(WatchResponse) -> T,
 ) -> ReceiverStream<T> {
-    let (told, listens) = mpsc::channel(1);
+    let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
-        let mut before: Option<Arc<Seen>> = None;
+        let mut before: Option<Arc<ClusterSnapshot>> = None;
         loop {
-            let now = seen.borrow_and_update().clone();
+            let now = snapshot.borrow_and_update().clone();
             for change in now.since(before.as_deref()) {
-                if told.send(write(change)).await.is_err() {
+                if sender.send(write(change)).await.is_err() {
                     return;
                 }
             }
             before = Some(now);
             tokio::select! {
-                changed = seen.changed() => if changed.is_err() { break },
-                () = told.closed() => break,
-                () = sleep(SILENCE) => if told.send(write(WatchResponse::default())).await.is_err() { break },
+                changed = snapshot.changed() => if changed.is_err() { break },
+                () = sender.closed() => break,
+                () = sleep(KEEP_ALIVE) => if sender.send(write(WatchResponse::default())).await.is_err() { break },
             }
         }
-        drop(place);
+        drop(permit);
     });
-    ReceiverStream::new(listens)
+    ReceiverStream::new(receiver)
 }
 
 #[cfg(test)]

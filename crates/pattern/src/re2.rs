@@ -84,7 +84,7 @@ struct Flags {
     dot_all: bool,
 }
 
-/// Where an atom or group begins: the length of the translation and the number of elements before it.
+/// The start of an atom or group: the length of the translation and the number of elements before it.
 #[derive(Clone, Copy)]
 struct Start {
     at: usize,

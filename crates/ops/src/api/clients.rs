@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::Serialize;
 
-use super::{Problem, page};
-use crate::observed::{Figure, Observed};
+use super::{ApiError, page};
+use crate::observed::{MetricSample, MonitoredNode};
 use crate::query::Target;
 
 /// The metric that has one sample per client, with the client's attributes as labels.
@@ -53,12 +53,12 @@ struct Metric {
 }
 
 pub(super) fn list(
-    node: &dyn Observed,
-    seen: Option<&HashSet<String>>,
+    node: &dyn MonitoredNode,
+    visible_topics: Option<&HashSet<String>>,
     target: &Target,
-) -> Result<Clients, Problem> {
+) -> Result<Clients, ApiError> {
     let search = target.text("search").unwrap_or_default().to_lowercase();
-    let rows = read(node, seen, None).into_values().map(|page| page.client);
+    let rows = read(node, visible_topics, None).into_values().map(|page| page.client);
     let mut rows: Vec<Client> = rows.filter(|client| client.name.to_lowercase().contains(&search)).collect();
     rows.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
     let (all, clients) = page(target, 500, 50, rows)?;
@@ -66,26 +66,26 @@ pub(super) fn list(
 }
 
 pub(super) fn one(
-    node: &dyn Observed,
-    seen: Option<&HashSet<String>>,
+    node: &dyn MonitoredNode,
+    visible_topics: Option<&HashSet<String>>,
     id: &str,
-) -> Result<ClientPage, Problem> {
-    let gone = || Problem::not_found(format!("no client {id} pushes metrics to this node"));
-    read(node, seen, Some(id)).remove(id).ok_or_else(gone)
+) -> Result<ClientPage, ApiError> {
+    let gone = || ApiError::not_found(format!("no client {id} pushes metrics to this node"));
+    read(node, visible_topics, Some(id)).remove(id).ok_or_else(gone)
 }
 
 /// Collects all clients, with metric details only for the client `detail_id`. If `visible_topics` is set,
 /// metrics of other topics are omitted.
 fn read(
-    node: &dyn Observed,
-    seen: Option<&HashSet<String>>,
-    whole: Option<&str>,
+    node: &dyn MonitoredNode,
+    visible_topics: Option<&HashSet<String>>,
+    detail_id: Option<&str>,
 ) -> BTreeMap<String, ClientPage> {
     let mut clients: BTreeMap<String, ClientPage> = BTreeMap::new();
-    node.measure(&mut |figure| {
-        let label = |name: &str| figure.labels.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
+    node.measure(&mut |sample| {
+        let label = |name: &str| sample.labels.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
         let Some(id) = label(ID) else { return };
-        if figure.name == CLIENT {
+        if sample.name == CLIENT {
             let text = |name| label(name).unwrap_or_default().to_owned();
             let client = Client {
                 id: id.to_owned(),
@@ -97,14 +97,16 @@ fn read(
             clients.insert(id.to_owned(), ClientPage { client, metrics: Vec::new() });
         }
         let Some(page) = clients.get_mut(id) else { return };
-        match figure.name {
-            AGE => page.client.age_seconds = figure.value,
+        match sample.name {
+            AGE => page.client.age_seconds = sample.value,
             TOTAL | GAUGE
-                if seen.is_none_or(|seen| label(TOPIC).is_none_or(|topic| seen.contains(topic))) =>
+                if visible_topics.is_none_or(|visible_topics| {
+                    label(TOPIC).is_none_or(|topic| visible_topics.contains(topic))
+                }) =>
             {
                 page.client.metrics += 1;
-                if whole == Some(id) {
-                    page.metrics.push(metric(&figure));
+                if detail_id == Some(id) {
+                    page.metrics.push(metric(&sample));
                 }
             }
             _ => {}
@@ -113,30 +115,30 @@ fn read(
     clients
 }
 
-fn metric(figure: &Figure<'_>) -> Metric {
+fn metric(sample: &MetricSample<'_>) -> Metric {
     let mut labels: BTreeMap<String, String> =
-        figure.labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        sample.labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let name = labels.remove("metric").unwrap_or_default();
     labels.remove(ID);
     labels.remove("client_id");
-    Metric { name, labels, is_total: figure.name == TOTAL, value: figure.value }
+    Metric { name, labels, is_total: sample.name == TOTAL, value: sample.value }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observed::{Kind, NodeStatus, WayIn};
+    use crate::observed::{LocalEndpoint, MetricType, NodeStatus};
 
-    struct Told;
+    struct StubNode;
 
-    impl Observed for Told {
+    impl MonitoredNode for StubNode {
         fn standing(&self) -> NodeStatus {
             crate::health::tests::standing()
         }
 
-        fn measure(&self, tell: &mut dyn FnMut(Figure<'_>)) {
+        fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
             let mut say = |name, labels: &[(&str, &str)], value| {
-                tell(Figure { name, help: "", kind: Kind::Gauge, labels, value });
+                emit(MetricSample { name, help: "", kind: MetricType::Gauge, labels, value });
             };
             say("kafka_brokers", &[], 1.0);
             say(CLIENT, &[(ID, "A"), ("client_id", "orders"), ("client_software_name", "java")], 1.0);
@@ -146,22 +148,22 @@ mod tests {
             }
         }
 
-        fn way_in(&self) -> Option<WayIn> {
+        fn way_in(&self) -> Option<LocalEndpoint> {
             None
         }
     }
 
     #[test]
-    fn clients_are_told_with_the_metrics_that_somebody_may_see() {
+    fn client_metrics_are_filtered_by_visible_topics() {
         let target = Target::read("/", None).expect("a target");
-        let all = list(&Told, None, &target).expect("a page");
+        let all = list(&StubNode, None, &target).expect("a page");
         let only = &all.clients[0];
         assert_eq!((all.all, only.name.as_str(), only.age_seconds, only.metrics), (1, "orders", 2.5, 2));
         let open = HashSet::from(["open".to_owned()]);
-        let page = one(&Told, Some(&open), "A").expect("it is there");
+        let page = one(&StubNode, Some(&open), "A").expect("it is there");
         let metric = &page.metrics[0];
         assert_eq!((page.metrics.len(), metric.name.as_str(), metric.value), (1, "sent", 7.0));
         assert_eq!(metric.labels, BTreeMap::from([("topic".to_owned(), "open".to_owned())]));
-        assert_eq!(one(&Told, None, "B").expect_err("there is none").status, 404);
+        assert_eq!(one(&StubNode, None, "B").expect_err("there is none").status, 404);
     }
 }

@@ -7,7 +7,7 @@ use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use serde::Serialize;
 
-use super::Problem;
+use super::ApiError;
 use super::topics::found;
 
 const TOPIC: i8 = 2;
@@ -39,20 +39,20 @@ fn source(number: i8) -> &'static str {
     }
 }
 
-pub(super) async fn of_topic(cluster: &Cluster, name: &str) -> Result<Vec<Config>, Problem> {
+pub(super) async fn of_topic(cluster: &Cluster, name: &str) -> Result<Vec<Config>, ApiError> {
     found(cluster, name).await?;
     let request = request(TOPIC, name);
-    told(cluster.any(&request).await?.results.pop())
+    to_configs(cluster.any(&request).await?.results.pop())
 }
 
-pub(super) async fn of_node(cluster: &Cluster, id: &str) -> Result<Vec<Config>, Problem> {
-    let number: i32 = id.parse().map_err(|_| Problem::not_found(format!("{id} is not a valid node ID")))?;
+pub(super) async fn of_node(cluster: &Cluster, id: &str) -> Result<Vec<Config>, ApiError> {
+    let number: i32 = id.parse().map_err(|_| ApiError::not_found(format!("{id} is not a valid node ID")))?;
     if !cluster.describe(true, false).await?.brokers.iter().any(|broker| broker.broker_id == number) {
-        return Err(Problem::not_found(format!("there is no broker {number}")));
+        return Err(ApiError::not_found(format!("there is no broker {number}")));
     }
     // Only the broker itself knows its static configuration.
     let request = request(BROKER, &number.to_string());
-    told(cluster.node(number, &request).await?.results.pop())
+    to_configs(cluster.node(number, &request).await?.results.pop())
 }
 
 fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
@@ -61,16 +61,16 @@ fn request(resource_type: i8, name: &str) -> DescribeConfigsRequest {
     DescribeConfigsRequest { resources: vec![resource], include_synonyms: false, include_documentation: true }
 }
 
-fn told(
+fn to_configs(
     result: Option<ottla_protocol::messages::describe_configs_response::DescribeConfigsResult>,
-) -> Result<Vec<Config>, Problem> {
+) -> Result<Vec<Config>, ApiError> {
     let result = result
-        .ok_or_else(|| Problem::not_found("the DescribeConfigs response has no result for this resource"))?;
+        .ok_or_else(|| ApiError::not_found("the DescribeConfigs response has no result for this resource"))?;
     match ErrorCode::from_i16(result.error_code) {
         Some(ErrorCode::None) => {}
         code => {
             let code = code.unwrap_or(ErrorCode::UnknownServerError);
-            return Err(Problem::asked_wrongly(exception::text(code, result.error_message.as_deref())));
+            return Err(ApiError::bad_request(exception::text(code, result.error_message.as_deref())));
         }
     }
     Ok(result.configs.into_iter().map(Config::from).collect())
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_never_told() {
+    fn sensitive_values_are_hidden() {
         let config = DescribeConfigsResourceResult {
             name: "ssl.key.password".into(),
             value: Some("hunter2".into()),

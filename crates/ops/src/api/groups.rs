@@ -18,9 +18,9 @@ use ottla_protocol::messages::{ListGroupsRequest, MetadataResponse, OffsetFetchR
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Problem, page};
+use super::{ApiError, page};
 use crate::query::Target;
-use described::{GroupPage, Held, Partition, described};
+use described::{GroupPage, InFlightRecords, Partition, described};
 pub(super) use reset::reset;
 
 /// The group type of share groups.
@@ -50,15 +50,15 @@ struct Group {
 }
 
 /// Lists one page of groups with their lag, sorted by name.
-pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, Problem> {
+pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, ApiError> {
     let request = ListGroupsRequest { states_filter: Vec::new(), types_filter: Vec::new() };
     cluster.refresh().await?;
     let mut groups: BTreeMap<String, (i32, ListedGroup)> = BTreeMap::new();
     let mut silent = Vec::new();
-    for (node, answer) in cluster.each(&request).await {
-        match answer {
-            Ok(answer) => {
-                groups.extend(answer.groups.into_iter().map(|g| (g.group_id.clone(), (node.id, g))));
+    for (node, response) in cluster.each(&request).await {
+        match response {
+            Ok(response) => {
+                groups.extend(response.groups.into_iter().map(|g| (g.group_id.clone(), (node.id, g))));
             }
             // Still list the groups of the other coordinators.
             Err(error) => silent.push(format!("failed to list the groups of node {}: {error}", node.id)),
@@ -68,7 +68,7 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, P
     let rows: Vec<_> =
         groups.into_values().filter(|(_, group)| group.group_id.to_lowercase().contains(&search)).collect();
     let (all, rows) = page(target, 200, 50, rows)?;
-    let known = Known::of(&cluster.metadata(None).await?);
+    let known = TopicIndex::of(&cluster.metadata(None).await?);
     let mut committed = BTreeMap::new();
     for (_, group) in &rows {
         let offsets = match group.group_type == SHARE {
@@ -95,12 +95,12 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Groups, P
     Ok(Groups { all, groups: shown.collect(), notices: silent })
 }
 
-pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, Problem> {
+pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, ApiError> {
     let Some(mut group) = described(cluster, name).await? else {
-        return Err(Problem::not_found(format!("there is no group {name}")));
+        return Err(ApiError::not_found(format!("there is no group {name}")));
     };
-    let known = Known::of(&cluster.metadata(None).await?);
-    let committed = standing(cluster, &group.page, name, &known).await?;
+    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    let committed = group_offsets(cluster, &group.page, name, &known).await?;
     let owners = std::mem::take(&mut group.owners);
     let all: BTreeSet<&TopicPartition> = committed.keys().chain(owners.keys()).collect();
     let ends = ends(cluster, all.iter().copied(), &known).await?;
@@ -121,26 +121,26 @@ pub(super) async fn one(cluster: &Cluster, name: &str) -> Result<GroupPage, Prob
             next_offset: end.copied(),
             lag: offset.and_then(|offset| lag(end, *offset)),
             member: owners.get(*at).cloned(),
-            held: in_flight.as_ref().and_then(|told| told.of_partition(at)).map(Held::from),
+            held: in_flight.as_ref().and_then(|result| result.of_partition(at)).map(InFlightRecords::from),
         }
     });
     group.page.partitions = partitions.collect();
-    if let Some(told) = in_flight {
+    if let Some(result) = in_flight {
         for member in &mut group.page.members {
-            member.held = told.of_member(&member.id).map(Held::from);
+            member.held = result.of_member(&member.id).map(InFlightRecords::from);
         }
-        group.page.notices = told.silent;
+        group.page.notices = result.silent;
     }
     Ok(group.page)
 }
 
 /// Returns a group's committed offsets, or a share group's start offsets.
-async fn standing(
+async fn group_offsets(
     cluster: &Cluster,
     page: &GroupPage,
     name: &str,
-    known: &Known,
-) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
+    known: &TopicIndex,
+) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
     match page.is_of(SHARE) {
         true => shared::starts(cluster, name).await,
         false => offsets(cluster, name, known).await,
@@ -153,13 +153,13 @@ pub(crate) fn lag(end: Option<&i64>, committed: i64) -> Option<i64> {
 }
 
 /// Topic names by ID, and the partitions that have a leader.
-pub(crate) struct Known {
+pub(crate) struct TopicIndex {
     names: BTreeMap<Uuid, Arc<str>>,
     pub(crate) led: BTreeSet<TopicPartition>,
 }
 
-impl Known {
-    pub(crate) fn of(metadata: &MetadataResponse) -> Known {
+impl TopicIndex {
+    pub(crate) fn of(metadata: &MetadataResponse) -> TopicIndex {
         let (mut names, mut led) = (BTreeMap::new(), BTreeSet::new());
         for topic in &metadata.topics {
             let name: Arc<str> = topic.name.as_deref().unwrap_or_default().into();
@@ -167,7 +167,7 @@ impl Known {
             led.extend(leaders.map(|at| TopicPartition::new(name.clone(), at.partition_index)));
             names.insert(topic.topic_id, name);
         }
-        Known { names, led }
+        TopicIndex { names, led }
     }
 }
 
@@ -175,32 +175,35 @@ impl Known {
 async fn offsets(
     cluster: &Cluster,
     group: &str,
-    known: &Known,
-) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
+    known: &TopicIndex,
+) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
     let request =
-        OffsetFetchRequest { groups: vec![every_offset_of(group)], ..OffsetFetchRequest::default() };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+        OffsetFetchRequest { groups: vec![all_offsets_request(group)], ..OffsetFetchRequest::default() };
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
     let mut found = BTreeMap::new();
-    for told in answer.groups {
-        if told.error_code != 0 && told.error_code != ErrorCode::GroupIdNotFound.code() {
-            let code = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    for result in response.groups {
+        if result.error_code != 0 && result.error_code != ErrorCode::GroupIdNotFound.code() {
+            let code = ErrorCode::from_i16(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
             let why = format!("failed to fetch the offsets of group {group}: {code}");
-            return Err(Problem::new(StatusCode::BAD_GATEWAY, why));
+            return Err(ApiError::new(StatusCode::BAD_GATEWAY, why));
         }
-        found.extend(committed(told, known));
+        found.extend(committed(result, known));
     }
     Ok(found)
 }
 
 /// Builds the OffsetFetch entry that requests all offsets of a group.
-pub(crate) fn every_offset_of(group: &str) -> OffsetFetchRequestGroup {
+pub(crate) fn all_offsets_request(group: &str) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: group.to_owned(), member_id: None, member_epoch: -1, topics: None }
 }
 
 /// Extracts a group's committed offsets in existing topics from an OffsetFetch response.
-pub(crate) fn committed(told: OffsetFetchResponseGroup, known: &Known) -> BTreeMap<TopicPartition, i64> {
+pub(crate) fn committed(
+    result: OffsetFetchResponseGroup,
+    known: &TopicIndex,
+) -> BTreeMap<TopicPartition, i64> {
     let mut found = BTreeMap::new();
-    for topic in told.topics {
+    for topic in result.topics {
         // From version 10 on, topics are identified by ID instead of by name.
         let name = match topic.name.is_empty() {
             true => known.names.get(&topic.topic_id).cloned(),
@@ -220,14 +223,14 @@ pub(crate) fn committed(told: OffsetFetchResponseGroup, known: &Known) -> BTreeM
 async fn ends<'a>(
     cluster: &Cluster,
     partitions: impl Iterator<Item = &'a TopicPartition>,
-    known: &Known,
-) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
+    known: &TopicIndex,
+) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
     let all: BTreeSet<&TopicPartition> = partitions.filter(|at| known.led.contains(at)).collect();
     if all.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let asked: Vec<_> = all.into_iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
-    let found = cluster.list_offsets(&asked, Isolation::ReadUncommitted).await?;
+    let specs: Vec<_> = all.into_iter().map(|at| (at.clone(), OffsetSpec::Latest)).collect();
+    let found = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await?;
     Ok(found.into_iter().filter_map(|(at, end)| Some((at, end.ok()?.offset))).collect())
 }
 
@@ -250,13 +253,13 @@ mod tests {
             partitions: vec![partition(0, 1), partition(1, -1)],
             ..Default::default()
         };
-        let known = Known::of(&MetadataResponse { topics: vec![topic], ..Default::default() });
+        let known = TopicIndex::of(&MetadataResponse { topics: vec![topic], ..Default::default() });
         assert_eq!(known.led, BTreeSet::from([TopicPartition::new("t", 0)]));
         assert_eq!(known.names[&id], "t".into());
     }
 
     #[test]
-    fn nobody_is_ahead_and_an_unknown_end_is_no_lag() {
+    fn lag_is_never_negative_and_needs_an_end_offset() {
         assert_eq!(lag(Some(&10), 7), Some(3));
         assert_eq!(lag(Some(&10), 12), Some(0));
         assert_eq!(lag(None, 12), None);

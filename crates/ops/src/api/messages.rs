@@ -1,7 +1,7 @@
 //! The record browser. Each request is limited in records, bytes and time, and uses no consumer group, so it
 //! does not affect other consumers.
 
-mod seen;
+mod results;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use ottla_client::{Cluster, Consumer, ConsumerError, Polled, Start, TopicPartiti
 use ottla_records::Record;
 use tokio::time::{Instant, timeout_at};
 
-use seen::{Messages, Seen, Shown};
+use results::{DisplayRecord, Messages, Results};
 
 use super::topics::found;
-use super::{Problem, extents};
+use super::{ApiError, offset_ranges};
+use crate::cluster_client::{ClusterClient, properties};
 use crate::query::Target;
-use crate::reach::{Reach, properties};
 
 /// The time limit for reading. Records found by then are returned.
-const PATIENCE: Duration = Duration::from_secs(4);
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
 /// The limit on fetched bytes per request.
 const READ_BYTES: usize = 16 << 20;
 /// The limit on a batch's decompressed size.
 const OPENED_BYTES: usize = 8 << 20;
 /// The maximum number of records returned.
-const MOST: i64 = 500;
+const MAX_RECORDS: i64 = 500;
 /// The maximum number of partitions read per request.
 const PARTITIONS: usize = 256;
 
@@ -41,10 +41,10 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    pub(super) fn read(key: &str, text: Option<&str>) -> Result<Origin, Problem> {
+    pub(super) fn read(key: &str, text: Option<&str>) -> Result<Origin, ApiError> {
         let wrong = || {
             let what = "latest, earliest, an offset, or @ and milliseconds since 1970";
-            Problem::asked_wrongly(format!("invalid {key}={}: use {what}", text.unwrap_or_default()))
+            ApiError::bad_request(format!("invalid {key}={}: use {what}", text.unwrap_or_default()))
         };
         match text {
             None | Some("latest") => Ok(Origin::Latest),
@@ -58,19 +58,19 @@ impl Origin {
 }
 
 /// The parameters of a browse request.
-struct Wanted {
+struct BrowseOptions {
     from: Origin,
     limit: usize,
     contains: Vec<u8>,
 }
 
-impl Wanted {
+impl BrowseOptions {
     /// Returns the start offset, given the partition's earliest and latest offsets. `found` is the result of
     /// the timestamp lookup, if any.
     fn start(&self, (first, next): (i64, i64), found: Option<i64>) -> i64 {
         let from = match self.from {
             // With a filter, scan further back than the number of records to return.
-            Origin::Latest if !self.contains.is_empty() => next - 20 * MOST,
+            Origin::Latest if !self.contains.is_empty() => next - 20 * MAX_RECORDS,
             Origin::Latest => next - self.limit as i64,
             Origin::Earliest => first,
             Origin::Offset(offset) => offset,
@@ -81,22 +81,26 @@ impl Wanted {
 }
 
 /// Reads records of a topic.
-pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<Messages, Problem> {
-    let wanted = Wanted {
+pub(super) async fn browse(
+    client_handle: &ClusterClient,
+    name: &str,
+    target: &Target,
+) -> Result<Messages, ApiError> {
+    let wanted = BrowseOptions {
         from: Origin::read("from", target.text("from"))?,
-        limit: target.number("limit", 50, 1, MOST).map_err(Problem::asked_wrongly)? as usize,
+        limit: target.number("limit", 50, 1, MAX_RECORDS).map_err(ApiError::bad_request)? as usize,
         contains: target.text("contains").unwrap_or_default().as_bytes().to_vec(),
     };
     let only = match target.text("partition") {
         None => None,
         Some(text) => Some(
             text.parse::<i32>()
-                .map_err(|_| Problem::asked_wrongly(format!("partition={text} is not a number")))?,
+                .map_err(|_| ApiError::bad_request(format!("partition={text} is not a number")))?,
         ),
     };
     // Limit concurrent readers, to bound memory use.
-    let _leave = reach.readers.leave().await;
-    let cluster = reach.brokers().await?;
+    let _permit = client_handle.readers.acquire().await;
+    let cluster = client_handle.brokers().await?;
     let topic = found(&cluster, name).await?;
     let mut partitions: Vec<TopicPartition> = topic
         .partitions
@@ -108,25 +112,25 @@ pub(super) async fn look(reach: &Reach, name: &str, target: &Target) -> Result<M
     if let Some(only) = only
         && !topic.partitions.iter().any(|partition| partition.partition_index == only)
     {
-        return Err(Problem::not_found(format!("{name} has no partition {only}")));
+        return Err(ApiError::not_found(format!("{name} has no partition {only}")));
     }
     partitions.sort();
     let left_out = partitions.len().saturating_sub(PARTITIONS);
     partitions.truncate(PARTITIONS);
-    let extents = extents(&cluster, &partitions).await?;
-    let mut seen = read(&cluster, &wanted, &extents).await?;
-    let silent = partitions.iter().filter(|at| !extents.contains_key(at));
+    let offset_ranges = offset_ranges(&cluster, &partitions).await?;
+    let mut results = read(&cluster, &wanted, &offset_ranges).await?;
+    let silent = partitions.iter().filter(|at| !offset_ranges.contains_key(at));
     let silent: Vec<String> = silent.map(|at| at.partition.to_string()).collect();
     let led = topic.partitions.iter().filter(|at| only.is_none_or(|only| only == at.partition_index));
     let leaderless = led.filter(|at| at.leader_id < 0).count();
     if !silent.is_empty() {
-        seen.troubles.push(format!("the leaders of partitions {} did not respond", silent.join(", ")));
+        results.troubles.push(format!("the leaders of partitions {} did not respond", silent.join(", ")));
     }
     if leaderless > 0 {
-        seen.troubles.push(format!("{leaderless} partitions have no leader"));
+        results.troubles.push(format!("{leaderless} partitions have no leader"));
     }
-    seen.is_whole &= seen.troubles.is_empty();
-    Ok(seen.told(!wanted.contains.is_empty(), left_out))
+    results.is_whole &= results.troubles.is_empty();
+    Ok(results.into_response(!wanted.contains.is_empty(), left_out))
 }
 
 /// Returns whether a record's key, value or any header contains these bytes.
@@ -142,15 +146,15 @@ fn contains(record: &Record<'_>, wanted: &[u8]) -> bool {
 /// reached.
 async fn read(
     cluster: &Cluster,
-    wanted: &Wanted,
-    extents: &BTreeMap<TopicPartition, (i64, i64)>,
-) -> Result<Seen, Problem> {
-    let mut seen = Seen::new(wanted.limit, wanted.from == Origin::Latest);
-    let starts = starts(cluster, wanted, extents).await?;
+    wanted: &BrowseOptions,
+    offset_ranges: &BTreeMap<TopicPartition, (i64, i64)>,
+) -> Result<Results, ApiError> {
+    let mut results = Results::new(wanted.limit, wanted.from == Origin::Latest);
+    let starts = starts(cluster, wanted, offset_ranges).await?;
     let ends: BTreeMap<TopicPartition, i64> = starts
         .iter()
-        .filter(|(at, start)| *start < extents[at].1)
-        .map(|(at, _)| (at.clone(), extents[at].1))
+        .filter(|(at, start)| *start < offset_ranges[at].1)
+        .map(|(at, _)| (at.clone(), offset_ranges[at].1))
         .collect();
     let assigned: Vec<_> = starts
         .into_iter()
@@ -158,15 +162,15 @@ async fn read(
         .map(|(at, start)| (at, Start::Offset(start)))
         .collect();
     if assigned.is_empty() {
-        seen.is_whole = true;
-        return Ok(seen);
+        results.is_whole = true;
+        return Ok(results);
     }
     let mut consumer = Consumer::new(cluster.clone(), &properties())?;
     consumer.assign(assigned).await?;
-    let (deadline, mut bytes) = (Instant::now() + PATIENCE, 0);
+    let (deadline, mut bytes) = (Instant::now() + READ_TIMEOUT, 0);
     loop {
         if ends.iter().all(|(at, end)| consumer.position(at).is_some_and(|position| position >= *end)) {
-            seen.is_whole = true;
+            results.is_whole = true;
             break;
         }
         if bytes >= READ_BYTES {
@@ -183,41 +187,42 @@ async fn read(
             if ends.get(&at).is_none_or(|end| record.record.offset >= *end) {
                 return Ok(());
             }
-            seen.scanned += 1;
-            let goes_on = !contains(&record.record, &wanted.contains) || seen.take(Shown::of(record));
+            results.scanned += 1;
+            let goes_on =
+                !contains(&record.record, &wanted.contains) || results.take(DisplayRecord::of(record));
             if goes_on { Ok(()) } else { Err(()) }
         });
         match ended {
             Ok(Ok(())) => {}
             Ok(Err(())) => break,
             Err(error) => {
-                seen.troubles.push(error.to_string());
+                results.troubles.push(error.to_string());
                 break;
             }
         }
     }
-    Ok(seen)
+    Ok(results)
 }
 
 /// Returns the start offset of each partition.
 async fn starts(
     cluster: &Cluster,
-    wanted: &Wanted,
-    extents: &BTreeMap<TopicPartition, (i64, i64)>,
-) -> Result<Vec<(TopicPartition, i64)>, Problem> {
+    wanted: &BrowseOptions,
+    offset_ranges: &BTreeMap<TopicPartition, (i64, i64)>,
+) -> Result<Vec<(TopicPartition, i64)>, ApiError> {
     let mut times = BTreeMap::new();
     if let Origin::Time(time) = wanted.from {
-        let asked: Vec<_> =
-            extents.keys().map(|at| (at.clone(), ottla_client::OffsetSpec::Timestamp(time))).collect();
-        times = cluster.list_offsets(&asked, ottla_client::Isolation::ReadUncommitted).await?;
+        let specs: Vec<_> =
+            offset_ranges.keys().map(|at| (at.clone(), ottla_client::OffsetSpec::Timestamp(time))).collect();
+        times = cluster.list_offsets(&specs, ottla_client::Isolation::ReadUncommitted).await?;
     }
     let found = |at| times.get(at).and_then(|found| found.as_ref().ok()).map(|found| found.offset);
-    Ok(extents.iter().map(|(at, extent)| (at.clone(), wanted.start(*extent, found(at)))).collect())
+    Ok(offset_ranges.iter().map(|(at, extent)| (at.clone(), wanted.start(*extent, found(at)))).collect())
 }
 
-impl From<ConsumerError> for Problem {
-    fn from(error: ConsumerError) -> Problem {
-        Problem::new(StatusCode::BAD_GATEWAY, error.to_string())
+impl From<ConsumerError> for ApiError {
+    fn from(error: ConsumerError) -> ApiError {
+        ApiError::new(StatusCode::BAD_GATEWAY, error.to_string())
     }
 }
 
@@ -227,9 +232,9 @@ mod tests {
     use ottla_records::{Batch, BatchBuilder, Header, NewRecord};
 
     #[test]
-    fn a_look_begins_within_what_there_is() {
+    fn start_offset_is_clamped_to_the_log() {
         let start = |from, contains: &str, found| {
-            Wanted { from, limit: 50, contains: contains.into() }.start((1_000, 20_000), found)
+            BrowseOptions { from, limit: 50, contains: contains.into() }.start((1_000, 20_000), found)
         };
         assert_eq!((start(Origin::Latest, "", None), start(Origin::Latest, "x", None)), (19_950, 10_000));
         assert_eq!(

@@ -13,36 +13,36 @@ use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+use crate::auth::ConsoleUser;
 use crate::health::Node;
 use crate::query::Target;
 use crate::route::Shared;
-use crate::visitors::Visitor;
 
 /// A failed API request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem {
+pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     /// A human-readable message.
     pub(crate) why: String,
 }
 
-impl Problem {
-    pub(crate) fn new(status: StatusCode, why: impl Into<String>) -> Problem {
-        Problem { status, why: why.into() }
+impl ApiError {
+    pub(crate) fn new(status: StatusCode, why: impl Into<String>) -> ApiError {
+        ApiError { status, why: why.into() }
     }
 
-    fn asked_wrongly(why: impl Into<String>) -> Problem {
-        Problem::new(StatusCode::BAD_REQUEST, why)
+    fn bad_request(why: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::BAD_REQUEST, why)
     }
 
-    fn not_found(why: impl Into<String>) -> Problem {
-        Problem::new(StatusCode::NOT_FOUND, why)
+    fn not_found(why: impl Into<String>) -> ApiError {
+        ApiError::new(StatusCode::NOT_FOUND, why)
     }
 }
 
 /// An entry of the API index.
 #[derive(Serialize)]
-struct Question {
+struct RouteInfo {
     path: &'static str,
     what: &'static str,
 }
@@ -71,50 +71,56 @@ const INDEX: &[(&str, &str)] = &[
 ];
 
 /// Handles an API request. `path` holds the segments after `/api/`.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     shared: &Shared,
-    visitor: &Visitor,
+    caller: &ConsoleUser,
     path: &[&str],
     target: &Target,
-) -> Result<Value, Problem> {
-    let reach = &visitor.reach;
+) -> Result<Value, ApiError> {
+    let client_handle = &caller.client_handle;
     match *path {
-        [] | [""] => told(INDEX.iter().map(|(path, what)| Question { path, what }).collect::<Vec<_>>()),
-        ["node"] => told(Node::from(shared.node.standing())),
-        ["overview"] => told(overview::told(shared, visitor).await),
-        ["topics"] => told(topics::list(&reach.brokers().await?, target).await?),
-        ["topics", name] => told(topics::one(&reach.brokers().await?, name, target).await?),
-        ["topics", name, "configs"] => told(configs::of_topic(&reach.brokers().await?, name).await?),
-        ["topics", name, "messages"] => told(messages::look(reach, name, target).await?),
-        ["nodes", id, "configs"] => told(configs::of_node(&reach.brokers().await?, id).await?),
-        ["clients"] => told(clients::list(&*shared.node, visitor.seen().await?.as_ref(), target)?),
-        ["clients", id] => told(clients::one(&*shared.node, visitor.seen().await?.as_ref(), id)?),
-        ["groups"] => told(groups::list(&reach.brokers().await?, target).await?),
-        ["groups", name, "offsets"] => told(groups::reset(&reach.brokers().await?, name, target).await?),
-        ["groups", name] => told(groups::one(&reach.brokers().await?, name).await?),
-        _ => Err(Problem::not_found("unknown API route; GET /api lists the routes")),
+        [] | [""] => to_json(INDEX.iter().map(|(path, what)| RouteInfo { path, what }).collect::<Vec<_>>()),
+        ["node"] => to_json(Node::from(shared.node.standing())),
+        ["overview"] => to_json(overview::get(shared, caller).await),
+        ["topics"] => to_json(topics::list(&client_handle.brokers().await?, target).await?),
+        ["topics", name] => to_json(topics::one(&client_handle.brokers().await?, name, target).await?),
+        ["topics", name, "configs"] => {
+            to_json(configs::of_topic(&client_handle.brokers().await?, name).await?)
+        }
+        ["topics", name, "messages"] => to_json(messages::browse(client_handle, name, target).await?),
+        ["nodes", id, "configs"] => to_json(configs::of_node(&client_handle.brokers().await?, id).await?),
+        ["clients"] => {
+            to_json(clients::list(&*shared.node, caller.visible_topics().await?.as_ref(), target)?)
+        }
+        ["clients", id] => to_json(clients::one(&*shared.node, caller.visible_topics().await?.as_ref(), id)?),
+        ["groups"] => to_json(groups::list(&client_handle.brokers().await?, target).await?),
+        ["groups", name, "offsets"] => {
+            to_json(groups::reset(&client_handle.brokers().await?, name, target).await?)
+        }
+        ["groups", name] => to_json(groups::one(&client_handle.brokers().await?, name).await?),
+        _ => Err(ApiError::not_found("unknown API route; GET /api lists the routes")),
     }
 }
 
-fn told(answer: impl Serialize) -> Result<Value, Problem> {
-    serde_json::to_value(answer)
-        .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+fn to_json(value: impl Serialize) -> Result<Value, ApiError> {
+    serde_json::to_value(value)
+        .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
 /// Applies the request's `offset` and `limit` to a list. Returns the total count and the page.
-fn page<T>(target: &Target, most: i64, otherwise: i64, rows: Vec<T>) -> Result<(usize, Vec<T>), Problem> {
-    let offset = target.number("offset", 0, 0, i64::MAX).map_err(Problem::asked_wrongly)?;
-    let limit = target.number("limit", otherwise, 1, most).map_err(Problem::asked_wrongly)?;
+fn page<T>(target: &Target, max: i64, default: i64, rows: Vec<T>) -> Result<(usize, Vec<T>), ApiError> {
+    let offset = target.number("offset", 0, 0, i64::MAX).map_err(ApiError::bad_request)?;
+    let limit = target.number("limit", default, 1, max).map_err(ApiError::bad_request)?;
     let all = rows.len();
     let skip = usize::try_from(offset).unwrap_or(usize::MAX);
     Ok((all, rows.into_iter().skip(skip).take(usize::try_from(limit).unwrap_or(1)).collect()))
 }
 
 /// Fetches the earliest and latest offset of each partition. Partitions that return an error are omitted.
-pub(crate) async fn extents(
+pub(crate) async fn offset_ranges(
     cluster: &Cluster,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, (i64, i64)>, Problem> {
+) -> Result<BTreeMap<TopicPartition, (i64, i64)>, ApiError> {
     let ask = |spec: OffsetSpec| partitions.iter().map(move |at| (at.clone(), spec)).collect::<Vec<_>>();
     let (first, next) = (ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest));
     let isolation = Isolation::ReadUncommitted;

@@ -8,16 +8,16 @@ use ottla_client::overview::{self, Survey, Trouble};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::Problem;
+use super::ApiError;
+use crate::auth::ConsoleUser;
+use crate::cluster_client::ClusterClient;
 use crate::health::Node;
-use crate::reach::Reach;
 use crate::route::Shared;
-use crate::visitors::Visitor;
 
 /// The time limit for querying the cluster. It is short because the view refreshes periodically.
-const PATIENCE: Duration = Duration::from_secs(4);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum number of unhealthy partitions listed.
-const NAMED: usize = 100;
+const MAX_LISTED_PARTITIONS: usize = 100;
 
 /// The node's traffic metrics, as `(JSON field, metric name)`.
 const TRAFFIC: &[(&str, &str)] = &[
@@ -54,7 +54,7 @@ struct ClusterView {
     offline: usize,
     under_min_isr: usize,
     under_replicated: usize,
-    troubles: Vec<PartitionTrouble>,
+    troubles: Vec<UnhealthyPartition>,
 }
 
 #[derive(Debug, Serialize)]
@@ -88,7 +88,7 @@ struct Member {
 }
 
 #[derive(Debug, Serialize)]
-struct PartitionTrouble {
+struct UnhealthyPartition {
     topic: String,
     partition: i32,
     trouble: &'static str,
@@ -96,47 +96,48 @@ struct PartitionTrouble {
 
 /// Builds the overview. An unreachable cluster is reported in the `error` field rather than as a failure,
 /// because the console must work during an outage.
-pub(super) async fn told(shared: &Shared, visitor: &Visitor) -> Overview {
+pub(super) async fn get(shared: &Shared, caller: &ConsoleUser) -> Overview {
     let mut sums = vec![0.0; TRAFFIC.len()];
-    shared.node.measure(&mut |figure| {
-        if let Some(at) = TRAFFIC.iter().position(|(_, name)| *name == figure.name) {
-            sums[at] += figure.value;
+    shared.node.measure(&mut |sample| {
+        if let Some(at) = TRAFFIC.iter().position(|(_, name)| *name == sample.name) {
+            sums[at] += sample.value;
         }
     });
     let traffic = TRAFFIC.iter().zip(sums).map(|((name, _), sum)| (*name, sum as u64)).collect();
-    let (cluster, error) = match asked(shared, &visitor.reach).await {
+    let (cluster, error) = match query_cluster(shared, &caller.client_handle).await {
         Ok((view, controller)) => (Some(ClusterView::of(&view, controller)), None),
-        Err(problem) => (None, Some(problem.why)),
+        Err(api_error) => (None, Some(api_error.why)),
     };
-    Overview { user: visitor.user.clone(), node: shared.node.standing().into(), traffic, cluster, error }
+    Overview { user: caller.user.clone(), node: shared.node.standing().into(), traffic, cluster, error }
 }
 
 /// Queries the cluster. A request to a quorum that has just been lost blocks later requests on its
 /// connection, so the client is discarded after an incomplete result.
-async fn asked(shared: &Shared, reach: &Reach) -> Result<(Survey, bool), Problem> {
+async fn query_cluster(shared: &Shared, client_handle: &ClusterClient) -> Result<(Survey, bool), ApiError> {
     let is_led = shared.node.standing().leader.is_some();
-    let cluster = reach.cluster().await?;
-    let view = timeout(PATIENCE, Survey::ask_of(&cluster, is_led)).await;
+    let cluster = client_handle.cluster().await?;
+    let view = timeout(QUERY_TIMEOUT, Survey::ask_of(&cluster, is_led)).await;
     // A user who may not describe the quorum gets neither a quorum nor an error.
     let is_whole = |view: &Survey| view.quorum.is_some() == is_led || view.no_quorum.is_none();
     if !matches!(&view, Ok(Ok(view)) if is_whole(view)) {
-        reach.forget().await;
+        client_handle.forget().await;
     }
-    let late = || Problem::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster");
+    let late = || ApiError::new(StatusCode::GATEWAY_TIMEOUT, "timed out waiting for the cluster");
     Ok((view.map_err(|_| late())??, cluster.of_controllers()))
 }
 
 impl ClusterView {
     fn of(view: &Survey, of_controllers: bool) -> ClusterView {
         let of_brokers = |count: usize| (!of_controllers).then_some(count);
-        let troubles = view.troubles.iter().take(NAMED).map(|((topic, partition), trouble)| {
-            let trouble = match trouble {
-                Trouble::Offline => "offline",
-                Trouble::UnderMinIsr => "under_min_isr",
-                Trouble::UnderReplicated => "under_replicated",
-            };
-            PartitionTrouble { topic: topic.clone(), partition: *partition, trouble }
-        });
+        let troubles =
+            view.troubles.iter().take(MAX_LISTED_PARTITIONS).map(|((topic, partition), trouble)| {
+                let trouble = match trouble {
+                    Trouble::Offline => "offline",
+                    Trouble::UnderMinIsr => "under_min_isr",
+                    Trouble::UnderReplicated => "under_replicated",
+                };
+                UnhealthyPartition { topic: topic.clone(), partition: *partition, trouble }
+            });
         ClusterView {
             id: view.cluster_id.clone(),
             health: (!of_controllers).then(|| view.health().word()),

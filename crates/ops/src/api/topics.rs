@@ -8,13 +8,13 @@ use ottla_records::uuid_text;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::{Problem, extents, page};
+use super::{ApiError, offset_ranges, page};
 use crate::query::Target;
 
 /// How long the topic list waits for record counts.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const COUNT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The maximum number of partitions for which one topic list fetches offsets.
-const COUNTED: usize = 2_000;
+const MAX_COUNTED_PARTITIONS: usize = 2_000;
 
 /// One page of the topic list.
 #[derive(Debug, Serialize)]
@@ -59,7 +59,7 @@ struct Partition {
 }
 
 /// Lists one page of topics, sorted by name, partition count or health.
-pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Topics, Problem> {
+pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Topics, ApiError> {
     let metadata = cluster.metadata(None).await?;
     let search = target.text("search").unwrap_or_default().to_lowercase();
     let internal = target.has("internal");
@@ -77,7 +77,9 @@ pub(super) async fn list(cluster: &Cluster, target: &Target) -> Result<Topics, P
         rows.iter().filter(|row| row.offline == 0).flat_map(Row::partitions).collect();
     // If a leader does not respond, show the list without counts.
     let offsets = match partitions.len() {
-        ..=COUNTED => timeout(PATIENCE, extents(cluster, &partitions)).await.ok().transpose()?,
+        ..=MAX_COUNTED_PARTITIONS => {
+            timeout(COUNT_TIMEOUT, offset_ranges(cluster, &partitions)).await.ok().transpose()?
+        }
         _ => None,
     };
     let records = |row: &Row| {
@@ -127,7 +129,7 @@ impl Row {
     }
 }
 
-fn sort(rows: &mut [Row], by: &str) -> Result<(), Problem> {
+fn sort(rows: &mut [Row], by: &str) -> Result<(), ApiError> {
     match by {
         "name" => rows.sort_by(|a, b| a.name.cmp(&b.name)),
         "partitions" => rows.sort_by(|a, b| b.indexes.len().cmp(&a.indexes.len()).then(a.name.cmp(&b.name))),
@@ -135,7 +137,7 @@ fn sort(rows: &mut [Row], by: &str) -> Result<(), Problem> {
             (b.offline, b.under_replicated).cmp(&(a.offline, a.under_replicated)).then(a.name.cmp(&b.name))
         }),
         other => {
-            return Err(Problem::asked_wrongly(format!(
+            return Err(ApiError::bad_request(format!(
                 "invalid sort={other}: use name, partitions or trouble"
             )));
         }
@@ -144,26 +146,26 @@ fn sort(rows: &mut [Row], by: &str) -> Result<(), Problem> {
 }
 
 /// Fetches a topic's metadata, or fails with 404.
-pub(super) async fn found(cluster: &Cluster, name: &str) -> Result<MetadataResponseTopic, Problem> {
+pub(super) async fn found(cluster: &Cluster, name: &str) -> Result<MetadataResponseTopic, ApiError> {
     let metadata = cluster.metadata(Some(&[name])).await?;
     let topic = metadata.topics.into_iter().find(|topic| topic.name.as_deref() == Some(name));
     topic
         .filter(|topic| topic.error_code == 0)
-        .ok_or_else(|| Problem::not_found(format!("there is no topic {name}")))
+        .ok_or_else(|| ApiError::not_found(format!("there is no topic {name}")))
 }
 
-pub(super) async fn one(cluster: &Cluster, name: &str, target: &Target) -> Result<TopicPage, Problem> {
+pub(super) async fn one(cluster: &Cluster, name: &str, target: &Target) -> Result<TopicPage, ApiError> {
     let topic = found(cluster, name).await?;
     let row = Row::of(&topic);
     let mut partitions = topic.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     let (all, partitions) = page(target, 1_000, 200, partitions)?;
-    let asked: Vec<TopicPartition> = partitions
+    let online: Vec<TopicPartition> = partitions
         .iter()
         .filter(|partition| partition.leader_id >= 0)
         .map(|partition| TopicPartition::new(name, partition.partition_index))
         .collect();
-    let offsets = extents(cluster, &asked).await?;
+    let offsets = offset_ranges(cluster, &online).await?;
     let shown = partitions.into_iter().map(|partition| {
         let extent = offsets.get(&TopicPartition::new(name, partition.partition_index));
         Partition {
@@ -198,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_eyes_comes_first() {
+    fn unhealthy_topics_sort_first() {
         let mut rows = vec![row("a", 1, 0, 0), row("b", 9, 0, 2), row("c", 3, 1, 1), row("d", 3, 0, 2)];
         let mut names = |by: &str| {
             sort(&mut rows, by).expect("an order");

@@ -61,7 +61,7 @@ async fn a_collector_gets_what_clients_pushed_as_soon_as_it_is_there() {
     let collector = Collector::start(address.to_string()).expect("a thread");
     let intake = collector.intake();
     assert!(intake(push("one").encode_to_vec()) && intake(push("two").encode_to_vec()));
-    sleep(PAUSE / 2).await;
+    sleep(INITIAL_BACKOFF / 2).await;
     let (told, mut came) = mpsc::unbounded_channel();
     let listener = socket.listen(16).expect("it listens");
     tokio::spawn(serve(listener, Takes(told, Ok(()))));
@@ -71,7 +71,7 @@ async fn a_collector_gets_what_clients_pushed_as_soon_as_it_is_there() {
 }
 
 #[tokio::test]
-async fn what_a_collector_refuses_for_good_is_not_sent_again_and_holds_nothing_up() {
+async fn non_retriable_errors_do_not_block_the_queue() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address");
     let (told, mut came) = mpsc::unbounded_channel();
@@ -85,11 +85,11 @@ async fn what_a_collector_refuses_for_good_is_not_sent_again_and_holds_nothing_u
 }
 
 #[test]
-fn a_collector_that_is_silent_takes_no_more_than_has_room() {
+fn queue_is_bounded_when_the_collector_hangs() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("its address");
     let collector = Collector::start(address.to_string()).expect("a thread");
     let intake = collector.intake();
-    let taken = (0..10 * WAITING).filter(|_| intake(push("one").encode_to_vec())).count();
-    assert!((WAITING..=WAITING + 1).contains(&taken), "{taken}");
+    let taken = (0..10 * QUEUE_CAPACITY).filter(|_| intake(push("one").encode_to_vec())).count();
+    assert!((QUEUE_CAPACITY..=QUEUE_CAPACITY + 1).contains(&taken), "{taken}");
 }

@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse, health_server};
 
-use super::Watched;
+use super::ClusterService;
 use crate::messages::cluster_server::ClusterServer;
 use crate::observed::NodeStatus;
 use crate::route::Shared;
@@ -24,18 +24,18 @@ pub(super) struct Health(pub(super) Arc<Shared>);
 
 /// Returns a service's status, or `None` for an unknown name. The empty name means the whole node.
 fn status(at: &NodeStatus, service: &str) -> Option<ServingStatus> {
-    let is_well = match service {
+    let is_serving = match service {
         "liveness" => true,
         "" | "readiness" => at.obstacles.is_empty(),
         "broker" if at.is_broker => at.obstacles.is_empty(),
         "controller" if at.is_controller => at.leader.is_some(),
-        _ if service == ClusterServer::<Watched>::NAME => at.is_broker && at.obstacles.is_empty(),
+        _ if service == ClusterServer::<ClusterService>::NAME => at.is_broker && at.obstacles.is_empty(),
         _ => return None,
     };
-    Some(if is_well { ServingStatus::Serving } else { ServingStatus::NotServing })
+    Some(if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing })
 }
 
-fn told(status: ServingStatus) -> HealthCheckResponse {
+fn to_response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
@@ -49,28 +49,30 @@ impl health_server::Health for Health {
     ) -> Result<Response<HealthCheckResponse>, Status> {
         let service = &request.get_ref().service;
         let unknown = || Status::not_found(format!("unknown service '{service}'"));
-        status(&self.0.node.standing(), service).map(|status| Response::new(told(status))).ok_or_else(unknown)
+        status(&self.0.node.standing(), service)
+            .map(|status| Response::new(to_response(status)))
+            .ok_or_else(unknown)
     }
 
     async fn watch(
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        let place = self.0.place()?;
+        let permit = self.0.permit()?;
         let (node, service) = (self.0.node.clone(), request.into_inner().service);
-        let (tell, listens) = mpsc::channel(1);
+        let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut before = None;
-            while !tell.is_closed() {
+            while !sender.is_closed() {
                 let now = status(&node.standing(), &service).unwrap_or(ServingStatus::ServiceUnknown);
-                if before.replace(now) != Some(now) && tell.send(Ok(told(now))).await.is_err() {
+                if before.replace(now) != Some(now) && sender.send(Ok(to_response(now))).await.is_err() {
                     break;
                 }
                 sleep(PERIOD).await;
             }
-            drop(place);
+            drop(permit);
         });
-        Ok(Response::new(ReceiverStream::new(listens)))
+        Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }
 

@@ -13,7 +13,7 @@ use crate::collector::tests::connection;
 use crate::health::tests::standing;
 use crate::messages::WatchRequest;
 use crate::messages::cluster_client::ClusterClient;
-use crate::observed::{Door, Figure, NodeStatus, Observed, WayIn};
+use crate::observed::{LocalEndpoint, MetricSample, MonitoredNode, NodeStatus, SaslListener};
 use crate::port::{Bound, Ops};
 
 /// A node with no cluster behind it, which may require authentication.
@@ -22,14 +22,14 @@ struct Node {
     asks: bool,
 }
 
-impl Observed for Node {
+impl MonitoredNode for Node {
     fn standing(&self) -> NodeStatus {
         self.at.lock().expect("no panic before").clone()
     }
 
-    fn measure(&self, _: &mut dyn FnMut(Figure<'_>)) {}
+    fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
 
-    fn way_in(&self) -> Option<WayIn> {
+    fn way_in(&self) -> Option<LocalEndpoint> {
         None
     }
 
@@ -37,8 +37,13 @@ impl Observed for Node {
         self.asks
     }
 
-    fn doors(&self, _: &str) -> Vec<Door> {
-        vec![Door { address: String::new(), is_controller: false, mechanism: "PLAIN", settings: Vec::new() }]
+    fn doors(&self, _: &str) -> Vec<SaslListener> {
+        vec![SaslListener {
+            address: String::new(),
+            is_controller: false,
+            mechanism: "PLAIN",
+            settings: Vec::new(),
+        }]
     }
 }
 
@@ -49,7 +54,7 @@ fn served(asks: bool) -> (Ops, std::sync::Arc<Node>) {
 }
 
 #[tokio::test]
-async fn health_is_told_to_everybody_and_as_it_changes() {
+async fn health_is_public_and_streams_changes() {
     let (ops, node) = served(true);
     let (connection, origin) = connection(ops.address()).await;
     let mut client = HealthClient::with_origin(connection, origin);
@@ -66,7 +71,7 @@ async fn health_is_told_to_everybody_and_as_it_changes() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_told_to_those_who_may_see_it() {
+async fn cluster_watch_requires_authentication() {
     for (asks, code) in [(true, Code::Unauthenticated), (false, Code::Unavailable)] {
         let (ops, _) = served(asks);
         let (connection, origin) = connection(ops.address()).await;

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::health::tests::standing;
-use crate::observed::{Door, Figure, Kind, NodeStatus, Open, State, WayIn};
+use crate::observed::{
+    LocalEndpoint, MetricSample, MetricType, NodeStatus, PublicEndpoints, SaslListener, State,
+};
 use listener::Listener;
 
 mod listener;
@@ -15,20 +17,20 @@ mod listener;
 struct Alone(NodeStatus);
 
 /// A node that requires authentication, with an optional SASL listener.
-struct Asking(Open, Option<Door>);
+struct Asking(PublicEndpoints, Option<SaslListener>);
 
-const OPEN: Open = Open { health: true, metrics: true };
+const OPEN: PublicEndpoints = PublicEndpoints { health: true, metrics: true };
 
-impl Observed for Asking {
+impl MonitoredNode for Asking {
     fn standing(&self) -> NodeStatus {
         starting()
     }
 
-    fn measure(&self, tell: &mut dyn FnMut(Figure<'_>)) {
-        Alone(starting()).measure(tell);
+    fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
+        Alone(starting()).measure(emit);
     }
 
-    fn way_in(&self) -> Option<WayIn> {
+    fn way_in(&self) -> Option<LocalEndpoint> {
         None
     }
 
@@ -36,29 +38,29 @@ impl Observed for Asking {
         true
     }
 
-    fn open(&self) -> Open {
+    fn open(&self) -> PublicEndpoints {
         self.0
     }
 
-    fn doors(&self, _: &str) -> Vec<Door> {
+    fn doors(&self, _: &str) -> Vec<SaslListener> {
         self.1.iter().cloned().collect()
     }
 }
 
 const HERE: Peer = Peer { address: std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), is_encrypted: false };
 
-impl Observed for Alone {
+impl MonitoredNode for Alone {
     fn standing(&self) -> NodeStatus {
         self.0.clone()
     }
 
-    fn measure(&self, tell: &mut dyn FnMut(Figure<'_>)) {
+    fn measure(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
         let (name, help) = ("kafka_brokers", "Brokers.");
-        tell(Figure { name, help, kind: Kind::Gauge, labels: &[], value: 1.0 });
+        emit(MetricSample { name, help, kind: MetricType::Gauge, labels: &[], value: 1.0 });
         let name = "kafka_server_brokertopicmetrics_messagesin_total";
         for (topic, value) in [("a", 3.0), ("b", 4.0)] {
             let labels = &[("topic", topic)];
-            tell(Figure { name, help: "Records.", kind: Kind::Counter, labels, value });
+            emit(MetricSample { name, help: "Records.", kind: MetricType::Counter, labels, value });
         }
     }
 
@@ -67,8 +69,8 @@ impl Observed for Alone {
     }
 
     /// Nothing listens on this address.
-    fn way_in(&self) -> Option<WayIn> {
-        Some(WayIn { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
+    fn way_in(&self) -> Option<LocalEndpoint> {
+        Some(LocalEndpoint { address: ([127, 0, 0, 1], 1).into(), is_controller: false })
     }
 }
 
@@ -81,10 +83,13 @@ async fn asked_with(at: NodeStatus, request: hyper::http::request::Builder) -> (
     asked_of(Arc::new(Alone(at)), request).await
 }
 
-async fn asked_of(node: Arc<dyn Observed>, request: hyper::http::request::Builder) -> (HttpResponse, String) {
+async fn asked_of(
+    node: Arc<dyn MonitoredNode>,
+    request: hyper::http::request::Builder,
+) -> (HttpResponse, String) {
     let shared = Shared::new(Names::new([]), node);
     let (head, ()) = request.body(()).expect("a request").into_parts();
-    let answer = answer(&shared, &head, HERE).await;
+    let answer = handle(&shared, &head, HERE).await;
     let (head, body) = answer.into_parts();
     let body = body.collect().await.expect("it is all there").to_bytes();
     let text = String::from_utf8(body.to_vec()).expect("text");
@@ -108,7 +113,7 @@ async fn a_client_at_a_host_that_acls_restrict_cannot_borrow_the_nodes_address()
     ] {
         let (head, ()) = Request::get(path).header("host", "localhost").body(()).unwrap().into_parts();
         let from = Peer { address: address.into(), is_encrypted: false };
-        assert_eq!(answer(&shared, &head, from).await.status(), status, "{address:?} {path}");
+        assert_eq!(handle(&shared, &head, from).await.status(), status, "{address:?} {path}");
     }
 }
 
@@ -166,7 +171,7 @@ async fn every_answer_says_what_a_page_may_do_with_it() {
 }
 
 #[tokio::test]
-async fn whoever_may_not_ask_gets_no_answer() {
+async fn rejected_requests_get_no_data() {
     let foreign = Request::get("/api/node").header("host", "evil.example");
     let (answer, text) = asked_with(standing(), foreign).await;
     assert_eq!(answer.status(), StatusCode::MISDIRECTED_REQUEST);
@@ -177,7 +182,7 @@ async fn whoever_may_not_ask_gets_no_answer() {
 }
 
 #[tokio::test]
-async fn figures_come_in_the_format_that_is_asked_for() {
+async fn metrics_format_follows_the_accept_header() {
     for (accept, kind, end) in [
         ("*/*", "text/plain; version=0.0.4", "messagesin_total{topic=\"b\"} 4\n"),
         ("application/openmetrics-text", "application/openmetrics-text; version=1.0.0", "# EOF\n"),
@@ -221,14 +226,15 @@ async fn the_console_is_in_the_binary() {
 }
 
 #[tokio::test]
-async fn a_node_that_asks_tells_strangers_what_it_may() {
+async fn unauthenticated_clients_get_only_public_information() {
     let listener = Listener::start().await;
-    let told = async |open: Open, path: &str| {
+    let told = async |open: PublicEndpoints, path: &str| {
         let request = Request::get(path).header("host", "localhost");
         let (answer, text) = asked_of(Arc::new(Asking(open, Some(listener.door()))), request).await;
         (answer.status().as_u16(), answer.headers().contains_key(WWW_AUTHENTICATE), text)
     };
-    let (open, shut) = (Open { health: true, metrics: true }, Open { health: false, metrics: false });
+    let (open, shut) =
+        (PublicEndpoints { health: true, metrics: true }, PublicEndpoints { health: false, metrics: false });
     for path in ["/api", "/api/node", "/api/topics", "/api/overview"] {
         assert_eq!((told(open, path).await.0, told(open, path).await.1), (401, true), "{path}");
     }
@@ -248,8 +254,9 @@ async fn where_nobody_logs_in_only_the_machine_itself_changes_something() {
     let shared = Shared::new(Names::new([]), Arc::new(Alone(standing())));
     let moved = async |from: Peer, forwarded: &str| {
         let request = Request::post("/api/groups/g/offsets?to=earliest").header("host", "localhost");
-        let request = request.header(CONSOLE, "1").header(forwarded, "10.0.0.9").body(()).expect("a request");
-        answer(&shared, &request.into_parts().0, from).await.status().as_u16()
+        let request =
+            request.header(CONSOLE_HEADER, "1").header(forwarded, "10.0.0.9").body(()).expect("a request");
+        handle(&shared, &request.into_parts().0, from).await.status().as_u16()
     };
     let other = Peer { address: "10.0.0.9".parse().expect("an address"), ..HERE };
     let mapped = Peer { address: "::ffff:127.0.0.1".parse().expect("an address"), ..HERE };
@@ -259,14 +266,14 @@ async fn where_nobody_logs_in_only_the_machine_itself_changes_something() {
 }
 
 #[tokio::test]
-async fn passwords_are_guessed_slowly_and_not_for_long() {
+async fn failed_logins_are_delayed_and_rate_limited() {
     let listener = Listener::start().await;
     let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
     let guess = async |from: Peer| {
-        let request = Request::post("/login").header("host", "localhost").header(CONSOLE, "1");
+        let request = Request::post("/login").header("host", "localhost").header(CONSOLE_HEADER, "1");
         let request = request.header("authorization", "Basic YWxpY2U6YTpi").body(()).expect("a request");
         let began = tokio::time::Instant::now();
-        let answer = answer(&shared, &request.into_parts().0, from).await;
+        let answer = handle(&shared, &request.into_parts().0, from).await;
         assert!(
             !answer.headers().contains_key(WWW_AUTHENTICATE) && !answer.headers().contains_key(SET_COOKIE)
         );
@@ -283,7 +290,7 @@ async fn passwords_are_guessed_slowly_and_not_for_long() {
 }
 
 #[tokio::test]
-async fn who_leaves_loses_the_cookie() {
+async fn logout_clears_the_cookie() {
     let request = Request::post("/logout").header("host", "localhost");
     let (answer, _) = asked_of(Arc::new(Asking(OPEN, None)), request).await;
     let cookie = answer.headers()[SET_COOKIE].to_str().expect("text");
@@ -294,9 +301,9 @@ async fn who_leaves_loses_the_cookie() {
 }
 
 #[tokio::test]
-async fn where_no_listener_takes_a_password_only_what_is_open_is_told() {
+async fn only_public_information_without_a_sasl_listener() {
     let told = async |metrics: bool, request: hyper::http::request::Builder| {
-        let node = Arc::new(Asking(Open { metrics, ..OPEN }, None));
+        let node = Arc::new(Asking(PublicEndpoints { metrics, ..OPEN }, None));
         let (answer, text) = asked_of(node, request.header("host", "localhost")).await;
         assert!(!answer.headers().contains_key(WWW_AUTHENTICATE), "no password would help");
         (answer.status().as_u16(), text.contains("no listener of this node accepts passwords"))
@@ -310,12 +317,13 @@ async fn where_no_listener_takes_a_password_only_what_is_open_is_told() {
 }
 
 #[tokio::test]
-async fn nothing_is_changed_by_a_password_that_counts_no_more() {
+async fn revoked_password_cannot_make_changes() {
     let listener = Listener::start().await;
     let shared = Shared::new(Names::new([]), Arc::new(Asking(OPEN, Some(listener.door()))));
     let ask = async |request: hyper::http::request::Builder| {
-        let request = request.header("host", "localhost").header(CONSOLE, "1").body(()).expect("a request");
-        answer(&shared, &request.into_parts().0, HERE).await
+        let request =
+            request.header("host", "localhost").header(CONSOLE_HEADER, "1").body(()).expect("a request");
+        handle(&shared, &request.into_parts().0, HERE).await
     };
     let welcome = ask(Request::post("/login").header("authorization", listener::ANN)).await;
     assert_eq!(welcome.status(), StatusCode::NO_CONTENT);
@@ -331,16 +339,16 @@ async fn nothing_is_changed_by_a_password_that_counts_no_more() {
 }
 
 /// A running node that requires a password.
-struct Serving(Door);
+struct Serving(SaslListener);
 
-impl Observed for Serving {
+impl MonitoredNode for Serving {
     fn standing(&self) -> NodeStatus {
         standing()
     }
 
-    fn measure(&self, _: &mut dyn FnMut(Figure<'_>)) {}
+    fn measure(&self, _: &mut dyn FnMut(MetricSample<'_>)) {}
 
-    fn way_in(&self) -> Option<WayIn> {
+    fn way_in(&self) -> Option<LocalEndpoint> {
         None
     }
 
@@ -348,27 +356,33 @@ impl Observed for Serving {
         true
     }
 
-    fn doors(&self, _: &str) -> Vec<Door> {
+    fn doors(&self, _: &str) -> Vec<SaslListener> {
         vec![self.0.clone()]
     }
 }
 
 #[tokio::test]
-async fn who_only_looks_or_watches_does_not_outlast_her_password_for_long() {
+async fn sessions_and_watches_end_after_revocation() {
     let listener = Listener::start().await;
     let shared = Shared::new(Names::new([]), Arc::new(Serving(listener.door())));
     let head = |request: hyper::http::request::Builder| {
-        request.header("host", "localhost").header(CONSOLE, "1").body(()).expect("a request").into_parts().0
+        request
+            .header("host", "localhost")
+            .header(CONSOLE_HEADER, "1")
+            .body(())
+            .expect("a request")
+            .into_parts()
+            .0
     };
     let login = head(Request::post("/login").header("authorization", listener::ANN));
-    let welcome = answer(&shared, &login, HERE).await;
+    let welcome = handle(&shared, &login, HERE).await;
     let with_cookie = |path| head(Request::get(path).header("cookie", &welcome.headers()[SET_COOKIE]));
-    let look = async || answer(&shared, &with_cookie("/api/node"), HERE).await.status();
-    let ann = shared.visitors.of(&with_cookie("/"), HERE).await.expect("she is known");
-    let a_minute_passes = async || *ann.believed.lock().await = tokio::time::Instant::now();
+    let look = async || handle(&shared, &with_cookie("/api/node"), HERE).await.status();
+    let ann = shared.sessions.of(&with_cookie("/"), HERE).await.expect("she is known");
+    let a_minute_passes = async || *ann.verified_until.lock().await = tokio::time::Instant::now();
     a_minute_passes().await;
     assert_eq!(look().await, StatusCode::OK);
-    let watching = answer(&shared, &with_cookie("/api/watch"), HERE).await;
+    let watching = handle(&shared, &with_cookie("/api/watch"), HERE).await;
     assert_eq!(watching.status(), StatusCode::OK);
     listener.delete_ann();
     assert_eq!(look().await, StatusCode::OK, "not every question is a login");

@@ -7,7 +7,7 @@ use ottla_protocol::messages::metadata_response::{
 use super::*;
 
 /// Builds a snapshot with two nodes, one topic and one group.
-fn seen(leader: i32, in_sync: &[i32], lag: i64) -> Seen {
+fn seen(leader: i32, in_sync: &[i32], lag: i64) -> ClusterSnapshot {
     let broker = |node_id| MetadataResponseBroker { node_id, host: "h".into(), port: 9092, rack: None };
     let partition = |partition_index, leader_id, isr: &[i32]| MetadataResponsePartition {
         partition_index,
@@ -28,7 +28,11 @@ fn seen(leader: i32, in_sync: &[i32], lag: i64) -> Seen {
         topics: vec![topic],
         ..Default::default()
     };
-    Seen::of(metadata, Some(1), BTreeMap::from([("g".to_owned(), BTreeMap::from([("t".to_owned(), lag)]))]))
+    ClusterSnapshot::of(
+        metadata,
+        Some(1),
+        BTreeMap::from([("g".to_owned(), BTreeMap::from([("t".to_owned(), lag)]))]),
+    )
 }
 
 #[test]
@@ -49,7 +53,7 @@ fn the_first_message_has_everything_and_the_next_what_changed() {
     };
     assert_eq!(*change, expected);
     assert_eq!(after.since(Some(&after)), vec![]);
-    let gone = Seen::default().since(Some(&after));
+    let gone = ClusterSnapshot::default().since(Some(&after));
     assert_eq!((&gone[0].gone_topics, &gone[0].gone_groups), (&vec!["t".to_owned()], &vec!["g".to_owned()]));
 }
 
@@ -57,10 +61,10 @@ fn the_first_message_has_everything_and_the_next_what_changed() {
 fn many_partitions_come_in_several_messages() {
     let partition = |index| (index, Partition { index, ..Default::default() });
     let topic = |name: &str, count| (name.to_owned(), (0..count).map(partition).collect());
-    let topics = BTreeMap::from([topic("a", 3), topic("b", 2 * MOST_PARTITIONS as i32), topic("c", 5)]);
-    let told = Seen { topics, ..Seen::default() }.since(None);
+    let topics = BTreeMap::from([topic("a", 3), topic("b", 2 * MAX_PARTITIONS as i32), topic("c", 5)]);
+    let told = ClusterSnapshot { topics, ..ClusterSnapshot::default() }.since(None);
     let counts: Vec<usize> =
         told.iter().map(|message| message.topics.iter().map(|topic| topic.partitions.len()).sum()).collect();
-    assert!(counts.iter().all(|count| *count <= MOST_PARTITIONS), "{counts:?}");
-    assert_eq!(counts.iter().sum::<usize>(), 2 * MOST_PARTITIONS + 8);
+    assert!(counts.iter().all(|count| *count <= MAX_PARTITIONS), "{counts:?}");
+    assert_eq!(counts.iter().sum::<usize>(), 2 * MAX_PARTITIONS + 8);
 }

@@ -86,7 +86,7 @@ impl<'a, T: Listed<'a>> List<'a, T> {
         let start = r.position();
         let mut skip = r.skipping();
         if !skip.elements::<T>(count) {
-            return Err(Self::what_is_wrong(r, count));
+            return Err(Self::find_error(r, count));
         }
         r.skipped(&skip);
         Ok(Some(List {
@@ -99,7 +99,7 @@ impl<'a, T: Listed<'a>> List<'a, T> {
     }
 
     #[cold]
-    fn what_is_wrong(r: &mut Reader<'a>, count: usize) -> DecodeError {
+    fn find_error(r: &mut Reader<'a>, count: usize) -> DecodeError {
         for _ in 0..count {
             if let Err(error) = T::read(r) {
                 return error;

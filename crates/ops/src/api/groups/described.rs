@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 };
 use serde::Serialize;
 
-use crate::api::Problem;
+use crate::api::ApiError;
 
 /// A group's members, and every partition that is assigned or has a committed offset.
 #[derive(Debug, Serialize)]
@@ -34,16 +34,16 @@ pub(in crate::api) struct GroupPage {
 /// The unacknowledged records of a share group: their count, how long the oldest has been held, and the
 /// highest delivery count.
 #[derive(Debug, Clone, Copy, Serialize)]
-pub(super) struct Held {
+pub(super) struct InFlightRecords {
     in_flight: i64,
     held_ms: i64,
     deliveries: i16,
 }
 
-impl From<Records> for Held {
-    fn from(records: Records) -> Held {
+impl From<Records> for InFlightRecords {
+    fn from(records: Records) -> InFlightRecords {
         let Records { count, oldest_ms, most_deliveries } = records;
-        Held { in_flight: count, held_ms: oldest_ms, deliveries: most_deliveries }
+        InFlightRecords { in_flight: count, held_ms: oldest_ms, deliveries: most_deliveries }
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Member {
     partitions: Vec<String>,
     /// Share groups only.
     #[serde(flatten)]
-    pub(super) held: Option<Held>,
+    pub(super) held: Option<InFlightRecords>,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,7 +70,7 @@ pub(super) struct Partition {
     pub(super) member: Option<String>,
     /// Share groups only, if the partition leader reports it.
     #[serde(flatten)]
-    pub(super) held: Option<Held>,
+    pub(super) held: Option<InFlightRecords>,
 }
 
 impl GroupPage {
@@ -93,32 +93,32 @@ pub(super) struct Described {
 }
 
 /// Describes a group through its coordinator. Returns `None` if it does not exist.
-pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<Described>, Problem> {
+pub(super) async fn described(cluster: &Cluster, name: &str) -> Result<Option<Described>, ApiError> {
     let names = || vec![name.to_owned()];
     let request = DescribeGroupsRequest { groups: names(), include_authorized_operations: false };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let group = answer.groups.into_iter().next();
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let group = response.groups.into_iter().next();
     if let Some(group) = group.filter(|group| group.error_code == 0 && group.group_state != "Dead") {
         return Ok(Some(of_classic(group)));
     }
     // A broker that does not support a group type has no group of that type, so errors are ignored.
     let request = ConsumerGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
-    if let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
-        && let Some(group) = answer.groups.into_iter().find(|group| group.error_code == 0)
+    if let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
+        && let Some(group) = response.groups.into_iter().find(|group| group.error_code == 0)
     {
         return Ok(Some(of_consumers(group)));
     }
     let request = StreamsGroupDescribeRequest { group_ids: names(), ..Default::default() };
-    if let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
-        && let Some(group) = answer.groups.into_iter().find(|group| group.error_code == 0)
+    if let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await
+        && let Some(group) = response.groups.into_iter().find(|group| group.error_code == 0)
     {
         return Ok(Some(of_streams(group)));
     }
     let request = ShareGroupDescribeRequest { group_ids: names(), include_authorized_operations: false };
-    let Ok(answer) = cluster.coordinator(CoordinatorKind::Group, name, &request).await else {
+    let Ok(response) = cluster.coordinator(CoordinatorKind::Group, name, &request).await else {
         return Ok(None);
     };
-    Ok(answer.groups.into_iter().find(|group| group.error_code == 0).map(of_shares))
+    Ok(response.groups.into_iter().find(|group| group.error_code == 0).map(of_shares))
 }
 
 /// Fills in each member's partitions, and also returns the owner of each partition.

@@ -15,9 +15,9 @@ use ottla_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitReques
 use serde::Serialize;
 
 use super::described::described;
-use super::{Known, SHARE, standing};
+use super::{SHARE, TopicIndex, group_offsets};
 use crate::api::messages::Origin;
-use crate::api::{Problem, extents};
+use crate::api::{ApiError, offset_ranges};
 use crate::query::Target;
 
 /// The result of an offset reset, or of its dry run.
@@ -39,26 +39,26 @@ struct Move {
 
 /// Resets the offsets of an empty group to the position `to`, in every partition that has a committed offset
 /// or only in those of `topic`. With `dry_run`, only reports the new offsets.
-pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target) -> Result<Reset, Problem> {
+pub(in crate::api) async fn reset(cluster: &Cluster, name: &str, target: &Target) -> Result<Reset, ApiError> {
     let Some(to) = target.text("to") else {
-        return Err(Problem::asked_wrongly(
+        return Err(ApiError::bad_request(
             "missing parameter to=: give the position to reset the offsets to",
         ));
     };
     let to = Origin::read("to", Some(to))?;
     let Some(group) = described(cluster, name).await? else {
-        return Err(Problem::not_found(format!("there is no group {name}")));
+        return Err(ApiError::not_found(format!("there is no group {name}")));
     };
     if !group.page.is_empty() {
-        return Err(Problem::new(StatusCode::CONFLICT, format!("{name} has members: stop them first")));
+        return Err(ApiError::new(StatusCode::CONFLICT, format!("{name} has members: stop them first")));
     }
-    let known = Known::of(&cluster.metadata(None).await?);
-    let mut committed = standing(cluster, &group.page, name, &known).await?;
+    let known = TopicIndex::of(&cluster.metadata(None).await?);
+    let mut committed = group_offsets(cluster, &group.page, name, &known).await?;
     let topic = target.text("topic");
     committed.retain(|at, _| topic.is_none_or(|topic| *topic == *at.topic));
     if committed.is_empty() {
         let what = topic.map_or(String::new(), |topic| format!(" in {topic}"));
-        return Err(Problem::not_found(format!(
+        return Err(ApiError::not_found(format!(
             "{name} has no offsets{what}: set them with ottla group reset"
         )));
     }
@@ -85,13 +85,13 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Resolves the position in each partition, clamped to its log. Partitions whose offsets are unavailable are
 /// omitted.
-async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -> Result<Offsets, Problem> {
-    let extents = extents(cluster, partitions).await?;
+async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -> Result<Offsets, ApiError> {
+    let offset_ranges = offset_ranges(cluster, partitions).await?;
     let mut found = BTreeMap::new();
     if let Origin::Time(ms) = to {
-        let asked: Vec<_> = extents.keys().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
-        let told = cluster.list_offsets(&asked, Isolation::ReadUncommitted).await?;
-        found.extend(told.into_iter().filter_map(|(at, told)| Some((at, told.ok()?.offset))));
+        let specs: Vec<_> = offset_ranges.keys().map(|at| (at.clone(), OffsetSpec::Timestamp(ms))).collect();
+        let result = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await?;
+        found.extend(result.into_iter().filter_map(|(at, result)| Some((at, result.ok()?.offset))));
     }
     let place = |(at, (first, next)): (TopicPartition, (i64, i64))| {
         let offset = match to {
@@ -103,7 +103,7 @@ async fn offsets(cluster: &Cluster, to: Origin, partitions: &[TopicPartition]) -
         };
         Some((at, offset))
     };
-    Ok(extents.into_iter().filter_map(place).collect())
+    Ok(offset_ranges.into_iter().filter_map(place).collect())
 }
 
 /// Groups offsets into one request entry per topic.
@@ -125,7 +125,12 @@ fn by_topic<T, P>(
     topics.into_iter().map(|(_, topic)| topic).collect()
 }
 
-async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known) -> Result<(), Problem> {
+async fn commit(
+    cluster: &Cluster,
+    group: &str,
+    offsets: &Offsets,
+    known: &TopicIndex,
+) -> Result<(), ApiError> {
     let id = |name: &str| known.names.iter().find(|(_, known)| &***known == name).map(|(id, _)| *id);
     let topics = by_topic(
         offsets,
@@ -148,8 +153,8 @@ async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known
         topics,
         ..Default::default()
     };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    let each = answer.topics.iter().flat_map(|topic| {
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    let each = response.topics.iter().flat_map(|topic| {
         // Newer versions identify topics by ID only.
         let name = known.names.get(&topic.topic_id).filter(|_| topic.name.is_empty());
         let name = name.map_or(topic.name.as_str(), |name| &**name);
@@ -158,7 +163,7 @@ async fn commit(cluster: &Cluster, group: &str, offsets: &Offsets, known: &Known
     all_done(each.collect())
 }
 
-async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), Problem> {
+async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), ApiError> {
     let topics = by_topic(
         offsets,
         |name| AlterShareGroupOffsetsRequestTopic { topic_name: name.to_owned(), partitions: Vec::new() },
@@ -169,11 +174,11 @@ async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), 
         },
     );
     let request = AlterShareGroupOffsetsRequest { group_id: group.to_owned(), topics };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    if answer.error_code != 0 {
-        return all_done(offsets.keys().map(|at| (at.clone(), answer.error_code)).collect());
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    if response.error_code != 0 {
+        return all_done(offsets.keys().map(|at| (at.clone(), response.error_code)).collect());
     }
-    let each = answer.responses.iter().flat_map(|topic| {
+    let each = response.responses.iter().flat_map(|topic| {
         let name = topic.topic_name.as_str();
         topic.partitions.iter().map(move |at| (TopicPartition::new(name, at.partition_index), at.error_code))
     });
@@ -182,7 +187,7 @@ async fn alter(cluster: &Cluster, group: &str, offsets: &Offsets) -> Result<(), 
 
 /// Fails with the first partition error. Partitions succeed or fail independently, so the message lists those
 /// that were reset anyway.
-fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), Problem> {
+fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), ApiError> {
     let Some(code) = codes.values().find(|code| **code != 0) else { return Ok(()) };
     let code = ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError);
     let status = match code {
@@ -203,7 +208,7 @@ fn all_done(codes: BTreeMap<TopicPartition, i16>) -> Result<(), Problem> {
             )
         }
     };
-    Err(Problem::new(status, why))
+    Err(ApiError::new(status, why))
 }
 
 #[cfg(test)]
@@ -211,17 +216,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_says_what_was_moved_all_the_same() {
-        let told = |codes: [i16; 3]| {
+    fn partial_failure_lists_the_reset_partitions() {
+        let result = |codes: [i16; 3]| {
             let partitions = [("a", 0), ("a", 1), ("b", 0)].map(|(topic, at)| TopicPartition::new(topic, at));
             all_done(partitions.into_iter().zip(codes).collect())
         };
-        assert_eq!(told([0; 3]), Ok(()));
-        let partly = told([0, 0, 29]).expect_err("one is denied");
+        assert_eq!(result([0; 3]), Ok(()));
+        let partly = result([0, 0, 29]).expect_err("one is denied");
         assert_eq!(partly.status, StatusCode::FORBIDDEN);
         assert!(partly.why.ends_with("; reset: a-0, a-1; not reset: b-0"), "{}", partly.why);
         assert!(
-            told([30; 3])
+            result([30; 3])
                 .expect_err("all are denied")
                 .why
                 .starts_with("failed to reset the offsets of any partition")

@@ -6,15 +6,15 @@ use ottla_client::{Cluster, CoordinatorKind, TopicPartition};
 use ottla_protocol::messages::DescribeShareGroupOffsetsRequest;
 use ottla_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 
-use crate::api::Problem;
+use crate::api::ApiError;
 
 /// Fetches a share group's start offsets, which take the place of committed offsets.
-pub(super) async fn starts(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, i64>, Problem> {
+pub(super) async fn starts(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, i64>, ApiError> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let topics =
-        answer.groups.into_iter().filter(|group| group.error_code == 0).flat_map(|group| group.topics);
+        response.groups.into_iter().filter(|group| group.error_code == 0).flat_map(|group| group.topics);
     let mut starts = BTreeMap::new();
     for topic in topics {
         // A partition that has not been read yet has no start offset.

@@ -17,7 +17,7 @@ use ottla_protocol::{APIS, ApiKey, ErrorCode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::observed::Door;
+use crate::observed::SaslListener;
 
 /// Ann's credentials as an HTTP Authorization header.
 pub(super) const ANN: &str = "Basic YW5uOmE=";
@@ -46,9 +46,9 @@ impl Listener {
         listener
     }
 
-    pub(super) fn door(&self) -> Door {
+    pub(super) fn door(&self) -> SaslListener {
         let settings = vec![("security.protocol".to_owned(), "SASL_PLAINTEXT".to_owned())];
-        Door { address: self.address.to_string(), is_controller: false, mechanism: "PLAIN", settings }
+        SaslListener { address: self.address.to_string(), is_controller: false, mechanism: "PLAIN", settings }
     }
 
     /// Deletes the user. As on a real broker, her connections stay open.

@@ -6,16 +6,17 @@ use std::collections::BinaryHeap;
 use ottla_client::ConsumerRecord;
 use serde::Serialize;
 
-/// The display limit of one key or value, and (next) of the whole response.
-const SHOWN_BYTES: usize = 16 << 10;
-const TOLD_BYTES: usize = 2 << 20;
+/// The display limit of one key or value.
+const MAX_FIELD_BYTES: usize = 16 << 10;
+/// The display limit of the whole response.
+const MAX_RESPONSE_BYTES: usize = 2 << 20;
 /// The maximum number of headers shown per record.
 const HEADERS: usize = 64;
 
 /// The response to a browse request.
 #[derive(Debug, Serialize)]
 pub(in crate::api) struct Messages {
-    messages: Vec<Shown>,
+    messages: Vec<DisplayRecord>,
     scanned: u64,
     matched: u64,
     is_filtered: bool,
@@ -26,11 +27,11 @@ pub(in crate::api) struct Messages {
 }
 
 /// The records collected so far.
-pub(super) struct Seen {
+pub(super) struct Results {
     limit: usize,
     /// A min-heap by timestamp. With `newest`, newer records evict older ones; otherwise the first records
     /// are kept.
-    kept: BinaryHeap<Reverse<Shown>>,
+    kept: BinaryHeap<Reverse<DisplayRecord>>,
     newest: bool,
     pub(super) scanned: u64,
     matched: u64,
@@ -44,7 +45,7 @@ pub(super) struct Seen {
 /// A record formatted for display. Sorted by timestamp, partition and offset. This is only a display order:
 /// Kafka orders records only within a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Shown {
+pub(super) struct DisplayRecord {
     timestamp: i64,
     partition: i32,
     offset: i64,
@@ -81,7 +82,7 @@ pub(super) struct Text {
 impl Text {
     /// Formats printable UTF-8 as text and anything else as hexadecimal, truncating long values.
     fn of(bytes: &[u8]) -> Text {
-        let cut = &bytes[..bytes.len().min(SHOWN_BYTES)];
+        let cut = &bytes[..bytes.len().min(MAX_FIELD_BYTES)];
         let is_cut = cut.len() < bytes.len();
         // Truncation may split a multi-byte character.
         let text = match std::str::from_utf8(cut) {
@@ -96,7 +97,7 @@ impl Text {
         match text.filter(readable) {
             Some(text) => Text { text: text.to_owned(), encoding: Encoding::Utf8, size: bytes.len(), is_cut },
             None => {
-                let cut = &bytes[..bytes.len().min(SHOWN_BYTES / 2)];
+                let cut = &bytes[..bytes.len().min(MAX_FIELD_BYTES / 2)];
                 let text = cut.iter().map(|byte| format!("{byte:02x}")).collect();
                 Text { text, encoding: Encoding::Hex, size: bytes.len(), is_cut: cut.len() < bytes.len() }
             }
@@ -104,11 +105,11 @@ impl Text {
     }
 }
 
-impl Shown {
-    pub(super) fn of(record: &ConsumerRecord<'_>) -> Shown {
+impl DisplayRecord {
+    pub(super) fn of(record: &ConsumerRecord<'_>) -> DisplayRecord {
         let of = |bytes: Option<&[u8]>| bytes.map(Text::of);
         let headers = record.record.headers.iter().take(HEADERS);
-        Shown {
+        DisplayRecord {
             timestamp: record.record.timestamp,
             partition: record.partition,
             offset: record.record.offset,
@@ -128,9 +129,9 @@ impl Shown {
     }
 }
 
-impl Seen {
-    pub(super) fn new(limit: usize, newest: bool) -> Seen {
-        Seen {
+impl Results {
+    pub(super) fn new(limit: usize, newest: bool) -> Results {
+        Results {
             limit,
             kept: BinaryHeap::new(),
             newest,
@@ -143,11 +144,11 @@ impl Seen {
     }
 
     /// Adds a record. Returns false once the result is full.
-    pub(super) fn take(&mut self, record: Shown) -> bool {
+    pub(super) fn take(&mut self, record: DisplayRecord) -> bool {
         self.matched += 1;
         self.bytes += record.bytes();
         self.kept.push(Reverse(record));
-        while self.kept.len() > self.limit || self.bytes > TOLD_BYTES && self.kept.len() > 1 {
+        while self.kept.len() > self.limit || self.bytes > MAX_RESPONSE_BYTES && self.kept.len() > 1 {
             if !self.newest {
                 break;
             }
@@ -155,11 +156,11 @@ impl Seen {
                 self.bytes -= oldest.bytes();
             }
         }
-        self.newest || self.kept.len() < self.limit && self.bytes < TOLD_BYTES
+        self.newest || self.kept.len() < self.limit && self.bytes < MAX_RESPONSE_BYTES
     }
 
-    pub(super) fn told(self, is_filtered: bool, partitions_left_out: usize) -> Messages {
-        let mut messages: Vec<Shown> = self.kept.into_iter().map(|Reverse(record)| record).collect();
+    pub(super) fn into_response(self, is_filtered: bool, partitions_left_out: usize) -> Messages {
+        let mut messages: Vec<DisplayRecord> = self.kept.into_iter().map(|Reverse(record)| record).collect();
         messages.sort_by(|a, b| b.cmp(a));
         Messages {
             messages,
@@ -178,8 +179,8 @@ impl Seen {
 mod tests {
     use super::*;
 
-    fn shown(timestamp: i64, value: &str) -> Shown {
-        Shown {
+    fn shown(timestamp: i64, value: &str) -> DisplayRecord {
+        DisplayRecord {
             timestamp,
             partition: 0,
             offset: timestamp,
@@ -192,29 +193,29 @@ mod tests {
 
     #[test]
     fn the_newest_push_the_oldest_out() {
-        let mut seen = Seen::new(2, true);
+        let mut results = Results::new(2, true);
         for time in [5, 1, 9, 7] {
-            assert!(seen.take(shown(time, "v")), "newer ones may come yet");
+            assert!(results.take(shown(time, "v")), "newer ones may come yet");
         }
-        let mut times: Vec<i64> = seen.kept.into_iter().map(|Reverse(record)| record.timestamp).collect();
+        let mut times: Vec<i64> = results.kept.into_iter().map(|Reverse(record)| record.timestamp).collect();
         times.sort_unstable();
-        assert_eq!((times, seen.matched, seen.bytes), (vec![7, 9], 4, 2));
+        assert_eq!((times, results.matched, results.bytes), (vec![7, 9], 4, 2));
     }
 
     #[test]
     fn from_a_place_on_the_first_stay_and_the_look_ends() {
-        let mut seen = Seen::new(2, false);
-        assert!(seen.take(shown(3, "v")));
-        assert!(!seen.take(shown(4, "v")));
+        let mut results = Results::new(2, false);
+        assert!(results.take(shown(3, "v")));
+        assert!(!results.take(shown(4, "v")));
     }
 
     #[test]
     fn an_answer_stays_small_whatever_the_records_are() {
-        let long = "x".repeat(SHOWN_BYTES * 4);
+        let long = "x".repeat(MAX_FIELD_BYTES * 4);
         let text = Text::of(long.as_bytes());
-        assert_eq!((text.text.len(), text.size, text.is_cut), (SHOWN_BYTES, SHOWN_BYTES * 4, true));
-        let mut newest = Seen::new(500, true);
-        let mut first = Seen::new(500, false);
+        assert_eq!((text.text.len(), text.size, text.is_cut), (MAX_FIELD_BYTES, MAX_FIELD_BYTES * 4, true));
+        let mut newest = Results::new(500, true);
+        let mut first = Results::new(500, false);
         let mut taken = 0;
         for time in 0..500 {
             newest.take(shown(time, &long));
@@ -223,8 +224,8 @@ mod tests {
                 break;
             }
         }
-        assert!(newest.bytes <= TOLD_BYTES && first.bytes <= TOLD_BYTES + SHOWN_BYTES);
-        assert_eq!(taken, TOLD_BYTES / SHOWN_BYTES, "the first look ended for its bytes");
+        assert!(newest.bytes <= MAX_RESPONSE_BYTES && first.bytes <= MAX_RESPONSE_BYTES + MAX_FIELD_BYTES);
+        assert_eq!(taken, MAX_RESPONSE_BYTES / MAX_FIELD_BYTES, "the first look ended for its bytes");
     }
 
     #[test]
@@ -236,19 +237,22 @@ mod tests {
         assert_eq!(of("{\"a\": \"한\"}\n".as_bytes()), ("{\"a\": \"한\"}\n".to_owned(), false));
         assert_eq!(of(&[0, 0xff, 0x10]), ("00ff10".to_owned(), true));
         assert_eq!(of(b"a\x1b[31m"), ("611b5b33316d".to_owned(), true), "no control characters");
-        let mut cut = vec![b'x'; SHOWN_BYTES - 1];
+        let mut cut = vec![b'x'; MAX_FIELD_BYTES - 1];
         cut.extend("한".as_bytes());
-        assert_eq!(Text::of(&cut).text.len(), SHOWN_BYTES - 1, "cut before the character");
+        assert_eq!(Text::of(&cut).text.len(), MAX_FIELD_BYTES - 1, "cut before the character");
     }
 
     #[test]
-    fn the_newest_is_told_first() {
-        let mut seen = Seen::new(5, false);
+    fn newest_record_comes_first() {
+        let mut results = Results::new(5, false);
         for time in [3, 9, 5] {
-            seen.take(shown(time, "v"));
+            results.take(shown(time, "v"));
         }
-        let told = seen.told(true, 2);
-        assert_eq!(told.messages.iter().map(|record| record.timestamp).collect::<Vec<_>>(), [9, 5, 3]);
-        assert_eq!((told.partitions_left_out, told.is_filtered), (2, true));
+        let into_response = results.into_response(true, 2);
+        assert_eq!(
+            into_response.messages.iter().map(|record| record.timestamp).collect::<Vec<_>>(),
+            [9, 5, 3]
+        );
+        assert_eq!((into_response.partitions_left_out, into_response.is_filtered), (2, true));
     }
 }

@@ -9,37 +9,37 @@ use ottla_protocol::ErrorCode;
 use tokio::sync::{Mutex, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
-use crate::api::Problem;
-use crate::observed::{Door, Observed, State};
+use crate::api::ApiError;
+use crate::observed::{MonitoredNode, SaslListener, State};
 
 /// The timeout of a Kafka request, in milliseconds. It is shorter than the HTTP request timeout.
-const PATIENCE_MS: &str = "5000";
+const REQUEST_TIMEOUT_MS: &str = "5000";
 /// The idle time after which a client is closed.
 const IDLE: Duration = Duration::from_secs(60);
 /// The maximum number of concurrent record browser requests.
 const READERS: usize = 2;
 
 /// The error when no listener accepts passwords, as on an mTLS-only node.
-pub(crate) const NO_LOGIN: &str = "no listener of this node accepts passwords, and the console cannot authenticate with a client certificate: send a token as `Authorization: Bearer` if a listener uses OAUTHBEARER, or use the command-line tools with --command-config. ottla.ops.open sets what is available without a login";
+pub(crate) const NO_PASSWORD_LISTENER: &str = "no listener of this node accepts passwords, and the console cannot authenticate with a client certificate: send a token as `Authorization: Bearer` if a listener uses OAUTHBEARER, or use the command-line tools with --command-config. ottla.ops.open sets what is available without a login";
 
 /// Permits to browse records, shared by all users.
 #[derive(Clone)]
-pub(crate) struct Readers(Arc<Semaphore>);
+pub(crate) struct ReaderPermits(Arc<Semaphore>);
 
-impl Default for Readers {
-    fn default() -> Readers {
-        Readers(Arc::new(Semaphore::new(READERS)))
+impl Default for ReaderPermits {
+    fn default() -> ReaderPermits {
+        ReaderPermits(Arc::new(Semaphore::new(READERS)))
     }
 }
 
-impl Readers {
-    pub(crate) async fn leave(&self) -> Option<SemaphorePermit<'_>> {
+impl ReaderPermits {
+    pub(crate) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
         self.0.acquire().await.ok()
     }
 }
 
 /// A user's newly authenticated client, with the settings needed to reconnect.
-pub(crate) struct Entered {
+pub(crate) struct AuthenticatedClient {
     pub(crate) cluster: Cluster,
     pub(crate) address: String,
     pub(crate) is_controller: bool,
@@ -48,18 +48,20 @@ pub(crate) struct Entered {
 
 /// A console user's credentials.
 #[cfg_attr(test, derive(Debug, PartialEq))]
-pub(crate) enum Proof {
+pub(crate) enum Credentials {
     Password { user: String, password: String },
     Token(String),
 }
 
 /// Builds the client configuration that authenticates with these credentials.
-pub(crate) fn login(door: &Door, proof: &Proof) -> Properties {
-    let mut properties = match proof {
-        Proof::Password { user, password } => properties().with_login(door.mechanism, user, password),
-        Proof::Token(token) => properties().with_token(token),
+pub(crate) fn login(listener: &SaslListener, credentials: &Credentials) -> Properties {
+    let mut properties = match credentials {
+        Credentials::Password { user, password } => {
+            properties().with_login(listener.mechanism, user, password)
+        }
+        Credentials::Token(token) => properties().with_token(token),
     };
-    for (key, value) in &door.settings {
+    for (key, value) in &listener.settings {
         properties.set(key, value);
     }
     properties
@@ -78,35 +80,39 @@ pub(crate) async fn connect(
 }
 
 /// A lazily connected Kafka client.
-pub(crate) struct Reach {
-    node: Arc<dyn Observed>,
+pub(crate) struct ClusterClient {
+    node: Arc<dyn MonitoredNode>,
     /// The address, controller flag and settings of a logged-in user. `None` for the anonymous client.
     own: Option<(String, bool, Properties)>,
-    held: Arc<Mutex<Option<Held>>>,
-    pub(crate) readers: Readers,
+    cached: Arc<Mutex<Option<CachedClient>>>,
+    pub(crate) readers: ReaderPermits,
 }
 
-struct Held {
+struct CachedClient {
     cluster: Cluster,
     used: Instant,
 }
 
-impl Reach {
+impl ClusterClient {
     /// Creates the anonymous client, which is shared when authentication is disabled.
-    pub(crate) fn new(node: Arc<dyn Observed>, readers: Readers) -> Reach {
-        Reach { node, own: None, held: Arc::default(), readers }
+    pub(crate) fn new(node: Arc<dyn MonitoredNode>, readers: ReaderPermits) -> ClusterClient {
+        ClusterClient { node, own: None, cached: Arc::default(), readers }
     }
 
     /// Creates the client of a logged-in user.
-    pub(crate) fn of(node: Arc<dyn Observed>, readers: Readers, entered: Entered) -> Reach {
-        let Entered { cluster, address, is_controller, properties } = entered;
-        let held = Arc::new(Mutex::new(Some(Held { cluster, used: Instant::now() })));
-        tokio::spawn(close_unused(held.clone()));
-        Reach { node, own: Some((address, is_controller, properties)), held, readers }
+    pub(crate) fn of(
+        node: Arc<dyn MonitoredNode>,
+        readers: ReaderPermits,
+        entered: AuthenticatedClient,
+    ) -> ClusterClient {
+        let AuthenticatedClient { cluster, address, is_controller, properties } = entered;
+        let cached = Arc::new(Mutex::new(Some(CachedClient { cluster, used: Instant::now() })));
+        tokio::spawn(close_unused(cached.clone()));
+        ClusterClient { node, own: Some((address, is_controller, properties)), cached, readers }
     }
 
     /// Returns the client, connecting through this node's listener if necessary.
-    pub(crate) async fn cluster(&self) -> Result<Cluster, Problem> {
+    pub(crate) async fn cluster(&self) -> Result<Cluster, ApiError> {
         let standing = self.node.standing();
         let (address, is_controller, properties) = match &self.own {
             Some(own) if standing.state == State::Running => own.clone(),
@@ -115,30 +121,30 @@ impl Reach {
                     self.node.way_in().filter(|_| standing.state == State::Running && self.own.is_none());
                 let Some(way_in) = way_in else {
                     let why = match standing.state {
-                        State::Running => NO_LOGIN,
+                        State::Running => NO_PASSWORD_LISTENER,
                         _ => standing
                             .obstacles
                             .first()
                             .map_or("this node is not serving requests", String::as_str),
                     };
-                    return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, why));
+                    return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why));
                 };
                 (way_in.address.to_string(), way_in.is_controller, properties())
             }
         };
-        let mut held = self.held.lock().await;
-        if let Some(held) = &mut *held {
-            held.used = Instant::now();
-            return Ok(held.cluster.clone());
+        let mut cached = self.cached.lock().await;
+        if let Some(cached) = &mut *cached {
+            cached.used = Instant::now();
+            return Ok(cached.cluster.clone());
         }
         let cluster = connect(&address, is_controller, &properties).await?;
-        *held = Some(Held { cluster: cluster.clone(), used: Instant::now() });
-        tokio::spawn(close_unused(self.held.clone()));
+        *cached = Some(CachedClient { cluster: cluster.clone(), used: Instant::now() });
+        tokio::spawn(close_unused(self.cached.clone()));
         Ok(cluster)
     }
 
     /// Verifies the credentials again on a new, temporary connection. Does nothing for the anonymous client.
-    pub(crate) async fn log_in_anew(&self) -> Result<(), ClusterError> {
+    pub(crate) async fn reauthenticate(&self) -> Result<(), ClusterError> {
         if let Some((address, is_controller, properties)) = &self.own {
             connect(address, *is_controller, properties).await?.close();
         }
@@ -148,16 +154,16 @@ impl Reach {
     /// Discards the client, so that the next request reconnects.
     pub(crate) async fn forget(&self) {
         // Other requests may still be using it. Its connections close when the last one finishes.
-        *self.held.lock().await = None;
+        *self.cached.lock().await = None;
     }
 
-    /// Like [`Reach::cluster`], but fails on a controller-only node.
-    pub(crate) async fn brokers(&self) -> Result<Cluster, Problem> {
+    /// Like [`ClusterClient::cluster`], but fails on a controller-only node.
+    pub(crate) async fn brokers(&self) -> Result<Cluster, ApiError> {
         let cluster = self.cluster().await?;
         if cluster.of_controllers() {
             let why =
                 "this node is only a controller: use a broker's console to see topics, records and groups";
-            return Err(Problem::new(StatusCode::NOT_IMPLEMENTED, why));
+            return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, why));
         }
         Ok(cluster)
     }
@@ -167,8 +173,8 @@ impl Reach {
 pub(crate) fn properties() -> Properties {
     Properties::new()
         .with("client.id", "ottla-console")
-        .with("default.api.timeout.ms", PATIENCE_MS)
-        .with("request.timeout.ms", PATIENCE_MS)
+        .with("default.api.timeout.ms", REQUEST_TIMEOUT_MS)
+        .with("request.timeout.ms", REQUEST_TIMEOUT_MS)
         // Bound the memory used by the record browser.
         .with("fetch.max.bytes", "1048576")
         .with("max.partition.fetch.bytes", "262144")
@@ -176,15 +182,15 @@ pub(crate) fn properties() -> Properties {
         .with("auto.offset.reset", "earliest")
 }
 
-async fn close_unused(held: Arc<Mutex<Option<Held>>>) {
+async fn close_unused(cached: Arc<Mutex<Option<CachedClient>>>) {
     loop {
         sleep(IDLE / 2).await;
-        let mut held = held.lock().await;
-        match &*held {
+        let mut cached = cached.lock().await;
+        match &*cached {
             Some(kept) if kept.used.elapsed() < IDLE => {}
             Some(kept) => {
                 kept.cluster.close();
-                *held = None;
+                *cached = None;
                 return;
             }
             None => return,
@@ -192,8 +198,8 @@ async fn close_unused(held: Arc<Mutex<Option<Held>>>) {
     }
 }
 
-impl From<ClusterError> for Problem {
-    fn from(error: ClusterError) -> Problem {
+impl From<ClusterError> for ApiError {
+    fn from(error: ClusterError) -> ApiError {
         let is_denied = matches!(
             error.code(),
             Some(
@@ -205,6 +211,6 @@ impl From<ClusterError> for Problem {
             )
         );
         let status = if is_denied { StatusCode::FORBIDDEN } else { StatusCode::BAD_GATEWAY };
-        Problem::new(status, error.to_string())
+        ApiError::new(status, error.to_string())
     }
 }

@@ -16,33 +16,33 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::api::groups::{Known, committed, every_offset_of, lag};
-use crate::api::{Problem, extents};
-use crate::observed::{Figure, Kind};
-use crate::reach::Reach;
+use crate::api::groups::{TopicIndex, all_offsets_request, committed, lag};
+use crate::api::{ApiError, offset_ranges};
+use crate::cluster_client::ClusterClient;
+use crate::observed::{MetricSample, MetricType};
 
 /// A snapshot younger than this is reused.
 const FRESH: Duration = Duration::from_secs(2);
 /// How long a scrape waits for a new snapshot.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 /// The timeout for the requests to one broker.
-const SILENCE: Duration = Duration::from_secs(5);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A snapshot older than this is not reported.
 const STALE: Duration = Duration::from_secs(60);
 /// The maximum number of partitions whose offsets are fetched. In a larger cluster, each node reports only
 /// the partitions that it leads.
-const MOST_PARTITIONS: usize = 10_000;
+const MAX_PARTITIONS: usize = 10_000;
 /// The maximum number of groups per coordinator.
-const MOST_GROUPS: usize = 1_000;
+const MAX_GROUPS: usize = 1_000;
 /// The longest group id that has metrics. Any client chooses its group's id, which is repeated for each partition.
 const MAX_GROUP_ID_BYTES: usize = 1_024;
 
 /// The cluster's offsets and groups at one point in time.
 #[derive(Debug)]
-pub(crate) struct Survey {
+pub(crate) struct OffsetSnapshot {
     at: Instant,
     /// The earliest and latest offset of each partition.
-    extents: BTreeMap<TopicPartition, (i64, i64)>,
+    offset_ranges: BTreeMap<TopicPartition, (i64, i64)>,
     groups: BTreeMap<String, Group>,
     left_out: usize,
 }
@@ -54,55 +54,55 @@ struct Group {
 }
 
 /// The latest snapshot, and a lock held during a refresh.
-pub(crate) struct Surveys {
-    last: watch::Sender<Option<Arc<Survey>>>,
-    turn: Arc<Mutex<()>>,
+pub(crate) struct OffsetCache {
+    last: watch::Sender<Option<Arc<OffsetSnapshot>>>,
+    refresh_lock: Arc<Mutex<()>>,
 }
 
 /// A callback that receives a gauge's name, help text, labels and value.
 type Gauge<'a> = dyn FnMut(&'static str, &'static str, &[(&str, &str)], i64) + 'a;
 
-impl Surveys {
-    pub(crate) fn new() -> Surveys {
-        Surveys { last: watch::Sender::new(None), turn: Arc::default() }
+impl OffsetCache {
+    pub(crate) fn new() -> OffsetCache {
+        OffsetCache { last: watch::Sender::new(None), refresh_lock: Arc::default() }
     }
 
     /// Returns the latest snapshot, waiting briefly for a refresh. Returns `None` if no recent one exists.
-    pub(crate) async fn newest(&self, reach: &Arc<Reach>) -> Option<Arc<Survey>> {
+    pub(crate) async fn newest(&self, client_handle: &Arc<ClusterClient>) -> Option<Arc<OffsetSnapshot>> {
         let mut last = self.last.subscribe();
-        if self.begin(reach) {
-            let _ = timeout(PATIENCE, last.changed()).await;
+        if self.begin(client_handle) {
+            let _ = timeout(SCRAPE_WAIT, last.changed()).await;
         }
         self.known()
     }
 
     /// Returns the latest snapshot without waiting, and starts a refresh if it is old.
-    pub(crate) fn begun(&self, reach: &Arc<Reach>) -> Option<Arc<Survey>> {
-        self.begin(reach);
+    pub(crate) fn begun(&self, client_handle: &Arc<ClusterClient>) -> Option<Arc<OffsetSnapshot>> {
+        self.begin(client_handle);
         self.known()
     }
 
-    fn known(&self) -> Option<Arc<Survey>> {
+    fn known(&self) -> Option<Arc<OffsetSnapshot>> {
         let known = self.last.borrow().clone();
         known.filter(|survey| survey.at.elapsed() < STALE)
     }
 
     /// Starts a refresh unless one is running or the snapshot is fresh. Returns whether there is a refresh to
     /// wait for.
-    fn begin(&self, reach: &Arc<Reach>) -> bool {
+    fn begin(&self, client_handle: &Arc<ClusterClient>) -> bool {
         if self.last.borrow().as_ref().is_some_and(|survey| survey.at.elapsed() < FRESH) {
             return false;
         }
-        if let Ok(turn) = self.turn.clone().try_lock_owned() {
-            let (reach, last) = (reach.clone(), self.last.clone());
+        if let Ok(refresh_lock) = self.refresh_lock.clone().try_lock_owned() {
+            let (client_handle, last) = (client_handle.clone(), self.last.clone());
             tokio::spawn(async move {
-                let made = make(&reach).await;
+                let made = collect_snapshot(&client_handle).await;
                 last.send_modify(|last| {
                     if let Ok(made) = made {
                         *last = Some(Arc::new(made));
                     }
                 });
-                drop(turn);
+                drop(refresh_lock);
             });
         }
         true
@@ -110,41 +110,48 @@ impl Surveys {
 }
 
 /// Queries all brokers concurrently. Brokers that do not respond are omitted.
-async fn make(reach: &Reach) -> Result<Survey, Problem> {
-    let cluster = reach.brokers().await?;
-    let known = Arc::new(Known::of(&cluster.metadata(None).await?));
-    let mut asked = JoinSet::new();
+async fn collect_snapshot(client_handle: &ClusterClient) -> Result<OffsetSnapshot, ApiError> {
+    let cluster = client_handle.brokers().await?;
+    let known = Arc::new(TopicIndex::of(&cluster.metadata(None).await?));
+    let mut tasks = JoinSet::new();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
         let (cluster, known) = (cluster.clone(), known.clone());
-        asked.spawn(async move { timeout(SILENCE, coordinated(&cluster, node.id, &known)).await });
+        tasks.spawn(async move { timeout(BROKER_TIMEOUT, coordinated(&cluster, node.id, &known)).await });
     }
     let led: Vec<TopicPartition> = known.led.iter().cloned().collect();
-    let extents = match led.len() {
-        1..=MOST_PARTITIONS => timeout(SILENCE, extents(&cluster, &led)).await.ok().transpose()?,
+    let offset_ranges = match led.len() {
+        1..=MAX_PARTITIONS => {
+            timeout(BROKER_TIMEOUT, offset_ranges(&cluster, &led)).await.ok().transpose()?
+        }
         _ => None,
     };
     let (mut groups, mut left_out) = (BTreeMap::new(), 0);
-    while let Some(told) = asked.join_next().await {
-        if let Ok(Ok(Ok((told, more)))) = told {
-            groups.extend(told);
+    while let Some(entry) = tasks.join_next().await {
+        if let Ok(Ok(Ok((entry, more)))) = entry {
+            groups.extend(entry);
             left_out += more;
         }
     }
-    Ok(Survey { at: Instant::now(), extents: extents.unwrap_or_default(), groups, left_out })
+    Ok(OffsetSnapshot {
+        at: Instant::now(),
+        offset_ranges: offset_ranges.unwrap_or_default(),
+        groups,
+        left_out,
+    })
 }
 
 /// Fetches the groups that one broker coordinates. Also returns how many were omitted because of the limits.
 async fn coordinated(
     cluster: &Cluster,
     node: i32,
-    known: &Known,
+    known: &TopicIndex,
 ) -> Result<(BTreeMap<String, Group>, usize), ClusterError> {
     let listed = cluster.node(node, &ListGroupsRequest::default()).await?.groups;
     // Share groups have no committed offsets.
     let mut listed: Vec<_> = listed.into_iter().filter(|group| group.group_type != "share").collect();
     let count = listed.len();
     listed.retain(|group| group.group_id.len() <= MAX_GROUP_ID_BYTES);
-    listed.truncate(MOST_GROUPS);
+    listed.truncate(MAX_GROUPS);
     let left_out = count - listed.len();
     let of_type = |wanted: &str| -> Vec<String> {
         let those = listed.iter().filter(|group| group.group_type == wanted);
@@ -156,30 +163,34 @@ async fn coordinated(
         return Ok((BTreeMap::new(), left_out));
     }
     let offsets = OffsetFetchRequest {
-        groups: names.iter().map(|name| every_offset_of(name)).collect(),
+        groups: names.iter().map(|name| all_offsets_request(name)).collect(),
         ..OffsetFetchRequest::default()
     };
     let described = DescribeGroupsRequest { groups: names, include_authorized_operations: false };
     let (offsets, described) = tokio::join!(cluster.node(node, &offsets), cluster.node(node, &described));
     let mut groups: BTreeMap<String, Group> = BTreeMap::new();
-    for told in offsets?.groups.into_iter().filter(|told| told.error_code == 0) {
-        let name = told.group_id.clone();
-        groups.entry(name).or_default().committed = committed(told, known);
+    for entry in offsets?.groups.into_iter().filter(|entry| entry.error_code == 0) {
+        let name = entry.group_id.clone();
+        groups.entry(name).or_default().committed = committed(entry, known);
     }
-    for told in described?.groups.into_iter().filter(|told| told.error_code == 0) {
-        groups.entry(told.group_id).or_default().members = told.members.len();
+    for entry in described?.groups.into_iter().filter(|entry| entry.error_code == 0) {
+        groups.entry(entry.group_id).or_default().members = entry.members.len();
     }
     let mut count = |name: String, members: usize| groups.entry(name).or_default().members = members;
     if !of_consumers.is_empty() {
         let request =
             ConsumerGroupDescribeRequest { group_ids: of_consumers, include_authorized_operations: false };
-        let told = cluster.node(node, &request).await?.groups.into_iter();
-        told.filter(|told| told.error_code == 0).for_each(|told| count(told.group_id, told.members.len()));
+        let entry = cluster.node(node, &request).await?.groups.into_iter();
+        entry
+            .filter(|entry| entry.error_code == 0)
+            .for_each(|entry| count(entry.group_id, entry.members.len()));
     }
     if !of_streams.is_empty() {
         let request = StreamsGroupDescribeRequest { group_ids: of_streams, ..Default::default() };
-        let told = cluster.node(node, &request).await?.groups.into_iter();
-        told.filter(|told| told.error_code == 0).for_each(|told| count(told.group_id, told.members.len()));
+        let entry = cluster.node(node, &request).await?.groups.into_iter();
+        entry
+            .filter(|entry| entry.error_code == 0)
+            .for_each(|entry| count(entry.group_id, entry.members.len()));
     }
     Ok((groups, left_out))
 }
@@ -187,10 +198,10 @@ async fn coordinated(
 const CURRENT: &str = "kafka_topic_partition_current_offset";
 const OLDEST: &str = "kafka_topic_partition_oldest_offset";
 
-impl Survey {
+impl OffsetSnapshot {
     /// Returns whether this snapshot supersedes a family that the node also reports for its own partitions.
     pub(crate) fn replaces(&self, family: &str) -> bool {
-        !self.extents.is_empty() && [CURRENT, OLDEST].contains(&family)
+        !self.offset_ranges.is_empty() && [CURRENT, OLDEST].contains(&family)
     }
 
     /// Returns each group's lag by topic, counting only partitions whose end offset is known.
@@ -198,7 +209,7 @@ impl Survey {
         let of = |group: &Group| {
             let mut lags: BTreeMap<String, i64> = BTreeMap::new();
             for (at, committed) in &group.committed {
-                if let Some(records) = lag(self.extents.get(at).map(|(_, next)| next), *committed) {
+                if let Some(records) = lag(self.offset_ranges.get(at).map(|(_, next)| next), *committed) {
                     *lags.entry(at.topic.to_string()).or_default() += records;
                 }
             }
@@ -208,22 +219,22 @@ impl Survey {
     }
 
     /// Emits every sample, grouped by family.
-    pub(crate) fn tell(&self, tell: &mut dyn FnMut(Figure<'_>)) {
+    pub(crate) fn emit(&self, emit: &mut dyn FnMut(MetricSample<'_>)) {
         let mut gauge = |name, help, labels: &[(&str, &str)], value: i64| {
-            tell(Figure { name, help, kind: Kind::Gauge, labels, value: value as f64 });
+            emit(MetricSample { name, help, kind: MetricType::Gauge, labels, value: value as f64 });
         };
         let help = "Current Offset of a Broker at Topic/Partition";
-        for (at, (_, next)) in &self.extents {
+        for (at, (_, next)) in &self.offset_ranges {
             gauge(CURRENT, help, &[("topic", &at.topic), ("partition", &at.partition.to_string())], *next);
         }
         let help = "Oldest Offset of a Broker at Topic/Partition";
-        for (at, (first, _)) in &self.extents {
+        for (at, (first, _)) in &self.offset_ranges {
             gauge(OLDEST, help, &[("topic", &at.topic), ("partition", &at.partition.to_string())], *first);
         }
         let name = "kafka_consumergroup_members";
-        for (group, told) in &self.groups {
+        for (group, entry) in &self.groups {
             let help = "Amount of members in a consumer group";
-            gauge(name, help, &[("consumergroup", group)], told.members as i64);
+            gauge(name, help, &[("consumergroup", group)], entry.members as i64);
         }
         let (name, sum) = ("kafka_consumergroup_current_offset", "kafka_consumergroup_current_offset_sum");
         let help = "Current Offset of a ConsumerGroup at Topic/Partition";
@@ -233,7 +244,7 @@ impl Survey {
         let help = "Current Approximate Lag of a ConsumerGroup at Topic/Partition";
         let help_of_sum = "Current Approximate Lag of a ConsumerGroup at Topic for all partitions";
         let behind =
-            |at: &TopicPartition, committed| lag(self.extents.get(at).map(|(_, next)| next), committed);
+            |at: &TopicPartition, committed| lag(self.offset_ranges.get(at).map(|(_, next)| next), committed);
         self.by_topic((name, help), (sum, help_of_sum), behind, &mut gauge);
         let name = "ottla_metrics_groups_without_figures";
         gauge(
@@ -253,8 +264,8 @@ impl Survey {
         gauge: &mut Gauge<'_>,
     ) {
         let mut sums: BTreeMap<(&str, &str), i64> = BTreeMap::new();
-        for (group, told) in &self.groups {
-            for (at, committed) in &told.committed {
+        for (group, entry) in &self.groups {
+            for (at, committed) in &entry.committed {
                 let Some(value) = value(at, *committed) else { continue };
                 *sums.entry((group, &at.topic)).or_default() += value;
                 let partition = at.partition.to_string();
@@ -274,12 +285,12 @@ pub(crate) mod tests {
     use super::*;
 
     /// Two partitions, one partly consumed by a group. The leader of a third did not respond.
-    pub(crate) fn survey() -> Survey {
+    pub(crate) fn survey() -> OffsetSnapshot {
         let at = |partition| TopicPartition::new("t", partition);
         let committed = BTreeMap::from([(at(0), 7), (at(1), 2), (at(2), 5)]);
-        Survey {
+        OffsetSnapshot {
             at: Instant::now(),
-            extents: BTreeMap::from([(at(0), (1, 10)), (at(1), (0, 2))]),
+            offset_ranges: BTreeMap::from([(at(0), (1, 10)), (at(1), (0, 2))]),
             groups: BTreeMap::from([("g".to_owned(), Group { members: 2, committed })]),
             left_out: 0,
         }
@@ -288,9 +299,9 @@ pub(crate) mod tests {
     #[test]
     fn groups_are_told_by_partition_and_by_topic() {
         let mut all = BTreeMap::new();
-        survey().tell(&mut |figure| {
-            let labels: Vec<_> = figure.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            all.insert(format!("{} {}", figure.name, labels.join(",")), figure.value);
+        survey().emit(&mut |sample| {
+            let labels: Vec<_> = sample.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            all.insert(format!("{} {}", sample.name, labels.join(",")), sample.value);
         });
         let of = |name: &str| all.get(&format!("kafka_{name}")).copied();
         assert_eq!(of("consumergroup_members consumergroup=g"), Some(2.0));

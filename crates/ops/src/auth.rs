@@ -1,0 +1,450 @@
+//! Console authentication and sessions.
+//!
+//! If the node requires Kafka clients to authenticate, console users must too. A password or token is
+//! verified by authenticating to one of the node's SASL listeners. Each user then gets a Kafka client with
+//! those credentials, so the brokers' ACLs decide what the user sees.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{AUTHORIZATION, COOKIE, HeaderMap};
+use hyper::http::request::Parts;
+use ottla_client::ClusterError;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep_until};
+use uuid::Uuid;
+
+use crate::api::ApiError;
+use crate::cluster_client::{
+    AuthenticatedClient, ClusterClient, Credentials, NO_PASSWORD_LISTENER, ReaderPermits, connect, login,
+};
+use crate::guard::is_local;
+use crate::login_throttle::LoginThrottle;
+use crate::observed::{MonitoredNode, SaslListener, State};
+use crate::offset_metrics::OffsetCache;
+use crate::watch::Watches;
+
+/// The maximum number of concurrent credential checks.
+const MAX_CONCURRENT_LOGINS: usize = 4;
+/// The minimum duration of a failed login, so that timing does not reveal whether the user exists or how many
+/// listeners were tried.
+const FAILURE_DELAY: Duration = Duration::from_millis(500);
+/// The maximum number of sessions.
+const MAX_SESSIONS: usize = 256;
+/// The idle timeout of a session.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+/// The maximum lifetime of a session.
+const MAX_SESSION_AGE: Duration = Duration::from_secs(12 * 60 * 60);
+/// How long verified credentials are trusted before they are checked against a listener again.
+const REVERIFY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The source of a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Peer {
+    pub(crate) address: IpAddr,
+    /// Whether the connection uses TLS.
+    pub(crate) is_encrypted: bool,
+}
+
+/// A user of the console or API.
+pub(crate) struct ConsoleUser {
+    /// The user name, or `None` for the anonymous user.
+    pub(crate) user: Option<String>,
+    pub(crate) client_handle: Arc<ClusterClient>,
+    pub(crate) offset_cache: OffsetCache,
+    pub(crate) watches: Watches,
+    /// The time at which the credentials must be verified again.
+    pub(crate) verified_until: Mutex<Instant>,
+}
+
+impl ConsoleUser {
+    fn new(user: Option<String>, client_handle: ClusterClient) -> Arc<ConsoleUser> {
+        let (client_handle, verified_until) =
+            (Arc::new(client_handle), Mutex::new(Instant::now() + REVERIFY_INTERVAL));
+        Arc::new(ConsoleUser {
+            user,
+            client_handle,
+            offset_cache: OffsetCache::new(),
+            watches: Watches::default(),
+            verified_until,
+        })
+    }
+
+    /// Verifies the credentials again. Kafka connections survive the deletion of their user, so without this
+    /// a session would too.
+    async fn reverify(&self) -> Result<(), AuthError> {
+        self.client_handle.reauthenticate().await.map_err(|error| match is_denial(&error) {
+            true => AuthError::InvalidCredentials,
+            false => AuthError::ClusterUnavailable(error.to_string()),
+        })
+    }
+
+    /// Verifies the credentials again if the last check is older than [`REVERIFY_INTERVAL`].
+    pub(crate) async fn reverify_if_due(&self) -> Result<(), AuthError> {
+        if *self.verified_until.lock().await <= Instant::now() {
+            self.reverify().await?;
+            *self.verified_until.lock().await = Instant::now() + REVERIFY_INTERVAL;
+        }
+        Ok(())
+    }
+
+    /// Returns the topics that the user may describe, or `None` (no filtering) for the anonymous user.
+    pub(crate) async fn visible_topics(&self) -> Result<Option<HashSet<String>>, ApiError> {
+        if self.user.is_none() {
+            return Ok(None);
+        }
+        let topics = self.client_handle.brokers().await?.metadata(None).await?.topics;
+        Ok(Some(topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect()))
+    }
+}
+
+/// The reason a request is not admitted.
+#[derive(Debug)]
+pub(crate) enum AuthError {
+    /// The request has no credentials, or its session has expired.
+    MissingCredentials,
+    /// No listener accepts passwords; they require certificates or tokens.
+    NoSaslListener,
+    /// The node has not started its listeners yet.
+    NotStarted,
+    /// The password or token is invalid.
+    InvalidCredentials,
+    /// There were too many failed logins from this address. Retry after the delay.
+    RateLimited(Duration),
+    /// Credentials arrived from a remote host in clear text although the port supports TLS.
+    TlsRequired,
+    /// ACLs restrict the user by host, and brokers would see the node's address instead of the client's.
+    RestrictedHost(IpAddr),
+    /// The credentials could not be checked because the cluster is unavailable.
+    ClusterUnavailable(String),
+}
+
+impl fmt::Display for AuthError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            AuthError::MissingCredentials => {
+                f.write_str("authentication required: provide a Kafka user name and password, or a token")
+            }
+            AuthError::NoSaslListener => f.write_str(NO_PASSWORD_LISTENER),
+            AuthError::NotStarted => {
+                f.write_str("authentication is required, but unavailable until this node has started")
+            }
+            AuthError::InvalidCredentials => f.write_str("invalid user name, password or token"),
+            AuthError::RateLimited(wait) => {
+                write!(f, "too many failed logins: try again in {} s", wait.as_secs() + 1)
+            }
+            AuthError::TlsRequired => {
+                f.write_str("credentials are not accepted over an unencrypted connection: use https")
+            }
+            AuthError::RestrictedHost(address) => write!(
+                f,
+                "access from {address} is denied: ACLs restrict this user by host, and this port cannot apply them per request. Use a host that all of the user's ACLs allow, or a Kafka client"
+            ),
+            AuthError::ClusterUnavailable(why) => f.write_str(why),
+        }
+    }
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    /// The session ID in a browser's cookie.
+    Session(String),
+    /// The value of a script's Authorization header.
+    Password(String),
+}
+
+struct SessionEntry {
+    caller: Arc<ConsoleUser>,
+    began: Instant,
+    used: Instant,
+}
+
+/// The authenticator and session store.
+pub(crate) struct Sessions {
+    node: Arc<dyn MonitoredNode>,
+    readers: ReaderPermits,
+    anonymous: Arc<ConsoleUser>,
+    entries: Mutex<HashMap<Key, SessionEntry>>,
+    throttle: Mutex<LoginThrottle>,
+    login_permits: Semaphore,
+    start: Instant,
+}
+
+impl Sessions {
+    pub(crate) fn new(node: Arc<dyn MonitoredNode>) -> Sessions {
+        let readers = ReaderPermits::default();
+        let anonymous = ConsoleUser::new(None, ClusterClient::new(node.clone(), readers.clone()));
+        Sessions {
+            node,
+            readers,
+            anonymous,
+            entries: Mutex::default(),
+            throttle: Mutex::default(),
+            login_permits: Semaphore::new(MAX_CONCURRENT_LOGINS),
+            start: Instant::now(),
+        }
+    }
+
+    /// Returns the anonymous user. On a node that requires authentication, it has no access to the cluster.
+    pub(crate) fn anonymous(&self) -> &Arc<ConsoleUser> {
+        &self.anonymous
+    }
+
+    /// The user who sent a request, if that user may use this port from the request's address.
+    pub(crate) async fn of(&self, head: &Parts, from: Peer) -> Result<Arc<ConsoleUser>, AuthError> {
+        let caller = self.authenticate(head, from).await?;
+        // A client on the node's own machine has the address that brokers see.
+        if !is_local(head, from) && self.node.restricts_host(caller.user.as_deref(), from.address) {
+            return Err(AuthError::RestrictedHost(from.address));
+        }
+        Ok(caller)
+    }
+
+    async fn authenticate(&self, head: &Parts, from: Peer) -> Result<Arc<ConsoleUser>, AuthError> {
+        if !self.node.asks() {
+            return Ok(self.anonymous.clone());
+        }
+        if let Some(authorization) = text(&head.headers, AUTHORIZATION.as_str()) {
+            let key = Key::Password(authorization.to_owned());
+            if let Some(caller) = self.known(&key).await {
+                return Ok(caller);
+            }
+            let caller = self.verify_credentials(authorization, from).await?;
+            self.insert_session(key, caller.clone()).await;
+            return Ok(caller);
+        }
+        if let Some(session) = self.session(&head.headers)
+            && let Some(caller) = self.known(&Key::Session(session)).await
+        {
+            self.end_if_denied(&caller, caller.reverify_if_due().await).await?;
+            return Ok(caller);
+        }
+        // Do not prompt for credentials if no listener could verify them.
+        if self.node.doors_for_tokens().is_empty() {
+            self.doors("")?;
+        }
+        Err(AuthError::MissingCredentials)
+    }
+
+    /// Verifies the user's credentials immediately. Call this before any change to the cluster.
+    pub(crate) async fn confirm(&self, caller: &Arc<ConsoleUser>) -> Result<(), AuthError> {
+        self.end_if_denied(caller, caller.reverify().await).await
+    }
+
+    async fn end_if_denied(
+        &self,
+        caller: &Arc<ConsoleUser>,
+        result: Result<(), AuthError>,
+    ) -> Result<(), AuthError> {
+        if matches!(result, Err(AuthError::InvalidCredentials)) {
+            self.entries.lock().await.retain(|_, entry| !Arc::ptr_eq(&entry.caller, caller));
+        }
+        result
+    }
+
+    /// Returns the `WWW-Authenticate` challenges for the supported schemes.
+    pub(crate) fn challenges(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let basic = self.node.doors("").first().map(|_| "Basic realm=\"Ottla\", charset=\"UTF-8\"");
+        basic.into_iter().chain(self.node.doors_for_tokens().first().map(|_| "Bearer realm=\"Ottla\""))
+    }
+
+    /// Returns the listeners that can verify `user`'s password. The list is never empty.
+    fn doors(&self, user: &str) -> Result<Vec<SaslListener>, AuthError> {
+        let doors = self.node.doors(user);
+        if !doors.is_empty() {
+            return Ok(doors);
+        }
+        Err(if self.node.standing().state == State::NotRunning {
+            AuthError::NotStarted
+        } else {
+            AuthError::NoSaslListener
+        })
+    }
+
+    /// Starts a browser session and returns its `Set-Cookie` value.
+    pub(crate) async fn log_in(&self, head: &Parts, from: Peer) -> Result<String, AuthError> {
+        let authorization =
+            text(&head.headers, AUTHORIZATION.as_str()).ok_or(AuthError::MissingCredentials)?;
+        let caller = self.verify_credentials(authorization, from).await?;
+        let session = format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple());
+        let cookie = self.cookie(&session, from, MAX_SESSION_AGE);
+        self.insert_session(Key::Session(session), caller).await;
+        Ok(cookie)
+    }
+
+    /// Ends the session and returns a `Set-Cookie` value that clears the cookie.
+    pub(crate) async fn log_out(&self, head: &Parts, from: Peer) -> String {
+        if let Some(session) = self.session(&head.headers) {
+            self.entries.lock().await.remove(&Key::Session(session));
+        }
+        self.cookie("", from, Duration::ZERO)
+    }
+
+    /// Returns the cookie name. Browsers send cookies to every port of a host, so the name includes the node
+    /// ID.
+    fn name(&self) -> String {
+        format!("ottla-{}", self.node.standing().node_id)
+    }
+
+    fn cookie(&self, session: &str, from: Peer, life: Duration) -> String {
+        let secure = if from.is_encrypted { "; Secure" } else { "" };
+        let (name, life) = (self.name(), life.as_secs());
+        format!("{name}={session}; Path=/; Max-Age={life}; HttpOnly; SameSite=Strict{secure}")
+    }
+
+    fn session(&self, headers: &HeaderMap) -> Option<String> {
+        let name = self.name();
+        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+        let mut pairs =
+            cookies.flat_map(|value| value.split(';')).filter_map(|pair| pair.trim().split_once('='));
+        pairs.find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
+    }
+
+    async fn known(&self, key: &Key) -> Option<Arc<ConsoleUser>> {
+        let mut entries = self.entries.lock().await;
+        entries.retain(|key, entry| {
+            let (idle, longest) = match key {
+                Key::Session(_) => (IDLE_TIMEOUT, MAX_SESSION_AGE),
+                Key::Password(_) => (REVERIFY_INTERVAL, REVERIFY_INTERVAL),
+            };
+            entry.used.elapsed() < idle && entry.began.elapsed() < longest
+        });
+        let entry = entries.get_mut(key)?;
+        entry.used = Instant::now();
+        Some(entry.caller.clone())
+    }
+
+    async fn insert_session(&self, key: Key, caller: Arc<ConsoleUser>) {
+        let (began, used) = (Instant::now(), Instant::now());
+        let mut entries = self.entries.lock().await;
+        if entries.len() >= MAX_SESSIONS
+            && let Some(oldest) = entries.values().map(|entry| entry.used).min()
+        {
+            entries.retain(|_, entry| entry.used > oldest);
+        }
+        entries.insert(key, SessionEntry { caller, began, used });
+    }
+
+    /// Verifies the credentials against each candidate listener, subject to the TLS requirement and the rate
+    /// limit.
+    async fn verify_credentials(
+        &self,
+        authorization: &str,
+        from: Peer,
+    ) -> Result<Arc<ConsoleUser>, AuthError> {
+        let credentials = credentials(authorization).ok_or(AuthError::InvalidCredentials)?;
+        let (user, doors) = match &credentials {
+            Credentials::Password { user, .. } => (user.as_str(), self.doors(user)?),
+            Credentials::Token(_) => ("", self.node.doors_for_tokens()),
+        };
+        if doors.is_empty() {
+            return Err(self.doors("").err().unwrap_or(AuthError::InvalidCredentials));
+        }
+        if !from.is_encrypted && !from.address.to_canonical().is_loopback() && self.node.tls().is_some() {
+            return Err(AuthError::TlsRequired);
+        }
+        let _permit = self.login_permits.acquire().await;
+        if let Some(wait) = self.throttle.lock().await.wait(from.address, self.start.elapsed()) {
+            return Err(AuthError::RateLimited(wait));
+        }
+        let fail_at = Instant::now() + FAILURE_DELAY;
+        let mut cluster_error = None;
+        for listener in doors {
+            match connect_as(&listener, &credentials).await {
+                Ok(entered) => {
+                    self.throttle.lock().await.succeeded(from.address, user);
+                    let name = match &credentials {
+                        Credentials::Password { user, .. } => user.clone(),
+                        Credentials::Token(token) => self.node.holder_of(token).unwrap_or_default(),
+                    };
+                    let client_handle = ClusterClient::of(self.node.clone(), self.readers.clone(), entered);
+                    return Ok(ConsoleUser::new(Some(name), client_handle));
+                }
+                Err(error) if is_denial(&error) => {}
+                Err(error) => cluster_error = Some(error.to_string()),
+            }
+        }
+        sleep_until(fail_at).await;
+        if let Some(cluster_error) = cluster_error {
+            return Err(AuthError::ClusterUnavailable(cluster_error));
+        }
+        self.throttle.lock().await.failed(from.address, user, self.start.elapsed());
+        Err(AuthError::InvalidCredentials)
+    }
+}
+
+async fn connect_as(
+    listener: &SaslListener,
+    credentials: &Credentials,
+) -> Result<AuthenticatedClient, ClusterError> {
+    let properties = login(listener, credentials);
+    let cluster = connect(&listener.address, listener.is_controller, &properties).await?;
+    Ok(AuthenticatedClient {
+        cluster,
+        address: listener.address.clone(),
+        is_controller: listener.is_controller,
+        properties,
+    })
+}
+
+fn is_denial(error: &ClusterError) -> bool {
+    error.attempts().iter().any(|(_, why)| why.denial().is_some())
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// Parses an Authorization header.
+fn credentials(authorization: &str) -> Option<Credentials> {
+    let password = basic(authorization).map(|(user, password)| Credentials::Password { user, password });
+    password.or_else(|| bearer(authorization).map(|token| Credentials::Token(token.to_owned())))
+}
+
+/// Parses `Bearer ...`, accepting only the characters that RFC 6750 allows.
+fn bearer(authorization: &str) -> Option<&str> {
+    let (scheme, token) = authorization.split_once(' ')?;
+    let token = token.trim();
+    let is_sign = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
+    (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty() && token.bytes().all(is_sign))
+        .then_some(token)
+}
+
+/// Parses `Basic ...` into a user name and password.
+fn basic(authorization: &str) -> Option<(String, String)> {
+    let (scheme, encoded) = authorization.split_once(' ')?;
+    let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let text = String::from_utf8(decoded).ok()?;
+    let (user, password) = text.split_once(':')?;
+    (!user.is_empty() && !text.contains('\0')).then(|| (user.to_owned(), password.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_as_http_has_them() {
+        assert_eq!(credentials("bearer  a-1.b_2.c="), Some(Credentials::Token("a-1.b_2.c=".to_owned())));
+        for wrong in ["Bearer", "Bearer ", "Bearer a b", "Bearer a\"b", "Bearer a\x01k=v", "Token a"] {
+            assert_eq!(credentials(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn names_and_passwords_as_http_has_them() {
+        let pair = |user: &str, password: &str| Some((user.to_owned(), password.to_owned()));
+        assert_eq!(basic("Basic YWxpY2U6YTpi"), pair("alice", "a:b"));
+        assert_eq!(basic("basic w6Q6w7Y="), pair("ä", "ö"));
+        for wrong in
+            ["", "Basic", "Basic !", "Basic YWxpY2U=", "Basic OmE=", "Bearer YWxpY2U6YTpi", "Basic YQBiOmM="]
+        {
+            assert_eq!(basic(wrong), None, "{wrong}");
+        }
+    }
+}
