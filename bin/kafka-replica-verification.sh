@@ -1,5 +1,5 @@
 #!/bin/sh
-# kafka-replica-verification of Ottla; the same flags and output as Apache Kafka's.
+# kafka-replica-verification for Ottla, with the same options and output as in Apache Kafka.
 self=$0
 while [ -h "$self" ]; do
   link=$(readlink "$self")

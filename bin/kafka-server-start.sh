@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts a node. The server's process is this one: its pid and its signals are the server's.
+# Starts a node. The script execs the server, which therefore keeps its pid and receives its signals.
 # USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*
 self=$0
 while [ -h "$self" ]; do

@@ -1,5 +1,5 @@
 #!/bin/sh
-# kafka-share-consumer-perf-test of Ottla; the same flags and output as Apache Kafka's.
+# kafka-share-consumer-perf-test for Ottla, with the same options and output as in Apache Kafka.
 self=$0
 while [ -h "$self" ]; do
   link=$(readlink "$self")

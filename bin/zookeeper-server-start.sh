@@ -1,5 +1,5 @@
 #!/bin/sh
-# Nothing to start: Ottla needs no ZooKeeper. Says so and succeeds, for scripts that begin with it.
+# Ottla does not use ZooKeeper. Prints a notice and succeeds, so that existing start scripts keep working.
 self=$0
 while [ -h "$self" ]; do
   link=$(readlink "$self")

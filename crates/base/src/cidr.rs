@@ -1,8 +1,8 @@
-//! Blocks of addresses in CIDR notation (`10.0.0.0/8`, `2001:db8::/32`), as hosts of access control entries (KIP-1276).
+//! Address blocks in CIDR notation (`10.0.0.0/8`, `2001:db8::/32`), as used for the hosts of ACLs (KIP-1276).
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// A block of IPv4 or of IPv6 addresses.
+/// A block of IPv4 or IPv6 addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cidr {
     is_v6: bool,
@@ -10,45 +10,45 @@ pub struct Cidr {
     mask: u128,
 }
 
-/// Why a text is no block: Kafka's words.
+/// An error from parsing a CIDR block. The messages are Apache Kafka's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CidrError {
-    /// It has another shape.
+    /// The text is not of the form `ADDRESS/BITS`.
     #[error("Could not parse [{0}]")]
     Shape(String),
-    /// A number is too large.
+    /// An IPv4 octet or prefix length is too large.
     #[error("Value [{value}] not in range [0,{most}]")]
     Range {
-        /// The number.
+        /// The number that was given.
         value: u32,
-        /// The largest that there is in its place.
+        /// The largest valid value.
         most: u32,
     },
-    /// The bits of an IPv6 block are no number.
+    /// The prefix length of an IPv6 block is not a number.
     #[error("Could not parse [{0}] - invalid prefix length")]
     Prefix(String),
-    /// The bits of an IPv6 block are too many.
+    /// The prefix length of an IPv6 block is not between 0 and 128.
     #[error("Could not parse [{0}] - prefix length must be between 0 and 128")]
     PrefixRange(String),
-    /// An IPv4 address in the clothes of an IPv6 one.
+    /// The address is an IPv4-mapped IPv6 address.
     #[error("Could not parse [{0}] - not an IPv6 address")]
     Mapped(String),
 }
 
 impl Cidr {
-    /// Reads `ADDRESS/BITS`. The address may be any of the block.
+    /// Parses `ADDRESS/BITS`. The address may be any address in the block.
     ///
     /// # Errors
-    /// [`CidrError`]
+    /// Returns a [`CidrError`] if the text is not a valid block.
     pub fn parse(text: &str) -> Result<Cidr, CidrError> {
         let (address, bits) = text.split_once('/').ok_or_else(|| CidrError::Shape(text.to_owned()))?;
         if text.contains(':') { v6(text, address, bits) } else { v4(text, address, bits) }
     }
 
-    /// Whether an address is one of the block. What is no address is in none.
+    /// Returns whether `host` is an address in this block, and `false` if it is not an IP address.
     #[must_use]
     pub fn contains(&self, host: &str) -> bool {
-        // Java tells the interface of a link-local address behind it.
+        // Java appends the interface to a link-local address, after a `%`.
         let address = host.split('%').next().unwrap_or(host).parse();
         match address {
             Ok(IpAddr::V4(address)) => !self.is_v6 && self.has(u32::from(address).into()),
@@ -104,7 +104,7 @@ fn v6(text: &str, address: &str, bits: &str) -> Result<Cidr, CidrError> {
 mod tests {
     use super::*;
 
-    /// What Apache Kafka 4.4.0 says of the same texts.
+    /// The expected results are those of Apache Kafka 4.4.0.
     #[test]
     fn texts_are_read_as_apache_kafka_reads_them() {
         for block in [

@@ -1,39 +1,40 @@
-//! Names for the numbers the record batch defines, and the values that mean "none".
+//! Type aliases for the numeric fields of a record batch, and their sentinel values.
 
 /// Position of a record in a partition. Non-negative once assigned by a leader.
 pub type Offset = i64;
-/// Epoch of a partition leader (or of a raft leader); grows with every election.
+/// Epoch of a partition leader or Raft leader. Increases with every election.
 pub type LeaderEpoch = i32;
 /// Identity of an idempotent or transactional producer.
 pub type ProducerId = i64;
 /// Epoch of a producer id; a higher one fences the lower ones.
 pub type ProducerEpoch = i16;
-/// Number of a record within one producer id and partition; after `i32::MAX` comes 0.
+/// Sequence number of a record, per producer id and partition. Wraps from `i32::MAX` to 0.
 pub type Sequence = i32;
 /// Milliseconds since 1970-01-01 UTC.
 pub type TimestampMs = i64;
 
-/// The producer id of a batch that no idempotent producer wrote.
+/// The producer id of a batch from a non-idempotent producer.
 pub const NO_PRODUCER_ID: ProducerId = -1;
-/// The producer epoch of a batch that no idempotent producer wrote.
+/// The producer epoch of a batch from a non-idempotent producer.
 pub const NO_PRODUCER_EPOCH: ProducerEpoch = -1;
-/// The base sequence of a batch that no idempotent producer wrote, and of control batches.
+/// The base sequence of a batch from a non-idempotent producer, and of a control batch.
 pub const NO_SEQUENCE: Sequence = -1;
-/// The leader epoch of a batch that no leader has taken in yet.
+/// The leader epoch of a batch that has not been appended by a leader yet.
 pub const NO_LEADER_EPOCH: LeaderEpoch = -1;
 /// The timestamp of an empty batch, and of magic 0 messages.
 pub const NO_TIMESTAMP: TimestampMs = -1;
 
-/// The sequence `by` records after `sequence`, wrapping from `i32::MAX` to 0 (never to a negative number).
+/// Returns the sequence number `by` records after `sequence`, wrapping from `i32::MAX` to 0.
 ///
-/// `by` must not be negative; a negative one (only possible with a corrupt batch) is taken as 0.
+/// A negative `by`, which only a corrupt batch can cause, is treated as 0.
 #[inline]
 pub fn add_sequence(sequence: Sequence, by: i32) -> Sequence {
     let sum = i64::from(sequence) + i64::from(by.max(0));
     if sum > i64::from(i32::MAX) { (sum - i64::from(i32::MAX) - 1) as i32 } else { sum as i32 }
 }
 
-/// The sequence `by` records before `sequence`, wrapping from 0 to `i32::MAX`; the inverse of [`add_sequence`].
+/// Returns the sequence number `by` records before `sequence`, wrapping from 0 to `i32::MAX`. The inverse of
+/// [`add_sequence`].
 #[inline]
 pub fn sub_sequence(sequence: Sequence, by: i32) -> Sequence {
     let difference = i64::from(sequence) - i64::from(by.max(0));

@@ -1,27 +1,28 @@
-//! Bugs put in on purpose, for the simulator to find: a machine asks [`is`] at the place where the bug would be.
+//! Mutants: deliberate bugs that the simulator must detect. A state machine calls [`is`] at the place of each
+//! bug.
 //!
-//! Without the feature `mutants`, which only the simulator's own build has, the answer is a constant `false` and
-//! nothing of it is compiled in. The table of all of them is in the simulator.
+//! Only the simulator enables the `mutants` feature. Without it, [`is`] is a constant `false` and the bugs
+//! are compiled out. The simulator lists all mutants.
 
 #[cfg(feature = "mutants")]
 std::thread_local! {
     static CHOSEN: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
-/// Is the bug of this name in, on this thread?
+/// Returns whether the mutant `name` is enabled on this thread.
 #[cfg(feature = "mutants")]
 pub fn is(name: &str) -> bool {
     CHOSEN.get() == Some(name)
 }
 
-/// Is the bug of this name in? Never, in a build without the feature `mutants`.
+/// Returns `false`: no mutant can be enabled without the `mutants` feature.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
 pub const fn is(_name: &str) -> bool {
     false
 }
 
-/// Puts a bug in on this thread, in place of the one before.
+/// Enables the mutant `name` on this thread, replacing the previous one. `None` disables it.
 #[cfg(feature = "mutants")]
 pub fn choose(name: Option<&'static str>) {
     CHOSEN.set(name);

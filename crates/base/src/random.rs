@@ -1,8 +1,8 @@
-//! Numbers that a seed decides: what draws from them can be repeated.
+//! A seeded pseudo-random number generator, for reproducible runs.
 //!
-//! Histories that tests and simulations are known by depend on the sequence: it must stay what it is.
+//! Tests and simulations identify their runs by seed, so the generated sequence must never change.
 
-/// SplitMix64: the next 64 bits after `state`, which moves on. Nothing secret.
+/// Advances `state` and returns the next 64 bits of SplitMix64. Not cryptographically secure.
 #[inline]
 pub fn splitmix64(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -12,33 +12,33 @@ pub fn splitmix64(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// A generator: the seed it is made of decides what is drawn. Numbers below a bound are remainders, whose bias nobody who
-/// draws here could notice.
+/// A deterministic SplitMix64 generator. Bounded values are computed with a modulo, whose bias is negligible
+/// for the bounds used here.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 
 impl Random {
-    /// A generator for a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Random {
         Random(seed)
     }
 
-    /// Any 64 bits.
+    /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
         splitmix64(&mut self.0)
     }
 
-    /// A number in `0..bound`; 0, without a draw, when the bound is not positive.
+    /// Returns a number in `0..bound`. If `bound` is not positive, returns 0 without advancing the generator.
     pub fn below(&mut self, bound: i64) -> i64 {
         if bound <= 0 { 0 } else { (self.bits() % bound as u64) as i64 }
     }
 
-    /// An index into something of this length; 0 for nothing.
+    /// Returns an index in `0..len`, or 0 if `len` is 0.
     pub fn index(&mut self, len: usize) -> usize {
         (self.bits() % len.max(1) as u64) as usize
     }
 
-    /// True once in `n` times.
+    /// Returns `true` with a probability of 1 in `n`.
     pub fn one_in(&mut self, n: i64) -> bool {
         self.below(n) == 0
     }

@@ -8,31 +8,31 @@ use uuid::Uuid;
 /// Length of the text form.
 pub const TEXT_LEN: usize = 22;
 
-/// The topic id of `__cluster_metadata`, in text `AAAAAAAAAAAAAAAAAAAAAQ`. Never handed out by [`random`].
+/// The topic id of `__cluster_metadata` (`AAAAAAAAAAAAAAAAAAAAAQ`). [`random`] never returns it.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Why a text is not a UUID.
+/// An error from parsing the text form of a UUID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UuidTextError {
-    /// More than 24 characters, the most a padded text has.
+    /// The text is longer than 24 characters, the length of a padded UUID.
     #[error("Input string with prefix `{prefix}` is too long to be decoded as a base64 UUID")]
     TooLong {
         /// The first 24 characters.
         prefix: String,
     },
-    /// The text is base64, but of another number of bytes than 16.
+    /// The text is valid base64 but does not decode to 16 bytes.
     #[error(
         "Input string `{text}` decoded as {bytes} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID"
     )]
     WrongLength {
         /// The text.
         text: String,
-        /// How many bytes it decodes to.
+        /// The decoded length.
         bytes: usize,
     },
-    /// A character that URL-safe base64 does not have, or padding in the wrong place.
+    /// The text contains a character that is not in URL-safe base64, or misplaced padding.
     #[error("Illegal base64 character {character:?} at position {position} of `{text}`")]
     IllegalCharacter {
         /// The text.
@@ -44,7 +44,7 @@ pub enum UuidTextError {
     },
 }
 
-/// The 22-character text of `id`.
+/// Returns the 22-character text form of `id`.
 pub fn encode(id: &Uuid) -> String {
     let bits = id.as_u128();
     let mut text = String::with_capacity(TEXT_LEN);
@@ -55,7 +55,7 @@ pub fn encode(id: &Uuid) -> String {
     text
 }
 
-/// The UUID a text stands for.
+/// Parses the text form of a UUID, like Kafka's `Uuid.fromString`.
 pub fn decode(text: &str) -> Result<Uuid, UuidTextError> {
     if text.chars().count() > 24 {
         return Err(UuidTextError::TooLong { prefix: text.chars().take(24).collect() });
@@ -77,7 +77,7 @@ pub fn decode(text: &str) -> Result<Uuid, UuidTextError> {
             '_' => 63,
             _ => return Err(illegal(position, character)),
         };
-        // The last character of 22 carries two bits; whatever comes later only counts towards the length.
+        // The 22nd character carries two bits. Later characters only count towards the length.
         bits = match position {
             0..=20 => bits << 6 | u128::from(value),
             21 => bits << 2 | u128::from(value >> 4),
@@ -90,15 +90,17 @@ pub fn decode(text: &str) -> Result<Uuid, UuidTextError> {
     Ok(Uuid::from_u128(bits))
 }
 
-/// A version 4 UUID made of 16 random bytes, unless Kafka would not hand it out: one whose text starts with
-/// `-` (tools would take it for an option). Ask again with other bytes on `None`.
+/// Builds a version 4 UUID from 16 random bytes.
+///
+/// Returns `None` if its text would start with `-`, which Kafka avoids because tools would parse it as an
+/// option. Retry with other bytes in that case.
 pub fn from_random_bytes(bytes: [u8; 16]) -> Option<Uuid> {
     let id = uuid::Builder::from_random_bytes(bytes).into_uuid();
     (id.as_u128() >> 122 != 62).then_some(id)
 }
 
-/// A random UUID whose text does not start with `-`, from the operating system's random source.
-/// Pure code takes its bytes from the caller instead: [`from_random_bytes`].
+/// Returns a random UUID whose text does not start with `-`, using the operating system's random source.
+/// Deterministic code uses [`from_random_bytes`] instead.
 pub fn random() -> Uuid {
     loop {
         if let Some(id) = from_random_bytes(*Uuid::new_v4().as_bytes()) {

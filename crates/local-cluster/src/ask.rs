@@ -1,5 +1,6 @@
-//! Who serves and who leads, asked over the wire: Metadata version 1 and DescribeQuorum version 0, written by hand,
-//! because this crate judges what the others say.
+//! Queries a node for its brokers and leaders with Metadata v1 and DescribeQuorum v0.
+//!
+//! The messages are encoded by hand, so that tests built on this crate do not depend on the codec under test.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -10,59 +11,60 @@ use anyhow::{Context, Result, ensure};
 const METADATA: i16 = 3;
 const DESCRIBE_QUORUM: i16 = 55;
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// No answer of a cluster on one machine is longer.
+/// The maximum response size, which is ample for a local cluster.
 const LONGEST: usize = 64 << 20;
 
-/// One partition, as a broker lists it.
+/// The metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub index: i32,
-    /// The leader's id; -1 without one.
+    /// The node id of the leader, or -1 if there is none.
     pub leader: i32,
-    /// Every replica's id, the preferred leader first.
+    /// The node ids of the replicas, starting with the preferred leader.
     pub replicas: Vec<i32>,
-    /// The replicas that are in sync.
+    /// The node ids of the in-sync replicas.
     pub isr: Vec<i32>,
 }
 
 impl Partition {
-    /// Its name as directories have it: topic, dash, number.
+    /// Returns `topic-index`, which is also the name of the partition's directory.
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.index)
     }
 }
 
-/// What one broker knows of the cluster.
+/// The cluster metadata that one broker returned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
-    /// Every broker that is not fenced, by id.
+    /// The ids of the unfenced brokers, sorted.
     pub brokers: Vec<i32>,
-    /// Every partition, by topic and number.
+    /// All partitions, sorted by topic and index.
     pub partitions: Vec<Partition>,
 }
 
 impl View {
-    /// The partition `index` of `topic`.
+    /// Returns the partition `index` of `topic`.
     pub fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
         self.partitions.iter().find(|p| p.topic == topic && p.index == index)
     }
 }
 
-/// The quorum's leader: the active controller.
+/// The leader of the metadata quorum, which is the active controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
-    /// Its id.
+    /// The node id.
     pub id: i32,
-    /// The epoch that it leads.
+    /// The leader epoch.
     pub epoch: i32,
 }
 
-/// Asks the broker at `port` of this machine for all it knows.
+/// Fetches the metadata of all topics from the broker on the local port `port`. Blocks; `limit` is the
+/// timeout of each socket operation.
 pub fn view(port: u16, limit: Duration) -> Result<View> {
-    // An absent list (-1) is every topic.
+    // A null topic list (-1) requests all topics.
     let body = ask(port, METADATA, 1, false, &(-1i32).to_be_bytes(), limit)?;
     read_view(&body)
 }
@@ -93,9 +95,11 @@ fn read_view(body: &[u8]) -> Result<View> {
     Ok(view)
 }
 
-/// Asks the controller at `port` of this machine whether it leads; only the leader answers with more than an error.
+/// Sends DescribeQuorum to the controller on the local port `port`. Returns `None` unless that controller is
+/// the leader.
 pub fn quorum_leader(port: u16, limit: Duration) -> Result<Option<Leader>> {
-    // One topic with one partition, in the compact form, and the ends of partition, topic and request.
+    // Compact arrays of one topic and one partition, then the empty tagged fields of the partition, the topic
+    // and the request.
     let mut body = vec![2, METADATA_TOPIC.len() as u8 + 1];
     body.extend(METADATA_TOPIC.as_bytes());
     body.extend([2, 0, 0, 0, 0, 0, 0, 0]);
@@ -104,7 +108,7 @@ pub fn quorum_leader(port: u16, limit: Duration) -> Result<Option<Leader>> {
 
 fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
     let mut at = Cursor(body);
-    // The end of the header, then the error of all of it, then one topic with one partition.
+    // The header's tagged fields, the top-level error code, then one topic with one partition.
     at.take(1)?;
     if at.i16()? != 0 || at.take(1)?[0] != 2 {
         return Ok(None);
@@ -122,7 +126,7 @@ fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
     Ok((leader.id >= 0).then_some(leader))
 }
 
-/// One request on a connection of its own; the answer behind its correlation id.
+/// Sends one request on a new connection and returns the bytes of the response after the correlation id.
 fn ask(port: u16, key: i16, version: i16, flexible: bool, body: &[u8], limit: Duration) -> Result<Vec<u8>> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut stream = TcpStream::connect_timeout(&address, limit)?;
@@ -143,24 +147,24 @@ fn ask(port: u16, key: i16, version: i16, flexible: bool, body: &[u8], limit: Du
     let length = u32::try_from(request.len())?;
     stream.write_all(&[&length.to_be_bytes()[..], &request].concat())?;
     let mut head = [0; 8];
-    stream.read_exact(&mut head).context("no answer")?;
+    stream.read_exact(&mut head).context("failed to read the response")?;
     let length = i32::from_be_bytes([head[0], head[1], head[2], head[3]]);
     let length =
-        usize::try_from(length).ok().and_then(|l| l.checked_sub(4)).context("the answer's length")?;
-    ensure!(length <= LONGEST, "an answer of {length} bytes");
-    ensure!(head[4..] == 1i32.to_be_bytes(), "an answer to another question");
+        usize::try_from(length).ok().and_then(|l| l.checked_sub(4)).context("invalid response length")?;
+    ensure!(length <= LONGEST, "the response is too large: {length} bytes");
+    ensure!(head[4..] == 1i32.to_be_bytes(), "the response has the wrong correlation id");
     let mut answer = Vec::new();
     stream.take(length as u64).read_to_end(&mut answer)?;
-    ensure!(answer.len() == length, "an answer that breaks off");
+    ensure!(answer.len() == length, "the response is truncated");
     Ok(answer)
 }
 
-/// Bytes that are read from the front.
+/// A reader over the bytes of a response.
 struct Cursor<'b>(&'b [u8]);
 
 impl<'b> Cursor<'b> {
     fn take(&mut self, count: usize) -> Result<&'b [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count).context("an answer that breaks off")?;
+        let (taken, rest) = self.0.split_at_checked(count).context("the response is truncated")?;
         self.0 = rest;
         Ok(taken)
     }
@@ -173,7 +177,7 @@ impl<'b> Cursor<'b> {
         Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
     }
 
-    /// A string that may be absent, which is the same as empty here.
+    /// Reads a nullable string. Null is returned as an empty string.
     fn string(&mut self) -> Result<String> {
         let length = self.i16()?;
         Ok(String::from_utf8_lossy(self.take(usize::try_from(length).unwrap_or(0))?).into_owned())
@@ -235,7 +239,7 @@ mod tests {
         answer.extend(number(3));
         answer.extend(number(9));
         assert_eq!(read_leader(&answer).expect("read"), Some(Leader { id: 3, epoch: 9 }));
-        // NOT_LEADER_OR_FOLLOWER of the partition, then of all of it.
+        // NOT_LEADER_OR_FOLLOWER, first for the partition and then as the top-level error.
         let error = 1 + 2 + 1 + 19 + 1 + 4 + 1;
         answer[error] = 6;
         assert_eq!(read_leader(&answer).expect("read"), None);

@@ -1,4 +1,4 @@
-//! All nodes of a cluster, with the directories they live in.
+//! A cluster of local processes and their directories.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,13 @@ use crate::ports::HeldPorts;
 use crate::temporary::Temporary;
 use crate::topology::{Quorum, Topology};
 
-/// A cluster of processes. Dropped, all of them are killed; a temporary directory goes with them.
+/// A cluster of `ottla` processes on this machine.
+///
+/// The constructors write the configuration files and format the log directories, but start nothing. Call
+/// [`Cluster::start_all`] and then [`Cluster::wait_ready`]. All methods block. Dropping the cluster kills its
+/// processes and, if it is [ephemeral](Cluster::ephemeral), deletes its directory.
+///
+/// Methods that take a node id panic if there is no such node.
 #[derive(Debug)]
 pub struct Cluster {
     binary: PathBuf,
@@ -23,12 +29,12 @@ pub struct Cluster {
     cluster_id: String,
     nodes: Vec<Node>,
     _ports: Option<HeldPorts>,
-    // After the nodes: they are dropped, and so ended, before their files go.
+    // Declared after `nodes`, so that the processes are killed before their files are deleted.
     temporary: Option<Temporary>,
 }
 
 impl Cluster {
-    /// A cluster in a temporary directory with ports that nobody else gets meanwhile.
+    /// Creates a cluster in a temporary directory, on reserved ports (see [`HeldPorts`]).
     pub fn ephemeral(binary: impl AsRef<Path>, topology: Topology) -> Result<Cluster> {
         let temporary = Temporary::new("ottla-cluster-")?;
         let dir = temporary.path().to_owned();
@@ -37,7 +43,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A cluster below `dir` with ports that nobody else gets meanwhile: what is formatted there already is used as it is.
+    /// Creates a cluster in `dir`, on reserved ports (see [`HeldPorts`]). Log directories that are already
+    /// formatted are reused.
     pub fn create(binary: impl AsRef<Path>, dir: &Path, topology: Topology) -> Result<Cluster> {
         let ports = HeldPorts::take(topology.brokers() + topology.controllers())?;
         let mut cluster = Cluster::create_at(binary, dir, topology, ports.numbers())?;
@@ -45,7 +52,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// As [`Cluster::create`] with the ports named: one for each broker by its id, then one for each controller.
+    /// Like [`Cluster::create`], but with the given ports: one for each broker in order of id, then one for
+    /// each controller.
     pub fn create_at(
         binary: impl AsRef<Path>,
         dir: &Path,
@@ -76,27 +84,27 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The cluster's id, as `meta.properties` has it.
+    /// Returns the cluster id, as stored in `meta.properties`.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The directory of all nodes' directories.
+    /// Returns the parent of the nodes' directories.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// What was asked for.
+    /// Returns the topology that the cluster was created with.
     pub fn topology(&self) -> &Topology {
         &self.topology
     }
 
-    /// Every node.
+    /// Returns all nodes, running or not.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The node `id`; panics when there is none.
+    /// Returns the node `id`. Panics if there is no such node.
     pub fn node(&self, id: i32) -> &Node {
         self.nodes.iter().find(|n| n.id == id).unwrap_or_else(|| panic!("there is no node {id}"))
     }
@@ -105,27 +113,27 @@ impl Cluster {
         self.nodes.iter_mut().find(|n| n.id == id).unwrap_or_else(|| panic!("there is no node {id}"))
     }
 
-    /// Every broker's address, for `bootstrap.servers`.
+    /// Returns the addresses of all brokers, as a value for `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
         let all = self.nodes.iter().filter_map(|n| n.port).map(|port| format!("localhost:{port}"));
         all.collect::<Vec<_>>().join(",")
     }
 
-    // ---- life and death
+    // ---- starting and stopping
 
-    /// Starts one node; it does not wait for it to serve.
+    /// Starts one node, without waiting until it is ready. Fails if it is already running.
     pub fn start(&mut self, id: i32) -> Result<()> {
         let binary = self.binary.clone();
         self.node_mut(id).start(&binary)
     }
 
-    /// Starts every node that does not run.
+    /// Starts every node that has no process, without waiting until they are ready.
     pub fn start_all(&mut self) -> Result<()> {
         let binary = self.binary.clone();
         self.nodes.iter_mut().filter(|n| n.pid().is_none()).try_for_each(|node| node.start(&binary))
     }
 
-    /// Starts the nodes of `order`, each `pause` after the one before it.
+    /// Starts the nodes in `order`, sleeping for `pause` between them.
     pub fn start_in_order(&mut self, order: &[i32], pause: Duration) -> Result<()> {
         for (at, id) in order.iter().enumerate() {
             if at > 0 {
@@ -136,23 +144,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// kill -9 of one node.
+    /// Kills one node with SIGKILL and waits for it to exit.
     pub fn kill(&mut self, id: i32) -> Result<()> {
         self.node_mut(id).kill()
     }
 
-    /// kill -9 of every node.
+    /// Kills all nodes with SIGKILL and waits for them to exit.
     pub fn kill_all(&mut self) -> Result<()> {
         self.nodes.iter_mut().try_for_each(Node::kill)
     }
 
-    /// SIGTERM to one node; waits for its end, which must be a good one within `limit`.
+    /// Sends SIGTERM to one node and waits for its controlled shutdown. Fails unless it exits with status 0
+    /// within `limit`; after that it is killed.
     pub fn stop(&mut self, id: i32, limit: Duration) -> Result<()> {
         self.node_mut(id).terminate()?;
         self.node_mut(id).wait_end(limit)
     }
 
-    /// SIGTERM to every node at once. What is there after `limit` is killed, and that is an error.
+    /// Sends SIGTERM to all nodes and waits for them. Fails unless all exit with status 0 within `limit`;
+    /// after that they are killed.
     pub fn stop_all(&mut self, limit: Duration) -> Result<()> {
         let start = Instant::now();
         self.nodes.iter_mut().try_for_each(Node::terminate)?;
@@ -161,20 +171,20 @@ impl Cluster {
         ends.into_iter().collect()
     }
 
-    /// SIGSTOP.
+    /// Suspends one node with SIGSTOP. Its connections stay open.
     pub fn pause(&mut self, id: i32) -> Result<()> {
         self.node_mut(id).pause()
     }
 
-    /// SIGCONT.
+    /// Resumes a paused node with SIGCONT.
     pub fn resume(&mut self, id: i32) -> Result<()> {
         self.node_mut(id).resume()
     }
 
-    /// Takes a stopped node's data away and formats its directory anew, for the same cluster.
+    /// Deletes the data of a stopped node and reformats its log directory with the same cluster id.
     pub fn wipe(&mut self, id: i32) -> Result<()> {
         let node = self.node(id);
-        ensure!(node.pid().is_none(), "node {id} runs");
+        ensure!(node.pid().is_none(), "cannot wipe node {id}: it is running");
         let data = node.data();
         if data.exists() {
             fs::remove_dir_all(&data).with_context(|| data.display().to_string())?;
@@ -182,7 +192,7 @@ impl Cluster {
         self.format()
     }
 
-    /// The nodes that ended since this was asked for the last time.
+    /// Returns the nodes that have exited since the last call, each with its exit status.
     pub fn exits(&mut self) -> Result<Vec<(i32, ExitStatus)>> {
         let mut all = Vec::new();
         for node in &mut self.nodes {
@@ -193,14 +203,15 @@ impl Cluster {
         Ok(all)
     }
 
-    // ---- what clients would see
+    // ---- cluster state, as clients see it
 
-    /// Waits until every running broker lists every running broker: then each of them serves.
+    /// Waits until the metadata of every running broker lists all running brokers. Fails if a node exits or
+    /// `limit` passes.
     pub fn wait_ready(&mut self, limit: Duration) -> Result<()> {
         let start = Instant::now();
         loop {
             if let Some((id, status)) = self.exits()?.first() {
-                bail!("node {id} ended ({status})\n{}", self.node(*id).log_tail(15));
+                bail!("node {id} exited ({status})\n{}", self.node(*id).log_tail(15));
             }
             let running: Vec<&Node> = self.nodes.iter().filter(|n| n.is_running()).collect();
             let wanted: Vec<i32> = running.iter().filter(|n| n.port.is_some()).map(|n| n.id).collect();
@@ -212,7 +223,7 @@ impl Cluster {
             let Some(node) = missing else { return Ok(()) };
             if start.elapsed() > limit {
                 bail!(
-                    "node {} does not list all of {wanted:?} after {} s\n{}",
+                    "node {} is not ready: it does not list all of the brokers {wanted:?} after {} s\n{}",
                     node.id,
                     limit.as_secs(),
                     node.log_tail(15)
@@ -222,7 +233,7 @@ impl Cluster {
         }
     }
 
-    /// Brokers, partitions and leaders as the first running broker that answers knows them.
+    /// Returns the metadata of the first running broker that responds.
     pub fn view(&self) -> Result<View> {
         let mut last = None;
         for port in self.nodes.iter().filter(|n| n.is_running()).filter_map(|n| n.port) {
@@ -231,13 +242,13 @@ impl Cluster {
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker runs")))
+        Err(last.unwrap_or_else(|| anyhow::anyhow!("no broker is running")))
     }
 
-    /// The active controller, as the controllers themselves say; none while there is no majority.
+    /// Returns the active controller according to the controllers, or `None` if the quorum has no leader.
     pub fn controller(&self) -> Option<Leader> {
         let ports = self.nodes.iter().filter(|n| n.is_running()).filter_map(|n| n.controller_port);
-        // A leader that was cut off may not know yet: the highest epoch is the one that counts.
+        // A deposed leader may not know it yet, so the highest epoch wins.
         ports
             .filter_map(|port| ask::quorum_leader(port, Duration::from_secs(1)).ok()?)
             .max_by_key(|l| l.epoch)
@@ -253,7 +264,11 @@ impl Cluster {
             let id = text.lines().find_map(|l| l.strip_prefix("cluster.id=")).map(|id| id.trim().to_owned());
             let id = id.with_context(|| format!("{} has no cluster.id", file.display()))?;
             if let Some(other) = &found {
-                ensure!(*other == id, "{} belongs to cluster {id}, another node to {other}", file.display());
+                ensure!(
+                    *other == id,
+                    "{} belongs to cluster {id}, but another node belongs to cluster {other}",
+                    file.display()
+                );
             }
             found = Some(id);
         }
@@ -275,7 +290,7 @@ impl Cluster {
             let mut flags = Vec::new();
             match self.topology.quorum {
                 Quorum::Static => {}
-                // A cluster that is there already knows its voters; a node that joins it has to learn them.
+                // A node that joins an existing cluster learns the voters from it.
                 Quorum::InitialControllers if !first_voters.is_empty() && node.role.is_controller() => {
                     flags = vec!["--initial-controllers".to_owned(), first_voters.join(",")];
                 }

@@ -1,18 +1,18 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Modules
 //!
-//! | module | what it knows |
+//! | Module | Contents |
 //! | --- | --- |
-//! | `topology` | which nodes there are, and how the quorum is known to them |
-//! | `ports` | free ports, and ports that are held |
-//! | `temporary` | a directory that goes away with its owner, however that ends |
-//! | `properties` | a node's configuration file |
-//! | `process` | one process, whosever program: spawn, signals, its end |
-//! | `node` | one node: its directory, its process, its log |
-//! | `cluster` | all of them |
-//! | `ask` | who leads what, asked over the wire |
-//! | `spawner` | the thread that owns every process |
+//! | `topology` | the nodes of a cluster, their roles and the kind of quorum |
+//! | `ports` | finding and reserving free ports |
+//! | `temporary` | temporary directories that are cleaned up even after a crash |
+//! | `properties` | generating a node's `server.properties` |
+//! | `process` | starting, signalling and waiting for a child process |
+//! | `node` | one node: its directory, process and server log |
+//! | `cluster` | all nodes of a cluster |
+//! | `query` | Metadata and DescribeQuorum requests |
+//! | `spawner` | the thread that is the parent of every process |
 
 mod ask;
 mod cluster;

@@ -1,21 +1,22 @@
-//! Ports of this machine: free at this moment, or held.
+//! Finding and reserving free TCP ports.
 
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
-/// The next port to look at; clusters of one process never look at the same one twice.
+/// The next port to try. It is shared, so that clusters in one process get different ports.
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
 const FIRST: u16 = 20_000;
-/// Linux takes the ports of outgoing connections from 32768 on.
+/// Linux assigns ephemeral ports from 32768 upwards.
 const END: u16 = 32_000;
 
-/// `count` ports that are free at this moment, below those that outgoing connections take. Another program may take one before it
-/// is used: see [`HeldPorts`].
+/// Returns `count` ports below the ephemeral range that are free at the moment.
+///
+/// Another program can take one before it is used; [`HeldPorts`] prevents that.
 pub fn free_ports(count: usize) -> Result<Vec<u16>> {
-    // Different programs at the same time begin at different places.
+    // Concurrent programs start at different ports.
     let start = FIRST + (std::process::id() % 1_000) as u16 * 10;
     let _ = NEXT.compare_exchange(0, start, Ordering::Relaxed, Ordering::Relaxed);
     let mut held = Vec::new();
@@ -32,23 +33,27 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>> {
     Ok(held.into_iter().map(|(port, _)| port).collect())
 }
 
-/// Ports that the system gave. As long as this lives it gives them to nobody else, neither to listen nor to connect from; servers
-/// that are told of them listen there, end, and listen there again.
+/// Reserved TCP ports on 127.0.0.1.
 ///
-/// Each is bound by a socket that never listens: Linux lets another that sets `SO_REUSEADDR`, as servers do, listen beside it, and
-/// refuses connections while none does. Other systems don't; there the ports are free at this moment, and no more.
+/// While this value lives, Linux does not assign the ports to other sockets, so a server can listen on one,
+/// exit and listen again. Each port is bound by a socket that never listens. A server that sets
+/// `SO_REUSEADDR` can bind it too, and connections are refused while no server listens.
+///
+/// Other systems do not allow this. There the ports are only known to be free when they are taken.
 #[derive(Debug)]
 pub struct HeldPorts {
     ports: ottla_platform::ReservedPorts,
 }
 
 impl HeldPorts {
-    /// As many as that, on 127.0.0.1.
+    /// Reserves `count` ports.
     pub fn take(count: usize) -> Result<HeldPorts> {
-        Ok(HeldPorts { ports: ottla_platform::reserve_ports(count).context("no free port")? })
+        Ok(HeldPorts {
+            ports: ottla_platform::reserve_ports(count).context("failed to reserve a free port")?,
+        })
     }
 
-    /// Their numbers.
+    /// Returns the port numbers.
     pub fn numbers(&self) -> &[u16] {
         self.ports.numbers()
     }
@@ -73,11 +78,12 @@ mod tests {
                 assert!(TcpStream::connect(("127.0.0.1", *port)).is_err(), "nobody listens");
                 let server = TcpListener::bind(("127.0.0.1", *port)).expect("it is the server's");
                 TcpStream::connect(("127.0.0.1", *port)).expect("it listens");
-                // Closing is not enough: a child that another test is starting has a copy of it until its program runs.
+                // Closing is not enough: a child that another test has forked holds a copy of the socket
+                // until it calls exec.
                 rustix::net::shutdown(&server, rustix::net::Shutdown::Both).expect("it ends");
             }
         }
-        // Whoever asks the system for any port gets another.
+        // Binding port 0 never yields a reserved port.
         let others: Vec<TcpListener> =
             (0..200).map(|_| TcpListener::bind(("127.0.0.1", 0)).expect("a port")).collect();
         let given = others.iter().filter_map(|other| other.local_addr().ok()).map(|at| at.port());

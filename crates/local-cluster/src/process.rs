@@ -1,4 +1,4 @@
-//! One process of a cluster, whosever program it is: started, asked to end, killed, paused.
+//! A child process of any program, which can be stopped, killed and paused.
 
 use std::io;
 use std::process::{Child, Command, ExitStatus};
@@ -9,7 +9,10 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::spawner;
 
-/// A process that was started here. Dropped, it is killed; `ottla` ends with this program too, however that ends.
+/// A child process that is killed when this value is dropped.
+///
+/// If the child is `ottla`, it also exits when this program does, even after SIGKILL (see
+/// [`OWNER`](crate::OWNER)).
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -22,22 +25,22 @@ impl Process {
         Ok(Process { child: spawner::spawn(command)?, paused: false })
     }
 
-    /// Its number (pid).
+    /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Whether it stands still after [`Process::pause`].
+    /// Returns whether the process is suspended by [`Process::pause`].
     pub fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// How it ended, once it has.
+    /// Returns the exit status if the process has exited, without blocking.
     pub fn exit(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
     }
 
-    /// Waits for its end; `None` when it is still there after `limit`.
+    /// Waits for the process to exit. Returns `None` if it is still running after `limit`.
     pub fn wait(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
         let start = Instant::now();
         loop {
@@ -49,22 +52,22 @@ impl Process {
         }
     }
 
-    /// kill -9; returns when the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> io::Result<()> {
         self.child.kill()?;
         self.child.wait().map(drop)
     }
 
-    /// SIGTERM, without waiting. A paused process goes on first: it could not stop otherwise.
+    /// Sends SIGTERM without waiting. A paused process is resumed first, so that it can shut down.
     pub fn terminate(&mut self) -> io::Result<()> {
         self.resume()?;
         self.signal(Signal::TERM).map(drop)
     }
 
-    /// SIGSTOP: the process stands still, its connections stay open.
+    /// Suspends the process with SIGSTOP and waits until it has stopped. Its connections stay open.
     pub fn pause(&mut self) -> io::Result<()> {
         if let Some(pid) = self.signal(Signal::STOP)? {
-            // Its other threads may go on for a moment; told to the parent it is when all of them stand.
+            // Threads may keep running for a moment. The parent is notified when all of them have stopped.
             let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             waitid(WaitId::Pid(pid), stopped)?;
             self.paused = true;
@@ -72,7 +75,7 @@ impl Process {
         Ok(())
     }
 
-    /// SIGCONT after [`Process::pause`].
+    /// Resumes the process with SIGCONT after [`Process::pause`].
     pub fn resume(&mut self) -> io::Result<()> {
         if self.paused {
             self.signal(Signal::CONT)?;
@@ -81,7 +84,8 @@ impl Process {
         Ok(())
     }
 
-    /// To whom it went: nobody, when the process has ended, because its number may be another's by now.
+    /// Sends `signal` and returns the process id. Returns `None` without sending if the process has exited,
+    /// because its id may have been reused.
     fn signal(&mut self, signal: Signal) -> io::Result<Option<Pid>> {
         if self.exit()?.is_some() {
             return Ok(None);
@@ -121,7 +125,7 @@ mod tests {
         process.terminate().expect("it is asked");
         let status = process.wait(SOON).expect("a child").expect("it ends");
         assert!(!status.success() && !process.is_paused());
-        // Whoever has its number now is left alone.
+        // A process that has reused the id must not be signalled.
         process.pause().expect("nothing happens");
         assert!(!process.is_paused());
     }

@@ -1,12 +1,12 @@
-//! A node's configuration file.
+//! Generates a node's `server.properties`.
 
 use crate::node::Node;
 use crate::topology::{Quorum, Topology};
 
-/// The text of `server.properties` for `node`, one of `nodes`.
+/// Returns the `server.properties` of `node`, which is one of `nodes`.
 pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     let brokers = topology.brokers();
-    // Also where there are controllers alone: no number of replicas is 0.
+    // At least 1, which is also needed in a cluster without brokers.
     let copies = brokers.clamp(1, 3);
     let in_sync = if copies > 2 { 2 } else { 1 };
     let mut lines = vec![
@@ -28,7 +28,7 @@ pub(crate) fn text(topology: &Topology, nodes: &[Node], node: &Node) -> String {
     }
     lines.push(format!("listeners={}", listeners.join(",")));
     lines.push("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned());
-    // Topics that come into being by being written to survive one node as well.
+    // With three brokers, auto-created topics also survive the loss of one.
     lines.push(format!("default.replication.factor={copies}"));
     lines.push(format!("min.insync.replicas={in_sync}"));
     lines.push(format!("offsets.topic.replication.factor={copies}"));

@@ -1,4 +1,4 @@
-//! A temporary directory that goes away with its owner, or, when that was killed, with the next one's beginning.
+//! Temporary directories that are cleaned up even if their owner is killed.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -7,11 +7,13 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use rustix::fs::{FlockOperation, flock};
 
-/// One that is younger is left alone: its owner may be about to take its lock.
+/// A directory younger than this is never removed as an orphan, because its owner may be about to lock it.
 const YOUNG: Duration = Duration::from_secs(30);
 
-/// A temporary directory. Dropped, it goes with all that is in it. Its owner holds a lock on it: one that is left over by a
-/// program that was killed goes when the next of the same name is made.
+/// A temporary directory that is deleted with its contents when it is dropped.
+///
+/// The owner holds a lock on it. If the owner is killed, a later [`Temporary::new`] with the same prefix
+/// deletes the directory.
 #[derive(Debug)]
 pub struct Temporary {
     dir: tempfile::TempDir,
@@ -19,24 +21,27 @@ pub struct Temporary {
 }
 
 impl Temporary {
-    /// A new directory whose name begins so.
+    /// Creates a directory whose name starts with `prefix`, after deleting orphaned directories with that
+    /// prefix.
     pub fn new(prefix: &str) -> Result<Temporary> {
         let place = std::env::temp_dir();
         remove_orphans(&place, prefix);
         let dir = tempfile::Builder::new().prefix(prefix).tempdir_in(&place);
-        let dir = dir.with_context(|| format!("no temporary directory in {}", place.display()))?;
+        let dir =
+            dir.with_context(|| format!("failed to create a temporary directory in {}", place.display()))?;
         let lock = File::open(dir.path())?;
         flock(&lock, FlockOperation::LockExclusive)?;
         Ok(Temporary { dir, _lock: lock })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
 }
 
-/// Removes what nobody holds any more. What cannot be read or removed is somebody else's.
+/// Deletes the directories with this prefix that are not locked. Errors are ignored, because such a directory
+/// belongs to another user.
 fn remove_orphans(place: &Path, prefix: &str) {
     for entry in fs::read_dir(place).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_str().is_some_and(|name| name.starts_with(prefix));

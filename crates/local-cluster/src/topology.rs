@@ -1,4 +1,4 @@
-//! Which nodes there are, and how the quorum is known to them.
+//! The nodes of a cluster, their roles and the kind of controller quorum.
 
 use std::path::Path;
 
@@ -7,19 +7,19 @@ use anyhow::{Result, ensure};
 use crate::node::Node;
 use crate::properties;
 
-/// What a node does (`process.roles`).
+/// The roles of a node (`process.roles`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Broker and controller in one process.
     Combined,
-    /// A broker alone.
+    /// Broker only.
     Broker,
-    /// A controller alone.
+    /// Controller only.
     Controller,
 }
 
 impl Role {
-    /// The value of `process.roles`.
+    /// Returns the value of `process.roles`.
     pub fn text(self) -> &'static str {
         match self {
             Role::Combined => "broker,controller",
@@ -28,30 +28,32 @@ impl Role {
         }
     }
 
-    /// Whether clients connect to it.
+    /// Returns whether the node is a broker.
     pub fn is_broker(self) -> bool {
         self != Role::Controller
     }
 
-    /// Whether it votes.
+    /// Returns whether the node is a controller.
     pub fn is_controller(self) -> bool {
         self != Role::Broker
     }
 }
 
-/// How the nodes know the quorum's voters.
+/// The way the voters of the controller quorum are configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quorum {
-    /// `controller.quorum.voters` names them, the same on every node.
+    /// A static quorum: `controller.quorum.voters` lists the voters on every node.
     Static,
-    /// `controller.quorum.bootstrap.servers`, and every controller formatted with `--initial-controllers`.
+    /// A dynamic quorum (`controller.quorum.bootstrap.servers`) in which every controller is formatted with
+    /// `--initial-controllers`.
     InitialControllers,
-    /// `controller.quorum.bootstrap.servers`, the first controller formatted with `--standalone`, everyone else with
-    /// `--no-initial-controllers`: the others are observers until they are added.
+    /// A dynamic quorum (`controller.quorum.bootstrap.servers`) in which the first controller is formatted
+    /// with `--standalone` and all other nodes with `--no-initial-controllers`. The other controllers are
+    /// observers until they are added as voters.
     Standalone,
 }
 
-/// The nodes of a cluster and what their configurations have in common.
+/// The nodes of a cluster and their shared configuration.
 #[derive(Debug, Clone)]
 pub struct Topology {
     pub(crate) roles: Vec<(i32, Role)>,
@@ -61,12 +63,12 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// `count` combined nodes with the ids 1 to `count`.
+    /// Creates `count` combined nodes with the ids 1 to `count`.
     pub fn combined(count: u16) -> Topology {
         Topology::of((1..=i32::from(count)).map(|id| (id, Role::Combined)).collect())
     }
 
-    /// Brokers with the ids 1 to `brokers`, and controllers with the ids that follow.
+    /// Creates brokers with the ids 1 to `brokers`, and dedicated controllers with the following ids.
     pub fn split(brokers: u16, controllers: u16) -> Topology {
         let brokers = i32::from(brokers);
         let last = brokers + i32::from(controllers);
@@ -78,31 +80,35 @@ impl Topology {
         Topology { roles, quorum: Quorum::Static, settings: Vec::new(), listener: "PLAINTEXT".to_owned() }
     }
 
-    /// The same nodes with another way to know the voters.
+    /// Sets the kind of quorum. The default is [`Quorum::Static`].
     pub fn quorum(mut self, quorum: Quorum) -> Topology {
         self.quorum = quorum;
         self
     }
 
-    /// The same nodes with another name for the listener of the brokers. What it asks for, `listener.security.protocol.map` and
-    /// other settings say; a cluster that asks for something cannot be asked by [`crate::Cluster`].
+    /// Sets the name of the brokers' listener. Configure its security with `listener.security.protocol.map`
+    /// and related settings.
+    ///
+    /// [`crate::Cluster`] can only query a listener that needs neither TLS nor SASL.
     pub fn listener(mut self, name: &str) -> Topology {
         name.clone_into(&mut self.listener);
         self
     }
 
-    /// The same nodes with one more line in every configuration, in place of what was there for `key`.
+    /// Sets a property in every node's configuration, replacing any earlier value of `key`.
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Topology {
         self.settings.retain(|(known, _)| known != key);
         self.settings.push((key.to_owned(), value.into()));
         self
     }
 
-    /// The nodes below `dir`, none of which runs: with one port for the clients of each broker by its id, then one for each controller.
+    /// Returns the nodes, with directories below `dir`, without starting them.
+    ///
+    /// `ports` holds one client port for each broker in order of id, then one port for each controller.
     pub fn nodes(&self, dir: &Path, ports: &[u16]) -> Result<Vec<Node>> {
-        ensure!(self.controllers() > 0, "a cluster has at least one controller");
+        ensure!(self.controllers() > 0, "a cluster needs at least one controller");
         let needed = self.brokers() + self.controllers();
-        ensure!(ports.len() == needed, "{needed} ports, not {}", ports.len());
+        ensure!(ports.len() == needed, "the cluster needs {needed} ports, but {} were given", ports.len());
         let (mut for_clients, mut for_controllers) =
             (ports[..self.brokers()].iter(), ports[self.brokers()..].iter());
         let nodes = self.roles.iter().map(|(id, role)| {
@@ -113,17 +119,17 @@ impl Topology {
         Ok(nodes.collect())
     }
 
-    /// The text of `server.properties` for `node`, one of `nodes`.
+    /// Returns the `server.properties` of `node`, which is one of `nodes`.
     pub fn configuration(&self, nodes: &[Node], node: &Node) -> String {
         properties::text(self, nodes, node)
     }
 
-    /// How many nodes clients connect to.
+    /// Returns the number of brokers, including combined nodes.
     pub fn brokers(&self) -> usize {
         self.roles.iter().filter(|(_, role)| role.is_broker()).count()
     }
 
-    /// How many nodes vote.
+    /// Returns the number of controllers, including combined nodes.
     pub fn controllers(&self) -> usize {
         self.roles.iter().filter(|(_, role)| role.is_controller()).count()
     }

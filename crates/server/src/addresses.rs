@@ -1,14 +1,15 @@
-//! The addresses of this machine, for messages about listeners that name others.
+//! Diagnostics for listeners whose host is not a usable address of this machine.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use ottla_config::NodeConfig;
 use ottla_tools::machine;
 
-/// What there is to say when a listener's address is none of this machine's.
+/// Returns the lines that are appended to a bind error when the listener's address does not belong to this
+/// machine.
 pub(crate) fn not_ours(config: &str, listener: &str, address: SocketAddr) -> String {
     let have: Vec<String> = machine::addresses().iter().map(ToString::to_string).collect();
-    let have = if have.is_empty() { "none but loopback".to_owned() } else { have.join(", ") };
+    let have = if have.is_empty() { "only loopback".to_owned() } else { have.join(", ") };
     format!(
         "\n    cannot bind {config}: {} is not an address of this machine (have: {have})\n    next: use {listener}://:{} to \
          listen on all",
@@ -17,7 +18,8 @@ pub(crate) fn not_ours(config: &str, listener: &str, address: SocketAddr) -> Str
     )
 }
 
-/// Listeners by a name that means this machine alone, as Debian writes the own name into /etc/hosts.
+/// Returns a warning for each listener whose host name resolves to a loopback address. Debian maps the
+/// machine's own name to one in /etc/hosts.
 pub(crate) fn loopback_names(config: &NodeConfig) -> Vec<String> {
     let mut lines = Vec::new();
     for listener in &config.listeners.bound {

@@ -1,4 +1,5 @@
-//! `-daemon`: the server goes on without its terminal; the launcher waits until it serves, or says why it does not.
+//! `-daemon`: starts the server in the background. The launcher waits until it is ready, or reports why it
+//! failed.
 
 use std::ffi::OsString;
 use std::fs::OpenOptions;
@@ -11,12 +12,13 @@ use std::time::{Duration, Instant};
 use ottla_tools::eprintln;
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// Tells a server that it was launched this way: its standard input is the pipe to the launcher.
+/// The hidden flag that marks a launched server, whose standard input is the pipe to the launcher.
 pub(crate) const DETACHED: &str = "--detached-by-launcher";
 
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Starts the server in the background. `Ok` once it serves, or is still starting after ten seconds.
+/// Starts the server in the background. Succeeds when it is ready, or if it is still starting after ten
+/// seconds.
 pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), String> {
     let (file, path) = log_dirs
         .iter()
@@ -25,17 +27,23 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
             let path = dir.join("kafkaServer.out");
             Some((OpenOptions::new().create(true).append(true).open(&path).ok()?, path))
         })
-        .ok_or_else(|| format!("cannot write kafkaServer.out into any of {log_dirs:?}; set LOG_DIR"))?;
+        .ok_or_else(|| {
+            let dirs: Vec<String> = log_dirs.iter().map(|dir| dir.display().to_string()).collect();
+            format!(
+                "cannot write kafkaServer.out to any of {}; set LOG_DIR to a writable directory",
+                dirs.join(", ")
+            )
+        })?;
     if path.parent() != log_dirs.first().map(PathBuf::as_path) {
         eprintln!("output goes to {}", path.display());
     }
     let length = file.metadata().map_or(0, |m| m.len());
-    let own =
-        std::env::current_exe().map_err(|error| format!("cannot find this program's own file: {error}"))?;
-    let (ready, told) = rustix::pipe::pipe().map_err(|error| format!("cannot make a pipe: {error}"))?;
+    let own = std::env::current_exe()
+        .map_err(|error| format!("cannot find the path of this executable: {error}"))?;
+    let (ready, told) = rustix::pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
     let errors = file.try_clone().map_err(|error| error.to_string())?;
     let mut child = Command::new(own)
-        // The word by which scripts look for the server among the processes.
+        // Scripts such as kafka-server-stop.sh find the server by this argument.
         .arg("kafka.Kafka")
         .arg(DETACHED)
         .args(args.iter().filter(|a| !matches!(a.to_str(), Some("-daemon" | "--daemon"))))
@@ -54,7 +62,7 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
             let lines: Vec<&str> = tail.lines().rev().take(8).collect();
             let reason: Vec<&str> = lines.into_iter().rev().collect();
             Err(format!(
-                "the server ended at once ({status}):\n{}\nall of it is in {}",
+                "the server exited during startup ({status}):\n{}\nthe full output is in {}",
                 reason.join("\n"),
                 path.display()
             ))
@@ -63,7 +71,8 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
     }
 }
 
-/// Waits for the server's word; `false` when the pipe closed without it.
+/// Waits for the server to report that it is ready. Returns `false` if the pipe is closed first, and `true`
+/// on timeout.
 fn wait_ready(ready: &OwnedFd) -> bool {
     let deadline = Instant::now() + WAIT;
     loop {
@@ -80,7 +89,7 @@ fn wait_ready(ready: &OwnedFd) -> bool {
                 let mut word = [0; 1];
                 let Ok(mut pipe) = ready.try_clone().map(std::fs::File::from) else { return false };
                 let served = pipe.read(&mut word).is_ok_and(|n| n == 1);
-                // The child's status is there a moment after its pipe has closed.
+                // The child's exit status becomes available shortly after its pipe is closed.
                 std::thread::sleep(Duration::from_millis(if served { 0 } else { 50 }));
                 return served;
             }
@@ -89,12 +98,12 @@ fn wait_ready(ready: &OwnedFd) -> bool {
     }
 }
 
-/// Leaves the launcher's session, so that its terminal's end is not the server's.
+/// Starts a new session, so that the server survives when the launcher's terminal is closed.
 pub(crate) fn detach() {
     let _ = rustix::process::setsid();
 }
 
-/// Tells the launcher, if there is one, that the server serves; then lets go of the pipe.
+/// Notifies the launcher, if there is one, that the server is ready, and closes the pipe.
 pub(crate) fn tell_ready() {
     if !std::env::args_os().any(|a| a == DETACHED) {
         return;

@@ -17,16 +17,18 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// Where log lines go.
+/// The destinations of log lines.
 #[derive(Clone)]
 struct Out {
     file: Option<Arc<Mutex<File>>>,
     stdout: bool,
 }
 
-/// Sets logging up for the process; `OTTLA_LOG` filters as `RUST_LOG` would, `info` without it.
+/// Initializes logging and the panic hook. `OTTLA_LOG` is a filter in the syntax of `RUST_LOG`; the default
+/// is `info`.
 ///
-/// Call it before threads are started: the local time zone can be found out only then.
+/// Call this before starting threads: the local time zone can only be determined in a single-threaded
+/// process.
 pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
     let file = file.map(open).transpose()?.map(|f| Arc::new(Mutex::new(f)));
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
@@ -35,8 +37,8 @@ pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
     let filter = filter(std::env::var("OTTLA_LOG").ok().as_deref());
     tracing_subscriber::registry().with(lines).with(filter).init();
     std::panic::set_hook(Box::new(|panic| {
-        // A broken invariant: the state in memory cannot be trusted, on any thread. Aborting leaves no clean-shutdown marker,
-        // so the next start recovers the logs, and it is a failure for the service manager.
+        // A panic means a broken invariant, so no thread can trust the state in memory. Aborting leaves no
+        // clean-shutdown marker, so the next start recovers the logs, and the service manager sees a failure.
         tracing::error!("panic: {panic}");
         eprintln!("ottla: panic: {panic}");
         std::process::abort();
@@ -44,12 +46,14 @@ pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// What is logged: `debug`, or `ottla_broker=debug,info`. `info` where nothing is said, or nothing that can be read.
+/// Parses a log filter such as `debug` or `ottla_broker=debug,info`. A missing or invalid filter means
+/// `info`.
 fn filter(said: Option<&str>) -> Targets {
     let said = said.map(str::trim).filter(|said| !said.is_empty());
     let filter = said.and_then(|said| {
         let parts = said.split(',').map(str::trim);
-        // A broker's partitions and its controller have crates of their own. Who names them says more.
+        // A level for `ottla_broker` also applies to the replica and controller crates, unless the filter
+        // names those itself.
         let of_broker = parts.filter_map(|part| part.strip_prefix("ottla_broker"));
         let of_broker = of_broker.filter(|level| level.is_empty() || level.starts_with('='));
         let of_joins = of_broker.map(|level| format!("ottla_replica{level},ottla_controller{level},"));
@@ -65,15 +69,16 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).open(path)
 }
 
-/// The file for a node's log: `server.log` of the first directory that can be written to; with the node's id in its
-/// name when another process has that file already.
+/// Returns the path of `server.log` in the first writable directory, or of `server-NODE_ID.log` if another
+/// process has locked that file.
 pub(crate) fn file_in(dirs: &[PathBuf], node_id: i32) -> Option<PathBuf> {
     for dir in dirs {
         let path = dir.join("server.log");
         let Ok(file) = open(&path) else { continue };
         let taken = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err();
         if !taken {
-            // Held until the process ends, so that a second node of the same installation takes a name of its own.
+            // The lock is held until the process exits, so that a second node of the same installation uses
+            // another file.
             std::mem::forget(file);
             return Some(path);
         }
@@ -91,8 +96,8 @@ impl<'w> MakeWriter<'w> for Out {
 
 impl Write for Out {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // A node goes on when its disk for logs is full, and when nobody reads its output any more; whoever is told of an
-        // error here would want to write about it.
+        // Errors are ignored: the node must keep running if the disk is full or standard output is closed,
+        // and reporting an error would only produce another log line.
         if let Some(Ok(mut file)) = self.file.as_ref().map(|file| file.lock()) {
             let _ = file.write_all(line);
         }
@@ -138,7 +143,7 @@ where
     }
 }
 
-/// The message, then the other fields as ` name=value`.
+/// A visitor that writes the message, followed by the other fields as ` name=value`.
 struct Text<'o, 'w> {
     out: &'o mut Writer<'w>,
     result: fmt::Result,
@@ -154,7 +159,8 @@ impl Visit for Text<'_, '_> {
     }
 }
 
-/// Messages contain names that clients choose. These must neither control a terminal nor pass for another log entry.
+/// Escapes control characters. Messages contain names that clients choose, which must not control a terminal
+/// or forge a log entry.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

@@ -26,18 +26,18 @@ const USAGE: &str = "\
 usage: ottla COMMAND [ARGUMENTS]
 
   dev [--nodes N] [--controllers M] [--port N] [--data-dir DIR] [--ephemeral] [--ready-file FILE]
-      [--ready json] [--until-eof] [--override property=value]*
-                                                    a cluster for trying out; formats an empty ./ottla-data
-  status, health [-b HOST:PORT,...] [-o json]       a cluster on one screen, and in one exit code
-  doctor [-b ...] | doctor --before-move FILE       what would not work: a cluster, a node of Apache Kafka
-  debug bundle [-b ...] [--config FILE]             one archive for whoever is asked for help, without secrets
+      [--secure] [--ready json] [--until-eof] [--override property=value]*
+                                                    run a local development cluster in ./ottla-data
+  status, health [-b HOST:PORT,...] [-o json]       show cluster status; report health as an exit status
+  doctor [-b ...] | doctor --before-move FILE       diagnose a cluster; check an Apache Kafka node before migration
+  debug bundle [-b ...] [--config FILE]             collect a support archive, without secrets
   topic list | describe | create | delete | grow | set | set-rf
   group list | describe | members | reset | delete
-  rebalance --plan | --execute                      replicas and leaders spread over the brokers
-  produce, consume -t TOPIC                         records from and to a pipe, with kcat's letters
-  config init | check | explain | migrate           configuration files
-  completion bash | zsh | fish, man [NAME]          words for the shell, manual pages
-  kafka-storage random-uuid | format | info ...     as bin/kafka-storage.sh
+  rebalance --plan | --execute                      balance replicas and leaders across the brokers
+  produce, consume -t TOPIC                         produce from stdin, consume to stdout (kcat's options)
+  config init | check | explain | migrate           create, validate, explain and migrate configuration files
+  completion bash | zsh | fish, man [NAME]          print shell completions and manual pages
+  kafka-storage random-uuid | format | info ...     the same as bin/kafka-storage.sh
   kafka-server-start [-daemon] FILE [--override property=value]*
   kafka-server-stop [--process-role ROLE] [--node-id ID]
   version
@@ -48,11 +48,12 @@ fn main() -> ExitCode {
     let own = args.next().unwrap_or_default();
     let args: Vec<OsString> = args.collect();
     owner::follow();
-    // As a JVM does. Shells and systemd set a soft limit of 1,024 for programs that use `select`, and expect servers to raise it.
+    // Raise the limit as a JVM does. Shells and systemd set it to 1,024 for programs that use `select`, and
+    // expect servers to raise it.
     ottla_platform::raise_open_file_limit();
     // The allocator's arena would otherwise be backed by huge pages: 16 MiB for a node that needs two.
     ottla_platform::disable_transparent_huge_pages();
-    // Called by a tool's name, through a link or as a copy?
+    // The binary may be invoked under a tool's name, through a link or as a copy.
     let name = Path::new(&own).file_name().map(OsStr::to_string_lossy).unwrap_or_default();
     if let Some(code) = run(&name, &args) {
         return code;

@@ -1,4 +1,4 @@
-//! What a service manager is told (`Type=notify` of systemd): that the node serves, and that it stops.
+//! Notifies systemd (`Type=notify`) when the node is ready and when it is stopping.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
@@ -6,23 +6,23 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use tracing::warn;
 
-/// The node serves.
+/// The node has started.
 pub(crate) const READY: &str = "READY=1";
-/// It was told to stop and does.
+/// The node has begun to shut down.
 pub(crate) const STOPPING: &str = "STOPPING=1";
 
-/// Says `state` to whoever started this process, if that one listens (`NOTIFY_SOCKET`).
+/// Sends `state` to the service manager, if `NOTIFY_SOCKET` is set.
 pub(crate) fn tell(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(socket.as_bytes(), state) {
         warn!(
-            "cannot tell the service manager {state}: {error} (NOTIFY_SOCKET={})",
+            "failed to send {state} to the service manager: {error} (NOTIFY_SOCKET={})",
             socket.to_string_lossy()
         );
     }
 }
 
-/// A name that begins with `@` is one of the abstract name space.
+/// Sends `state` to the socket `name`. A name that starts with `@` is in the abstract namespace.
 fn send(name: &[u8], state: &str) -> io::Result<()> {
     let address = match name.strip_prefix(b"@") {
         Some(name) => ottla_platform::abstract_socket_address(name)?,

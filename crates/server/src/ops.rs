@@ -1,4 +1,4 @@
-//! The node's operations port: where it listens, and what it sees of the node.
+//! Binds the operations port (console, metrics, health checks) and connects it to the node.
 
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, OnceLock, Weak};
@@ -12,16 +12,17 @@ use tracing::{info, warn};
 
 use crate::{port_owner, process};
 
-/// What the port sees before there is a node, and the node afterwards.
+/// The adapter through which the operations port reads the node. It reports a fixed status until the node
+/// exists.
 struct View {
     node: OnceLock<Weak<Node>>,
     before: NodeStatus,
-    /// Whether clients have to log in; said by the configuration, before there is a node that knows.
+    /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
     asks: bool,
     open: Open,
 }
 
-/// A port on its way: bound, not served.
+/// The operations port, bound but not serving yet.
 pub(crate) struct Port {
     bound: Option<Bound>,
     names: Vec<String>,
@@ -29,10 +30,10 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Binds the port that the configuration names, or the first that is free.
+    /// Binds the address in `ottla.ops.listener`, or by default the first free port of a range.
     ///
     /// # Errors
-    /// An address that was named and cannot be had, as a sentence for whoever named it.
+    /// Returns a message for the operator if an explicitly configured address cannot be bound.
     pub(crate) fn bind(config: &NodeConfig) -> Result<Port, String> {
         let own: Vec<u16> = config.listeners.bound.iter().map(|listener| listener.port).collect();
         let mut names: Vec<String> = config
@@ -49,7 +50,7 @@ impl Port {
                 let free = ports.iter().filter(|port| !own.contains(port));
                 let bound = Bound::first_of(free.map(|port| (Ipv4Addr::LOCALHOST, port).into()));
                 bound
-                    .map_err(|error| warn!("no console and no metrics: no port from 8780 to 8879 is free ({error}); next: set ottla.ops.listener"))
+                    .map_err(|error| warn!("the console and metrics are disabled: no port from 8780 to 8879 is free ({error}); next: set ottla.ops.listener"))
                     .ok()
             }
             OpsListener::At(at) => {
@@ -58,11 +59,11 @@ impl Port {
                 let found =
                     (at.host.as_str(), at.port).to_socket_addrs().map_err(|e| refused(e.to_string()))?;
                 let mut found: Vec<SocketAddr> = found.collect();
-                // As for the listeners of clients: the first IPv4 address of a name, unless it has none.
+                // As for client listeners, prefer the first IPv4 address of the host.
                 found.sort_by_key(SocketAddr::is_ipv6);
                 found.truncate(1);
                 let bound = Bound::first_of(found.iter().copied()).map_err(|error| {
-                    let other = "give another port, or ottla.ops.listener=off";
+                    let other = "choose another port, or set ottla.ops.listener=off";
                     let taken = found.first().filter(|_| error.kind() == std::io::ErrorKind::AddrInUse);
                     let next = taken
                         .map_or_else(|| format!("next: {other}"), |at| port_owner::explain(at.port(), other));
@@ -79,8 +80,8 @@ impl Port {
         Ok(Port { bound, names, view: Arc::new(view) })
     }
 
-    /// Serves it from now on; the node is shown by [`Port::meets`]. Without a thread there is no console, and a node all
-    /// the same.
+    /// Starts serving. Attach the node later with [`Port::meets`]. If the thread cannot be started, logs a
+    /// warning, and the node runs without the port.
     pub(crate) fn serve(&mut self) -> Option<Ops> {
         let served = Ops::serve(self.bound.take()?, std::mem::take(&mut self.names), self.view.clone());
         match served {
@@ -91,20 +92,22 @@ impl Port {
                 Some(ops)
             }
             Err(error) => {
-                warn!("no console and no metrics: {error}");
+                warn!(
+                    "failed to start the operations port, so the console and metrics are disabled: {error}"
+                );
                 None
             }
         }
     }
 
-    /// Who shows the node to the port as soon as there is one.
+    /// Returns a callback that attaches the node to the port once the node exists.
     pub(crate) fn meets(&self) -> impl FnOnce(&Arc<Node>) + use<> {
         let view = self.view.clone();
         move |node| drop(view.node.set(Arc::downgrade(node)))
     }
 }
 
-/// Whoever has started the node may want the address in a file.
+/// Writes the port's address to the file that the parent process named in `OTTLA_OPS_FILE`, if any.
 fn tell_owner(address: SocketAddr) {
     if let Some(file) = std::env::var_os(ottla_local_cluster::OPS_FILE)
         && let Err(error) = std::fs::write(&file, format!("{address}\n"))

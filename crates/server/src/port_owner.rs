@@ -8,7 +8,7 @@ pub(crate) fn explain(port: u16, alternative: &str) -> String {
 }
 
 fn describe(usage: &PortUsage, port: u16, alternative: &str) -> String {
-    let advice = "ports of outgoing connections are better left alone (sysctl net.ipv4.ip_local_port_range)";
+    let advice = "avoid the range of ephemeral ports (sysctl net.ipv4.ip_local_port_range)";
     let name = |owner: &PortOwner| format!("process {} ({})", owner.pid, owner.name);
     let (cause, next) = match usage {
         PortUsage::Listener(owner) => {
@@ -20,10 +20,10 @@ fn describe(usage: &PortUsage, port: u16, alternative: &str) -> String {
             (format!("is in use by an outgoing connection{owner}"), format!("{alternative}: {advice}"))
         }
         PortUsage::TimeWait => (
-            "is kept by the system for a connection that was closed (TIME-WAIT); nobody has it".to_owned(),
+            "is held by the kernel for a closed connection (TIME-WAIT)".to_owned(),
             format!("start again in a minute, or {alternative}: {advice}"),
         ),
-        _ => ("is taken; the system does not tell by whom".to_owned(), alternative.to_owned()),
+        _ => ("is taken; the system does not report by which program".to_owned(), alternative.to_owned()),
     };
     format!("port {port} {cause}\n    next: {next}")
 }

@@ -1,4 +1,4 @@
-//! What the run before left behind, what this one leaves for others to find: an unclean end, a pid file, the memory there is.
+//! Startup diagnostics (a previous unclean shutdown, the available memory) and the pid file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,14 +6,15 @@ use std::time::SystemTime;
 
 use time::{OffsetDateTime, UtcOffset};
 
-/// Files that a running node writes again and again.
+/// Files that a running node rewrites regularly.
 const WRITTEN: [&str; 3] = [
     "replication-offset-checkpoint",
     "recovery-point-offset-checkpoint",
     "__cluster_metadata-0/quorum-state",
 ];
 
-/// When the run before ended, if it ended without closing its directories; nothing if there was none, or it did.
+/// Estimates when the previous run ended, from file modification times. Returns `None` after a clean shutdown
+/// or on the first start.
 pub(crate) fn unclean_end(dirs: &[impl AsRef<Path>], metadata: &str) -> Option<String> {
     let ran = Path::new(metadata).join("__cluster_metadata-0/quorum-state").exists();
     let clean = |dir: &Path| dir.join(".kafka_cleanshutdown").exists();
@@ -29,7 +30,7 @@ pub(crate) fn unclean_end(dirs: &[impl AsRef<Path>], metadata: &str) -> Option<S
     last.map(shown)
 }
 
-/// `2026-11-21 10:11:12`.
+/// Formats a time in the local time zone, as `2026-11-21 10:11:12`.
 fn shown(at: SystemTime) -> String {
     let at = OffsetDateTime::from(at).to_offset(UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC));
     let (date, clock) = (at.date(), at.time());
@@ -44,24 +45,25 @@ fn shown(at: SystemTime) -> String {
     )
 }
 
-/// The machine's memory and this process's limits, in one line.
+/// Returns a log line with the machine's memory and the limits of this process.
 pub(crate) fn memory() -> String {
     let memory = ottla_platform::memory();
     let mib = |bytes: Option<u64>| bytes.map_or("?".to_owned(), |bytes| (bytes >> 20).to_string());
     let group = memory.limit.map_or(String::new(), |bytes| format!(", limited to {} MiB", bytes >> 20));
     let files = ottla_platform::open_file_limit().map_or("?".to_owned(), |n| n.to_string());
     format!(
-        "memory: {} MiB in all, {} MiB available{group}; open files: {files} at most",
+        "memory: {} MiB total, {} MiB available{group}; open files: {files} at most",
         mib(memory.total),
         mib(memory.available)
     )
 }
 
-/// `kafka-NODE.pid` beside the log; gone when the node has stopped.
+/// The file `kafka-NODE.pid` next to the server log. Dropping it deletes the file.
 pub(crate) struct PidFile(PathBuf);
 
 impl PidFile {
-    /// A directory that cannot be written to has no such file: it is for people and scripts, nothing depends on it.
+    /// Writes the file. A failure is only logged, because the file is a convenience for operators and
+    /// scripts.
     pub(crate) fn write(dir: &Path, node_id: i32) -> PidFile {
         let path = dir.join(format!("kafka-{node_id}.pid"));
         if let Err(error) = fs::write(&path, format!("{}\n", std::process::id())) {

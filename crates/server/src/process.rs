@@ -1,28 +1,33 @@
-//! What this process takes of the machine, under the names that every Prometheus client has, and its limit of open files.
+//! The standard Prometheus process metrics, and `ottla_build_info`.
 
 use ottla_ops::{Figure, Kind};
 
-/// Tells the figures of the process; those that this system does not tell are left out.
+/// Reports the process metrics. Those that the system does not provide are omitted.
 pub(crate) fn measure(tell: &mut dyn FnMut(Figure<'_>)) {
     let mut say = |name, help, kind, value| tell(Figure { name, help, kind, labels: &[], value });
     if let Some(seconds) = ottla_platform::cpu_seconds() {
-        say("process_cpu_seconds_total", "Processor time, user and system.", Kind::Counter, seconds);
+        say(
+            "process_cpu_seconds_total",
+            "Total user and system CPU time in seconds.",
+            Kind::Counter,
+            seconds,
+        );
     }
     if let Some(start) = ottla_platform::start_time_seconds() {
-        let help = "When the process was started, seconds since 1970.";
+        let help = "Start time of the process in seconds since the Unix epoch.";
         say("process_start_time_seconds", help, Kind::Gauge, start);
     }
     if let Some(bytes) = ottla_platform::resident_bytes() {
-        say("process_resident_memory_bytes", "Memory in use.", Kind::Gauge, bytes as f64);
+        say("process_resident_memory_bytes", "Resident memory size in bytes.", Kind::Gauge, bytes as f64);
     }
     if let Some(open) = ottla_platform::open_descriptors() {
-        say("process_open_fds", "Open files and sockets.", Kind::Gauge, open as f64);
+        say("process_open_fds", "Number of open file descriptors.", Kind::Gauge, open as f64);
     }
     if let Some(most) = ottla_platform::open_file_limit() {
-        say("process_max_fds", "Open files and sockets that there may be.", Kind::Gauge, most as f64);
+        say("process_max_fds", "Maximum number of open file descriptors.", Kind::Gauge, most as f64);
     }
     let labels: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION")), ("kafka_version", "4.3.1")];
-    let (name, help) = ("ottla_build_info", "1 for the release that runs.");
+    let (name, help) = ("ottla_build_info", "Always 1; the labels give the version.");
     tell(Figure { name, help, kind: Kind::Gauge, labels, value: 1.0 });
 }
 

@@ -1,4 +1,5 @@
-//! SIGTERM and SIGINT, from the first moment on: a node that waits for others can be told to stop too.
+//! Handles SIGTERM and SIGINT from the start, so that a node can be stopped while it still waits for the
+//! quorum.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,14 +8,15 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-/// Listens on a thread of its own.
+/// A signal handler that runs on its own thread.
 pub(crate) struct Signals {
     flag: Arc<AtomicBool>,
     told: watch::Receiver<bool>,
 }
 
 impl Signals {
-    /// From here on the signals are told instead of ending the process.
+    /// Installs the handler. After this call, the signals request a shutdown instead of terminating the
+    /// process.
     pub(crate) fn listen() -> Signals {
         let flag = Arc::new(AtomicBool::new(false));
         let (tell, told) = watch::channel(false);
@@ -39,14 +41,14 @@ impl Signals {
             }
         };
         match std::thread::Builder::new().name("signals".into()).spawn(run) {
-            // The thread has dropped its end: it listens, or has said why it cannot.
+            // The thread drops the sender when the handlers are installed, or when that has failed.
             Ok(_) => drop(listening.recv()),
             Err(error) => warn!("cannot listen for signals: {error}"),
         }
         Signals { flag, told }
     }
 
-    /// Set once a signal came.
+    /// Returns a flag that is set when a signal arrives.
     pub(crate) fn flag(&self) -> Arc<AtomicBool> {
         self.flag.clone()
     }

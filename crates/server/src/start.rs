@@ -1,4 +1,4 @@
-//! `kafka-server-start [-daemon] FILE [--override property=value]*`: a node as its configuration file says.
+//! `kafka-server-start [-daemon] FILE [--override property=value]*`: runs a node from a configuration file.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -18,9 +18,10 @@ use crate::signals::Signals;
 use crate::{addresses, daemon, logging, notify, port_owner, previous};
 
 const USAGE: &str = "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
-/// How long a launcher waits at most; what is refused is mostly refused by then.
+/// The time after which a detached server releases its launcher even if it is not ready. Most startup errors
+/// occur before that.
 const LAUNCHER_PATIENCE: Duration = Duration::from_secs(5);
-/// Variables that only a JVM understands; scripts written for Kafka set them.
+/// Environment variables for a JVM, which scripts written for Kafka set.
 const JVM: [&str; 6] = [
     "KAFKA_HEAP_OPTS",
     "KAFKA_OPTS",
@@ -49,7 +50,7 @@ fn parse(args: &[OsString]) -> Result<Arguments, String> {
         match &*text {
             "-daemon" | "--daemon" => daemon = true,
             daemon::DETACHED => detached = true,
-            // Names and garbage-collection logs of a JVM: accepted, without effect.
+            // Kafka's options for the JVM's name and GC logging are accepted and ignored.
             "-name" => drop(rest.next()),
             "-loggc" => {}
             "--override" => {
@@ -98,7 +99,8 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
     })
 }
 
-/// Where log files go: `LOG_DIR` (the scripts set it to `logs` of the installation), else beside the data.
+/// Returns the candidate directories for server logs, in order: `LOG_DIR` (the scripts set it to the
+/// installation's `logs`), the data directory, a temporary directory.
 fn log_dirs(data: Option<&str>) -> Vec<PathBuf> {
     let named = std::env::var_os("LOG_DIR").map(PathBuf::from);
     named
@@ -131,7 +133,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let is_ignored = |name: &&str| std::env::var_os(name).is_some_and(|it| is_ignored(&it.to_string_lossy()));
     let ignored: Vec<&str> = JVM.into_iter().filter(is_ignored).collect();
     if !ignored.is_empty() {
-        info!("{} ignored: there is no JVM here", ignored.join(", "));
+        info!("{} ignored: Ottla does not run on a JVM", ignored.join(", "));
     }
     for line in addresses::loopback_names(&config) {
         warn!("{line}");
@@ -142,7 +144,7 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     let shown = arguments.file.display().to_string();
     let mut signals = Signals::listen();
     if arguments.detached {
-        // Other nodes may be missing for long: whoever launched this one does not wait for them.
+        // Other nodes may be down for a long time, and the launcher should not wait for them.
         std::thread::spawn(|| {
             std::thread::sleep(LAUNCHER_PATIENCE);
             daemon::tell_ready();
@@ -162,22 +164,26 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     running.wait_and_stop(&mut signals)
 }
 
-/// A node that serves, its operations port, and who is told what its clients say of themselves.
+/// A started node with its operations port and its exporter of client metrics.
 pub(crate) struct Running {
     pub(crate) node: Arc<Node>,
     pub(crate) ops: Option<Ops>,
     collector: Option<Collector>,
 }
 
-/// How many of the `asked` network threads run here: on at most half of the cores. One thread moves hundreds of MiB a second;
-/// the other cores are for the fetchers, the quorum and the disk, and whatever is read and written on one thread needs no
-/// other to be woken.
+/// Limits `num.network.threads` to half of the cores.
+///
+/// One thread moves hundreds of MiB per second. The other cores are left for the fetchers, the quorum and the
+/// disk, and a record that is produced and consumed on the same thread needs no cross-thread wakeup.
 fn network_threads(asked: i32, cores: usize) -> i32 {
     asked.clamp(1, i32::try_from(cores.div_ceil(2)).unwrap_or(i32::MAX))
 }
 
-/// Starts a node and logs Kafka's line about it; nothing if it was told to stop while it waited for other nodes. The
-/// operations port is served while it waits. `file` is what messages call its configuration.
+/// Starts a node and logs "Kafka Server started". Returns `None` if a signal arrived while it waited for
+/// other nodes.
+///
+/// The operations port already serves during that wait. `file` is the name of the configuration in error
+/// messages.
 pub(crate) fn start(
     mut config: NodeConfig,
     signals: &Signals,
@@ -198,7 +204,7 @@ pub(crate) fn start(
     config.sockets.network_threads = network_threads(config.sockets.network_threads, cores);
     let mut port = Port::bind(&config)?;
     let ops = port.serve();
-    // Whoever asks the node where its port is, is told where it came to be.
+    // DescribeConfigs must report the address that was actually bound.
     config.ops_listener = ops.as_ref().map_or(OpsListener::Off, |ops| {
         let at = ops.address();
         OpsListener::At(HostPort { host: at.ip().to_string(), port: at.port() })
@@ -221,7 +227,7 @@ pub(crate) fn start(
         if let StartError::Bind { address, source, .. } = &error
             && source.kind() == std::io::ErrorKind::AddrInUse
         {
-            let told = port_owner::explain(address.port(), &format!("give another port in {file}"));
+            let told = port_owner::explain(address.port(), &format!("choose another port in {file}"));
             text.push_str(&format!("\n    {told}"));
         }
         if let StartError::Bind { address, listener, source } = &error
@@ -242,16 +248,19 @@ pub(crate) fn start(
     Ok(Some(Running { node, ops, collector }))
 }
 
-/// Who is sent what clients push of their metrics. Without a thread they are shown here all the same.
+/// Starts the exporter that forwards client metrics (KIP-714) to a collector. If that fails, they are still
+/// available on this node.
 fn collector(config: &NodeConfig) -> Option<Collector> {
     let address = config.telemetry_collector.as_ref().filter(|_| config.roles.broker)?;
     let started = Collector::start(address.to_string());
-    started.map_err(|error| warn!("metrics of clients are not sent to {address}: {error}")).ok()
+    started.map_err(|error| warn!("failed to start forwarding client metrics to {address}: {error}")).ok()
 }
 
 impl Running {
-    /// Waits for SIGTERM, SIGINT or the node's own end, then stops it: controlled shutdown, everything flushed. The
-    /// operations port says so meanwhile, and ends last. Fails if the node has failed, so that the process exits with status 1.
+    /// Waits for SIGTERM, SIGINT or a fatal error, then performs a controlled shutdown and flushes the logs.
+    ///
+    /// The operations port reports the shutdown and is closed last. Returns an error if the node has failed,
+    /// so that the process exits with status 1.
     pub(crate) fn wait_and_stop(self, signals: &mut Signals) -> Result<(), String> {
         let Running { node, ops, collector } = self;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -1,4 +1,4 @@
-//! The commands as people and scripts use them, on a cluster of one node.
+//! Tests of the command-line tools against a single-node cluster.
 
 use std::io::{Read as _, Write as _};
 use std::os::fd::OwnedFd;
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// `ottla dev` on ports of its own.
+/// `ottla dev` on free ports.
 struct Dev {
     process: Child,
     bootstrap: String,
@@ -52,7 +52,7 @@ impl Dev {
         Ok(child.wait_with_output()?)
     }
 
-    /// What a command that works says.
+    /// Runs a command that must succeed and returns its standard output.
     fn said(&self, words: &[&str], input: &[u8]) -> Result<String> {
         let output = self.run(words, input)?;
         let text = String::from_utf8(output.stdout)?;
@@ -60,7 +60,7 @@ impl Dev {
         Ok(text)
     }
 
-    /// What a command that does not work says on standard error.
+    /// Runs a command that must fail and returns its standard error.
     fn refused(&self, words: &[&str]) -> Result<String> {
         let start = Instant::now();
         let output = self.run(words, b"x\n")?;
@@ -77,14 +77,14 @@ impl Drop for Dev {
     }
 }
 
-/// The write end of a pipe whose reader has left.
+/// Returns the write end of a pipe whose read end is closed.
 fn unread() -> Result<OwnedFd> {
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
     Ok(writer.into())
 }
 
-/// Runs a command whose output nobody reads; a panic is exit code 101, or a signal.
+/// Runs a command with a closed pipe as its output. A panic shows as exit status 101 or a signal.
 fn into_nothing(words: &[&str], bootstrap: &str) -> Result<()> {
     let mut child = Command::new(OTTLA)
         .args(words)
@@ -97,7 +97,7 @@ fn into_nothing(words: &[&str], bootstrap: &str) -> Result<()> {
     child.stderr.take().context("piped")?.read_to_string(&mut said)?;
     let code = child.wait()?.code();
     ensure!(code.is_some_and(|code| code < 100) && !said.contains("panic"), "{words:?}: {code:?} {said}");
-    // The same with both.
+    // Again, with both standard output and standard error closed.
     let mut command = Command::new(OTTLA);
     command.args(words).env("OTTLA_BOOTSTRAP", bootstrap).stdin(Stdio::null());
     let code = command.stdout(unread()?).stderr(unread()?).status()?.code();
@@ -132,8 +132,8 @@ fn no_tool_minds_that_nobody_reads_it() -> Result<()> {
     Ok(())
 }
 
-/// Whoever stops all servers of a machine is told which these were. The one here is a shell with a server's command line,
-/// under a node id that no other has.
+/// `kafka-server-stop` prints the servers that it stops. The server here is a shell with a server's command
+/// line and a unique node id.
 #[test]
 fn a_stop_says_whom_it_stops() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -150,7 +150,7 @@ fn a_stop_says_whom_it_stops() -> Result<()> {
         .arg(&file)
         .stdin(Stdio::piped())
         .spawn()?;
-    // Until the shell has its command line.
+    // Retry until the shell has been executed and has its command line.
     let start = Instant::now();
     let mut told = stop("broker")?;
     while told.0 != Some(0) && start.elapsed() < LIMIT {
@@ -251,7 +251,7 @@ fn names_nearly_right_are_told(dev: &Dev) -> Result<()> {
     ensure!(said.contains("did you mean: billing?"), "{said}");
     let said = dev.refused(&["group", "delete", "biling"])?;
     ensure!(said.contains("did you mean: billing?"), "{said}");
-    // Kafka's tools say what they say there, then the same.
+    // Kafka's tools print Kafka's own message first, then the same suggestion.
     for (tool, flag, name, words, meant) in [
         ("kafka-topics", "--topic", "ordres", "Topic 'ordres' does not exist as expected", "orders"),
         ("kafka-consumer-groups", "--group", "biling", "Consumer group 'biling' does not exist.", "billing"),
@@ -263,7 +263,7 @@ fn names_nearly_right_are_told(dev: &Dev) -> Result<()> {
     Ok(())
 }
 
-/// Without offsets and the topic's name, which are new.
+/// Returns the records of a topic without their offsets and topic name, which change in a copy.
 fn records(dev: &Dev, topic: &str) -> Result<Vec<serde_json::Value>> {
     let text = dev.said(&["consume", "-t", topic, "-e", "-q", "-J"], b"")?;
     let mut all = Vec::new();
@@ -301,11 +301,11 @@ fn bytes_go_there_and_back(dev: &Dev) -> Result<()> {
     ensure!(original.iter().any(|record| record["ts"] == 7), "{original:#?}");
     let raw = dev.run(&["consume", "-t", "copy", "-p", "2", "-e", "-q", "-f", "%s"], b"")?;
     ensure!(raw.stdout.windows(256).any(|window| window == all), "{raw:?}");
-    // A topic that is gone comes back with the partitions that it had.
+    // A deleted topic is recreated with its original number of partitions.
     dev.said(&["produce", "-t", "afresh", "-J", &path(&saved)?], b"")?;
     let afresh = records(dev, "afresh")?;
     ensure!(original == afresh, "{original:#?}\n{afresh:#?}");
-    // Fewer partitions hold the same records; and without -t they go back to where they came from.
+    // The same records fit into fewer partitions. Without -t they are restored to their original topic.
     dev.said(&["produce", "-t", "small", "-J"], format!("\u{feff}{text}").as_bytes())?;
     ensure!(records(dev, "small")?.len() == 4);
     dev.said(&["produce", "-J", "-c", "1"], text.as_bytes())?;
@@ -332,7 +332,7 @@ fn lines_are_read_as_they_were_saved(dev: &Dev) -> Result<()> {
     Ok(())
 }
 
-/// A shell replaces `~` after a blank, not after `=`.
+/// A shell expands `~` after a space, but not after `=`.
 fn no_directory_is_made_that_nobody_meant(dev: &Dev) -> Result<()> {
     for words in [
         &["config", "init", "--nodes", "localhost", "--dir=~/nodes"][..],
@@ -345,7 +345,7 @@ fn no_directory_is_made_that_nobody_meant(dev: &Dev) -> Result<()> {
     Ok(())
 }
 
-/// What a pipe gave is written while it waits for more.
+/// Input from a pipe is produced without waiting for more input.
 fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
     dev.said(&["topic", "create", "slow"], b"")?;
     let mut child = Command::new(OTTLA)
@@ -364,7 +364,7 @@ fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
     Ok(())
 }
 
-/// A topic whose replicas are fewer than min.insync.replicas takes writes: it is well.
+/// A topic with fewer replicas than min.insync.replicas accepts writes, so it counts as healthy.
 fn health_is_one_truth(dev: &Dev) -> Result<()> {
     dev.said(&["topic", "create", "strict", "-r", "1", "-c", "min.insync.replicas=2"], b"")?;
     dev.said(&["produce", "-t", "strict", "-X", "acks=all"], b"x\n")?;

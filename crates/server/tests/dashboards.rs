@@ -1,4 +1,4 @@
-//! `/metrics` of every node, as dashboards made for kafka_exporter read it: one instance speaks for the whole cluster.
+//! Tests that `/metrics` of any one node covers the whole cluster, as dashboards for kafka_exporter expect.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -23,7 +23,7 @@ fn run(bootstrap: &str, words: &[&str], input: &str) -> Result<()> {
     Ok(())
 }
 
-/// What a node tells to `/metrics` and the words behind it.
+/// Returns a node's response to `/metrics` with the given query string.
 fn metrics(cluster: &Cluster, id: i32, query: &str) -> Result<String> {
     let log = cluster.node(id).log();
     let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
@@ -84,7 +84,8 @@ fn every_node_speaks_for_the_whole_cluster() -> Result<()> {
         ensure!(all.contains("\nkafka_topic_partitions{") && !all.contains("\nkafka_log_log_size{"), "{all}");
     }
 
-    // Whoever coordinates or leads is away, and has not been missed yet. What was told so far is no news by then.
+    // Pause each node in turn, so that a coordinator or leader is unresponsive but not fenced yet. The sleep
+    // lets the cached metrics expire.
     std::thread::sleep(Duration::from_millis(2_100));
     for id in [1, 2, 3] {
         cluster.pause(id)?;

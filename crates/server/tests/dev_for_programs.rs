@@ -1,4 +1,4 @@
-//! `ottla dev --ready json` as a program uses it that starts a cluster for itself.
+//! Tests of `ottla dev --ready json`, used as a test fixture would use it.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -40,7 +40,7 @@ impl Dev {
         self.line()
     }
 
-    /// Its input ends; it must end by itself, in order, and say nothing more.
+    /// Closes its input and checks that it shuts down cleanly without further output.
     fn end(mut self) -> Result<()> {
         drop(self.input);
         let start = Instant::now();

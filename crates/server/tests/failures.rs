@@ -1,4 +1,5 @@
-//! How the program ends and what it survives: exit status, panics, the limit of open files, slow recovery, controlled shutdown.
+//! Tests of failures and shutdown: exit status, panics, the limit of open files, slow recovery, controlled
+//! shutdown.
 
 use std::fs::{self, File};
 use std::net::TcpStream;

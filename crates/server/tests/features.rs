@@ -1,4 +1,5 @@
-//! `kafka-features`: levels of Apache Kafka 4.4, and those that are still being worked on, told and raised as it does.
+//! Tests that `kafka-features` describes and upgrades stable and unstable feature levels as Apache Kafka 4.4
+//! does.
 
 use std::process::Command;
 
@@ -13,7 +14,7 @@ fn features(words: &[&str]) -> Result<(bool, String)> {
     Ok((output.status.success(), String::from_utf8(said)?))
 }
 
-/// What is told of `metadata.version`: the highest level supported, and the one in force.
+/// Returns the highest supported and the finalized level of `metadata.version`.
 fn metadata_version(flag: &str, port: u16) -> Result<(String, String)> {
     let (_, said) = features(&[flag, &format!("localhost:{port}"), "describe"])?;
     let line =
@@ -27,7 +28,8 @@ fn metadata_version(flag: &str, port: u16) -> Result<(String, String)> {
 
 #[test]
 fn unstable_levels_are_told_as_apache_kafka_tells_them() -> Result<()> {
-    // Its controllers go by the setting for APIs where its brokers go by the one for features.
+    // In Apache Kafka, controllers follow the setting for unstable APIs, and brokers the one for unstable
+    // features.
     for (key, of_broker, of_controller, finalized) in [
         ("unstable.feature.versions.enable", "4.5-IV0", "4.4-IV2", "4.5-IV0"),
         ("unstable.api.versions.enable", "4.4-IV2", "4.5-IV0", "4.3-IV0"),

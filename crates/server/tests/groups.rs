@@ -1,4 +1,4 @@
-//! `ottla group` and the console's API on groups of each kind.
+//! Tests of `ottla group` and the console's API with each group type.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const TOPIC: &str = "orders";
 const RECORDS: usize = 30;
 
-/// Nodes whose topic has records in each partition.
+/// Starts a cluster with a topic that has records in every partition.
 fn cluster(nodes: u16) -> Result<Cluster> {
     let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(nodes))?;
     cluster.start_all()?;
@@ -38,28 +38,28 @@ fn cluster(nodes: u16) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// What a command that works says.
+/// Runs a command that must succeed and returns its standard output.
 fn said(bootstrap: &str, words: &[&str]) -> Result<String> {
     let output = Command::new(OTTLA).args(words).env("OTTLA_BOOTSTRAP", bootstrap).output()?;
     ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Has a share group begin with the first records.
+/// Configures a share group to start at the earliest offset.
 fn earliest(bootstrap: &str, group: &str) -> Result<()> {
     let group = ["--entity-type", "groups", "--entity-name", group, "--bootstrap-server", bootstrap];
     let begin = ["--add-config", "share.auto.offset.reset=earliest"];
     said(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat()).map(drop)
 }
 
-/// What `ottla group` tells programs of one group.
+/// Returns the JSON output of `ottla group` for one group.
 fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
     let text = said(bootstrap, &[&["group"], words, &["-o", "json"]].concat())?;
     let told: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
     Ok(if told.is_array() { told[0].clone() } else { told })
 }
 
-/// What a node's operations port tells, or does.
+/// Sends a request to a node's operations port and returns the JSON response.
 fn api(cluster: &Cluster, id: i32, asked: &str) -> Result<Value> {
     let log = cluster.node(id).log();
     let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
@@ -77,7 +77,7 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
-/// Looks until what members have of a share group is this many records, handed out so often.
+/// Polls until the share group has the given numbers of in-flight and waiting records.
 fn until_in_flight(bootstrap: &str, count: u64, waiting: u64) -> Result<Value> {
     let start = Instant::now();
     loop {
@@ -141,7 +141,8 @@ fn what_a_share_group_has_in_flight_is_told_by_any_node() -> Result<()> {
     })
 }
 
-/// Reads and accepts until `wanted` were read by all: partitions and offsets as they came, and how often each was handed out.
+/// Consumes and accepts records until the members have read `wanted` in total. Returns the partitions,
+/// offsets and delivery counts in order of arrival.
 async fn accepted(
     bootstrap: &str,
     all: &AtomicUsize,
@@ -199,7 +200,7 @@ fn where_nothing_is_released_members_have_records_in_order_and_once() -> Result<
     Ok(())
 }
 
-/// Makes a group of each of the newer kinds by a member that joins and leaves.
+/// Creates a group of each newer type, by joining and leaving with one member.
 async fn make_groups(bootstrap: &str) -> Result<()> {
     let cluster = ottla_client::Cluster::connect(bootstrap, &Properties::new()).await?;
     let (id, topics) = ("member-1".to_owned(), Some(vec![TOPIC.to_owned()]));
@@ -273,7 +274,7 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         let told = console("to=4&topic=orders")?;
         ensure!(told["done"] == true && told["left_out"] == Value::Array(Vec::new()), "{kind}: {told}");
         ensure!(committed()? == [4, 4, 4], "{kind}: {:?}", committed()?);
-        // There is no record of a later time.
+        // No record has a later timestamp.
         console("to=@9999999999999")?;
         ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
         for wrong in ["", "to=", "to=x", "to=earliest&topic=others"] {

@@ -1,4 +1,4 @@
-//! `ottla completion` and `ottla man` on this very binary: every tool answers, and bash completes by the script.
+//! Tests of `ottla completion` and `ottla man`: every tool has a page, and the script completes in bash.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! `ottla-local-cluster` on this very binary: what it does to processes really happens to them.
+//! Tests of `ottla-local-cluster` with real `ottla` processes.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn exists(pid: u32) -> bool {
-    // A process that has ended and was not waited for yet is a zombie: as good as gone.
+    // A zombie has exited and only waits to be reaped.
     let output =
         Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()]).output().expect("ps is installed");
     let state = String::from_utf8_lossy(&output.stdout);
@@ -83,7 +83,7 @@ fn nodes_end_with_their_owner_however_it_ends() -> Result<()> {
     orphan(dir.path())
 }
 
-/// A node whose owner is not its parent does not even begin.
+/// A node exits at startup if `OTTLA_OWNER` is not its parent.
 fn orphan(dir: &Path) -> Result<()> {
     let mut command = Command::new(OTTLA);
     command.arg("kafka-server-start").arg(dir.join("node-1/server.properties"));

@@ -1,4 +1,5 @@
-//! Three controllers as processes: an election, the leader killed, a new one without any timer, the old one back.
+//! Tests of three controller processes: an election, a failover without any timeout, and the return of the
+//! old leader.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +8,8 @@ use ottla_local_cluster::{Cluster, Leader, Quorum, Topology};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const LIMIT: Duration = Duration::from_secs(30);
-/// A follower that only waits gives its leader up after so long: longer than anything here takes. What happens within
-/// [`LIMIT`] happened because a connection broke or a leader took its leave, not because a timer ran out.
+/// The fetch timeout is longer than [`LIMIT`], so an election within that limit was caused by a broken
+/// connection or a resigning leader, not by a timeout.
 const FETCH_TIMEOUT_MS: &str = "120000";
 
 fn wait_for<T>(what: &str, cluster: &mut Cluster, mut found: impl FnMut(&Cluster) -> Option<T>) -> Result<T> {
@@ -33,7 +34,7 @@ fn started(cluster: &Cluster, id: i32) -> usize {
     cluster.node(id).log().matches("Kafka Server started").count()
 }
 
-/// The last end of the metadata log that a node said it has, by its files: they only grow.
+/// Returns the size of a node's metadata log files, which only grows.
 fn metadata_bytes(cluster: &Cluster, id: i32) -> u64 {
     let log = cluster.node(id).data().join("__cluster_metadata-0/00000000000000000000.log");
     std::fs::metadata(log).map_or(0, |file| file.len())
@@ -46,7 +47,7 @@ fn lives_on(quorum: Quorum) -> Result<()> {
         .with("default.replication.factor", "3")
         .with("controller.quorum.fetch.timeout.ms", FETCH_TIMEOUT_MS);
     let mut cluster = Cluster::ephemeral(OTTLA, topology)?;
-    // One alone waits, and says for whom; it ends when it is told to.
+    // A single voter waits and logs that it lacks a quorum. It can still be stopped.
     cluster.start(1)?;
     wait_for("a line about who is missing", &mut cluster, |c| {
         c.node(1).log().contains("Waiting for controller quorum: 1 of 3 reachable, need 2").then_some(())
@@ -77,13 +78,13 @@ fn lives_on(quorum: Quorum) -> Result<()> {
     wait_for("the old leader back", &mut cluster, |c| (started(c, first.id) > before).then_some(()))?;
     let now = cluster.controller().context("a leader")?;
     ensure!(now == second, "whoever comes back disturbs nobody: {now:?}, before {second:?}");
-    // It has what was written without it, and what is written from now on.
+    // The old leader catches up and keeps following.
     let end = metadata_bytes(&cluster, second.id) + 1;
     wait_for("the metadata on the node that came back", &mut cluster, |c| {
         (metadata_bytes(c, first.id) >= end).then_some(())
     })?;
 
-    // A leader that is told to stop hands over.
+    // A leader that shuts down transfers leadership.
     cluster.stop(second.id, LIMIT)?;
     let third = wait_for("a third leader", &mut cluster, |c| {
         c.controller().filter(|leader| leader.epoch > second.epoch)

@@ -1,4 +1,5 @@
-//! A node that asks who its clients are, as a process: what its environment says of logins and of its log, and its port.
+//! Tests of a node process with authentication: JAAS files and log filters from the environment, and its
+//! operations port.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -14,7 +15,7 @@ const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/sto
 const LIMIT: Duration = Duration::from_secs(30);
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-/// One node with an authorizer, whose clients log in at `LOGIN`. Everything is allowed, and that is written down.
+/// A node with an authorizer and the SASL listener `LOGIN`. All operations are allowed and logged.
 struct Node {
     process: Child,
     port: u16,
@@ -64,7 +65,8 @@ impl Node {
         fs::read_to_string(self.dir.path().join("said")).unwrap_or_default()
     }
 
-    /// Whether somebody makes a topic of his name, whose login stands in a JAAS file too.
+    /// Returns whether the user, whose credentials are in a JAAS file too, can create a topic with the user's
+    /// name.
     fn lets_in(&self, user: &str, password: &str) -> Result<bool> {
         let dir = self.dir.path();
         let login = format!("KafkaClient {{ {PLAIN} username=\"{user}\" password=\"{password}\"; }};");
@@ -80,7 +82,7 @@ impl Node {
             .success())
     }
 
-    /// The whole answer of the operations port.
+    /// Returns the complete HTTP response of the operations port.
     fn answer(&self, request: &str, header: &str) -> Result<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.ops_port))?;
         stream.set_read_timeout(Some(LIMIT))?;

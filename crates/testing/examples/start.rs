@@ -1,4 +1,5 @@
-//! How long clusters take until every node serves, and until they are gone: `cargo run --release -p ottla-testing --example start`.
+//! Measures the startup and shutdown times of clusters: `cargo run --release -p ottla-testing --example
+//! start`.
 
 use std::time::Instant;
 
@@ -17,7 +18,7 @@ fn main() -> Result<(), Error> {
         times.sort();
         let (ready, gone) = times[times.len() / 2];
         println!(
-            "{nodes} nodes: ready after {ready:.1?} (at most {:.1?}), gone after {gone:.1?}",
+            "{nodes} nodes: ready after {ready:.1?} (at most {:.1?}), dropped in {gone:.1?}",
             times[19].0
         );
     }

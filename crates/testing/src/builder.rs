@@ -1,8 +1,12 @@
-//! What a cluster of a test is to be like.
+//! The configuration of a test cluster.
 
 use crate::{Cluster, Error};
 
-/// A cluster that is not there yet.
+/// A builder for a [`Cluster`].
+///
+/// The default is one node with `ottla.disk.sync=false` and `num.network.threads=1`. Internal and
+/// auto-created topics get up to three replicas, and `group.initial.rebalance.delay.ms` is 0.
+/// [`Builder::property`] overrides any of these.
 #[derive(Debug, Clone)]
 pub struct Builder {
     pub(crate) nodes: u16,
@@ -12,32 +16,33 @@ pub struct Builder {
 impl Default for Builder {
     fn default() -> Builder {
         Builder { nodes: 1, properties: Vec::new() }
-            // The data go away before the machine does.
+            // Test data does not need to survive a power loss.
             .property("ottla.disk.sync", false)
-            // A test has few clients, and often neighbours: one thread for connections is enough.
+            // A test has few clients and often runs in parallel with others, so one network thread is enough.
             .property("num.network.threads", 1)
     }
 }
 
 impl Builder {
-    /// So many nodes, each broker and controller, with the ids 1, 2, 3 ...; one without this.
+    /// Sets the number of nodes (default 1). Each is both broker and controller, and their ids start at 1.
     #[must_use]
     pub fn nodes(mut self, count: u16) -> Builder {
         self.nodes = count;
         self
     }
 
-    /// A line of every node's `server.properties`.
+    /// Sets a `server.properties` entry on every node. The last value for a key wins.
     #[must_use]
     pub fn property(mut self, key: &str, value: impl ToString) -> Builder {
         self.properties.push((key.to_owned(), value.to_string()));
         self
     }
 
-    /// Starts it; every node serves when this returns.
+    /// Starts the cluster and blocks until every node is ready for clients.
     ///
     /// # Errors
-    /// [`Error::Setup`] for a property that is wrong, [`Error::Start`] for what keeps a node from serving.
+    /// [`Error::Setup`] if a property is invalid or the number of nodes is 0; [`Error::Start`] or
+    /// [`Error::NotReady`] if a node fails to start.
     pub fn start(self) -> Result<Cluster, Error> {
         Cluster::build(self)
     }

@@ -1,4 +1,4 @@
-//! The nodes of a test's cluster, which share this process.
+//! A test cluster whose nodes run in this process.
 
 use std::fmt;
 use std::path::Path;
@@ -16,13 +16,29 @@ use crate::format::format;
 use crate::seat::Seat;
 use crate::{Builder, Error};
 
-/// How long nodes may take until they serve.
+/// The time that the nodes get to become ready.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A cluster whose nodes run in this process. Dropped, it is gone with its data. Others may run beside it.
+/// A Kafka-compatible cluster whose nodes run on threads of this process.
 ///
-/// What one process can do to a part of itself has limits. A node that is killed here says nothing to anybody and flushes nothing, but
-/// its memory is given back in order. Nodes whose processes can be looked at, or be killed in the middle of an instruction, are those of
+/// Each cluster has its own ports and temporary directory, so tests can run in parallel. Dropping it kills
+/// the nodes and deletes their data.
+///
+/// # Calling contract
+///
+/// * Methods block until they have taken effect. The nodes have their own threads, so the caller needs no
+///   async runtime.
+/// * Methods that start or resume nodes wait until every reachable node lists all reachable nodes in its
+///   metadata. This needs a majority of the nodes, and fails with [`Error::NotReady`] after a timeout of 30
+///   s.
+/// * [`kill`](Cluster::kill), [`pause`](Cluster::pause) and [`cut`](Cluster::cut) do not wait for the
+///   failover. Clients must retry, as they would in production.
+/// * Nodes keep their ports and data across restarts. Data is not synced to disk by default.
+///
+/// # Limits
+///
+/// A killed node notifies no other node and flushes nothing, but its threads exit and its memory is freed
+/// normally. To inspect a node's process, or to kill it at an arbitrary instruction, use
 /// [`ottla_local_cluster::Cluster`].
 pub struct Cluster {
     seats: Vec<Seat>,
@@ -42,15 +58,16 @@ impl fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Starts so many nodes, each broker and controller, with the ids 1, 2, 3 ...; all of them serve when this returns.
+    /// Starts `nodes` combined broker and controller nodes, with ids from 1, and blocks until all are ready
+    /// for clients.
     ///
     /// # Errors
-    /// [`Error::Start`] for what keeps a node from serving.
+    /// The same as [`Builder::start`].
     pub fn start(nodes: u16) -> Result<Cluster, Error> {
         Cluster::builder().nodes(nodes).start()
     }
 
-    /// A cluster with properties of its own.
+    /// Returns a builder, for a cluster with custom properties.
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -58,7 +75,7 @@ impl Cluster {
     pub(crate) fn build(wanted: Builder) -> Result<Cluster, Error> {
         let setup = |error: &dyn fmt::Display| Error::Setup(format!("{error:#}"));
         if wanted.nodes == 0 {
-            return Err(Error::Setup("a cluster has at least one node".to_owned()));
+            return Err(Error::Setup("a cluster needs at least one node".to_owned()));
         }
         if ottla_platform::IS_PORTABLE {
             // The default of macOS, 256 open files, is too low for tests that run clusters in parallel.
@@ -82,28 +99,29 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Every node's address, for `bootstrap.servers` of any Kafka client.
+    /// Returns the addresses of all nodes, as the value of `bootstrap.servers` for any Kafka client.
     pub fn bootstrap_servers(&self) -> String {
         let all = self.seats.iter().map(|seat| format!("localhost:{}", seat.port));
         all.collect::<Vec<_>>().join(",")
     }
 
-    /// The cluster's id.
+    /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The ids of all nodes, running or not.
+    /// Returns the ids of all nodes, running or not.
     pub fn node_ids(&self) -> Vec<i32> {
         self.seats.iter().map(|seat| seat.id).collect()
     }
 
-    /// The directory of all nodes' directories (`node-1/data` and so on).
+    /// Returns the temporary directory, which holds the log directories `node-1/data`, `node-2/data` and so
+    /// on.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The node `id`, to look at what it counts.
+    /// Returns the running node `id`, for example to read its metrics. A restart creates a new [`Node`].
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -115,9 +133,10 @@ impl Cluster {
         self.seats.iter().find(|seat| seat.id == id).ok_or(Error::NoNode(id))
     }
 
-    // ---- life and death
+    // ---- stopping and starting
 
-    /// Stops a node as `SIGTERM` does: it hands over what it leads, and flushes.
+    /// Performs a controlled shutdown of a node, like `SIGTERM`: it transfers partition leadership and
+    /// flushes its logs.
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -126,7 +145,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends a node as `kill -9` does: its connections break, it hands over nothing, and recovers when it is started again.
+    /// Crashes a node, like `kill -9`: its connections are closed, it transfers no leadership, and its next
+    /// start runs log recovery.
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -135,10 +155,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node again, on its port and with its data; one that runs is stopped before. It serves when this returns.
+    /// Starts a node again with its port and data, and waits until it is ready. A running node is stopped
+    /// first.
+    ///
+    /// If a majority of the nodes is down, use [`Cluster::restart_all`].
     ///
     /// # Errors
-    /// [`Error::NoNode`]; [`Error::Start`] and [`Error::NotReady`] for what keeps it from serving.
+    /// [`Error::NoNode`]; [`Error::Setup`] if its port is in use; [`Error::Start`] or [`Error::NotReady`] if
+    /// it fails to start.
     pub fn restart(&self, id: i32) -> Result<(), Error> {
         let seat = self.seat(id)?;
         if let Some(node) = seat.leave() {
@@ -147,16 +171,17 @@ impl Cluster {
         self.start_nodes(&[seat])
     }
 
-    /// Starts every node that does not run, side by side: after an outage of them all none would serve alone.
+    /// Starts all stopped nodes concurrently, and waits until they are ready. After a full outage, no node
+    /// could become ready alone.
     ///
     /// # Errors
-    /// As [`Cluster::restart`].
+    /// The same as [`Cluster::restart`].
     pub fn restart_all(&self) -> Result<(), Error> {
         self.start_nodes(&self.seats.iter().filter(|seat| seat.node().is_none()).collect::<Vec<_>>())
     }
 
-    /// A node stands still when this returns, as after `SIGSTOP`: its connections stay open, and whoever asks it something waits. The
-    /// others find it missing by the same timers as one that is cut off.
+    /// Freezes a node, like `SIGSTOP`: its connections stay open, but it responds to nothing. The other nodes
+    /// detect this by the same timeouts as after [`Cluster::cut`].
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -165,10 +190,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Lets a paused node go on: first with what has come in meanwhile, as if no time had passed. It serves when this returns.
+    /// Resumes a paused node and waits until it is ready. It first handles the input that arrived meanwhile,
+    /// as if no time had passed.
     ///
     /// # Errors
-    /// [`Error::NoNode`] and [`Error::NotRunning`]; [`Error::NotReady`] when the cluster does not take it back.
+    /// [`Error::NoNode`] and [`Error::NotRunning`]; [`Error::NotReady`] if it does not rejoin the cluster.
     pub fn resume(&self, id: i32) -> Result<(), Error> {
         self.node(id)?.resume();
         self.wait_ready()
@@ -176,9 +202,12 @@ impl Cluster {
 
     // ---- network, disks and time
 
-    /// Cuts a node off from its clients and from the other nodes: its connections break, and so does every new one.
-    /// The node goes on for itself, and takes itself for what it was. The others find it missing by the timers of a silent host:
-    /// `broker.session.timeout.ms` (9 s), `controller.quorum.fetch.timeout.ms` (2 s).
+    /// Simulates a network partition between a node and all clients and other nodes. Existing and new
+    /// connections are closed.
+    ///
+    /// The node keeps running and does not know that it is isolated. The other nodes detect it as they would
+    /// an unresponsive host, after `broker.session.timeout.ms` (9 s) and `controller.quorum.fetch.timeout.ms`
+    /// (2 s).
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -186,7 +215,7 @@ impl Cluster {
         self.seat(id)?.cut_off(true)
     }
 
-    /// Connects a node again that was cut off.
+    /// Ends the network partition of [`Cluster::cut`]. Does not wait for the node to rejoin.
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -194,8 +223,8 @@ impl Cluster {
         self.seat(id)?.cut_off(false)
     }
 
-    /// Fills a node's disk to the last byte, as far as the node can tell: it takes no more records, and hands over what it leads.
-    /// No byte is written for that, and the disk's other users notice nothing.
+    /// Simulates a full disk on a node: it rejects produce requests and transfers partition leadership. No
+    /// disk space is actually used.
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -204,7 +233,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The node's disk is as full as it is: the node goes on by itself.
+    /// Undoes [`Cluster::fill_disk`]. The node recovers without a restart.
     ///
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
@@ -213,18 +242,22 @@ impl Cluster {
         Ok(())
     }
 
-    /// As if so much time had passed in which no client said anything, for every node that runs: what is past its retention by then is
-    /// deleted when this returns, sessions of group members and transactions that are over by then end, offsets expire. Members
-    /// that live join again. The time of records, and that between nodes, stays the machine's.
+    /// Advances time on all running nodes, as if no client had sent a request for `by`.
+    ///
+    /// Segments past their retention are deleted before this returns. Group sessions, transactions and
+    /// committed offsets expire, and live group members rejoin. Record timestamps and the timeouts between
+    /// nodes keep using the real clock.
     pub fn advance_time(&self, by: Duration) {
         self.seats.iter().filter_map(Seat::node).for_each(|node| node.advance_time(by));
     }
 
     fn start_nodes(&self, seats: &[&Seat]) -> Result<(), Error> {
         let interrupt = Arc::new(AtomicBool::new(false));
-        // All listen before any starts: nobody is refused and has to come again.
+        // Bind all ports before starting any node, so that no connection between nodes is refused and
+        // retried.
         let sockets = seats.iter().map(|seat| seat.listen()).collect::<Result<Vec<_>, _>>();
-        let sockets = sockets.map_err(|error| Error::Setup(format!("a port is taken: {error}")))?;
+        let sockets =
+            sockets.map_err(|error| Error::Setup(format!("failed to bind a node's port: {error}")))?;
         let outcome = thread::scope(|scope| {
             let (sender, started) = channel();
             for (seat, sockets) in seats.iter().zip(sockets) {
@@ -243,7 +276,7 @@ impl Cluster {
                     }
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 };
-                // The others would wait for it.
+                // The other nodes would keep waiting for this one.
                 interrupt.store(true, Ordering::SeqCst);
                 return Err(why);
             }
@@ -251,7 +284,8 @@ impl Cluster {
         outcome.and_then(|()| self.wait_ready())
     }
 
-    /// Waits until every node that is reached lists all that are: whichever a client asks, it is told the same.
+    /// Waits until every reachable node lists all reachable nodes, so that a client can bootstrap from any of
+    /// them.
     fn wait_ready(&self) -> Result<(), Error> {
         let until = Instant::now() + PATIENCE;
         let reached: Vec<&Seat> = self.seats.iter().filter(|seat| seat.is_reached()).collect();
@@ -272,7 +306,7 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// The data go away: there is nothing to put in order.
+    /// Kills the nodes. Their data is deleted, so a controlled shutdown is not needed.
     fn drop(&mut self) {
         thread::scope(|scope| {
             for node in self.seats.iter().filter_map(Seat::leave) {

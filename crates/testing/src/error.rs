@@ -1,35 +1,36 @@
-//! What can go wrong with a cluster of a test.
+//! The error type of a test cluster.
 
 use ottla_broker::StartError;
 use thiserror::Error;
 
-/// Why a cluster, or a node of it, is not as it was wanted.
+/// An error from starting or controlling a [`Cluster`](crate::Cluster).
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No ports, no directory, or a property that is wrong.
-    #[error("the cluster cannot be set up: {0}")]
+    /// A property is invalid, or the ports or the temporary directory are not available.
+    #[error("failed to set up the cluster: {0}")]
     Setup(String),
-    /// A node does not start.
-    #[error("node {node} does not start: {why}")]
+    /// A node failed to start.
+    #[error("node {node} failed to start: {why}")]
     Start {
-        /// Its id.
+        /// The node id.
         node: i32,
-        /// What it says.
+        /// The cause.
         why: StartError,
     },
-    /// Nodes run, but not all of them serve: fewer than a majority of the controllers, mostly.
-    #[error("node {node} does not serve after {seconds} s; a majority of the nodes has to run")]
+    /// A node did not become ready in time, usually because fewer than a majority of the controllers are
+    /// running.
+    #[error("node {node} is not ready after {seconds} s; a majority of the nodes must be running")]
     NotReady {
-        /// Its id.
+        /// The node id.
         node: i32,
-        /// How long it was waited for.
+        /// The timeout, in seconds.
         seconds: u64,
     },
     /// There is no node with this id.
-    #[error("there is no node {0}; ids begin at 1")]
+    #[error("there is no node {0}; ids start at 1")]
     NoNode(i32),
-    /// It was stopped or killed.
-    #[error("node {0} does not run; Cluster::restart starts it")]
+    /// The node was stopped or killed.
+    #[error("node {0} is not running; start it with Cluster::restart")]
     NotRunning(i32),
 }

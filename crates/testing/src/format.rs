@@ -1,4 +1,4 @@
-//! A node's directory as `kafka-storage format` leaves it.
+//! Formats a node's log directory, like `kafka-storage format`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use ottla_records::uuid_text;
 
 use crate::Error;
 
-/// Makes `dir` the only log directory of a node whose quorum has static voters.
+/// Formats `dir` as the only log directory of a node in a static quorum.
 pub(crate) fn format(dir: &Path, cluster_id: &str, node_id: i32) -> Result<(), Error> {
     let cannot = |error: &dyn std::fmt::Display| Error::Setup(format!("{}: {error}", dir.display()));
     let records = Bootstrap::formatted(MetadataVersion::LATEST)

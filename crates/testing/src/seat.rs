@@ -1,4 +1,4 @@
-//! The place of one node: its ports, its directory, its configuration; the node may or may not be there.
+//! The ports and configuration of one node, which outlive its restarts.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
-    /// The one of `node`, one of `all`.
+    /// Creates the slot for `node`, which is one of `all`.
     pub(crate) fn new(topology: &Topology, all: &[local::Node], node: &local::Node) -> Result<Seat, Error> {
         let text = topology.configuration(all, node);
         let loaded = NodeConfig::load("ottla-testing", text.as_bytes(), &[]);
@@ -37,19 +37,19 @@ impl Seat {
         })
     }
 
-    /// The node, while it runs.
+    /// Returns the node if it is running.
     pub(crate) fn node(&self) -> Option<Arc<Node>> {
         self.node.lock().clone()
     }
 
-    /// Sockets that listen where the node is to be reached.
+    /// Binds the node's client and controller listeners.
     pub(crate) fn listen(&self) -> std::io::Result<Vec<(String, TcpListener)>> {
         let at = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
         let [clients, controllers] = ["PLAINTEXT", "CONTROLLER"].map(str::to_owned);
         Ok(vec![(clients, at(self.port)?), (controllers, at(self.controller_port)?)])
     }
 
-    /// Starts the node; it serves when this returns.
+    /// Starts the node and blocks until it is ready.
     pub(crate) fn start(
         &self,
         sockets: Vec<(String, TcpListener)>,
@@ -61,19 +61,19 @@ impl Seat {
         Ok(())
     }
 
-    /// Cuts the node off from everybody, or connects it again; an error when it does not run.
+    /// Isolates the node from the network, or reconnects it. Fails if it is not running.
     pub(crate) fn cut_off(&self, is_cut: bool) -> Result<(), Error> {
         self.node().ok_or(Error::NotRunning(self.id))?.cut_off(is_cut);
         self.is_cut.store(is_cut, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Whether clients and other nodes reach it.
+    /// Returns whether the node is running and neither paused nor isolated.
     pub(crate) fn is_reached(&self) -> bool {
         self.node().is_some_and(|node| !node.is_paused()) && !self.is_cut.load(Ordering::Relaxed)
     }
 
-    /// Takes the node away, to be ended.
+    /// Removes the node from the slot, so that the caller can stop or kill it.
     pub(crate) fn leave(&self) -> Option<Arc<Node>> {
         self.node.lock().take()
     }

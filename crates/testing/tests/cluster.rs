@@ -1,4 +1,4 @@
-//! Clusters inside of this test, with a real client.
+//! Tests of in-process clusters with a real client.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -19,7 +19,7 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 async fn send(servers: &str, value: &str) -> Result<()> {
-    // Whoever asks a node that stands still, or greets it, turns to another one soon.
+    // Short timeouts, so that the client soon gives up on a paused node and tries another.
     let properties = Properties::new()
         .with("request.timeout.ms", "1000")
         .with("socket.connection.setup.timeout.ms", "1000");
@@ -31,7 +31,7 @@ async fn send(servers: &str, value: &str) -> Result<()> {
     Ok(())
 }
 
-/// A member of a group that has read `count` values from the beginning; it has not left.
+/// Reads `count` values from the beginning, and returns them with the consumer, which is still in its group.
 async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec<String>)> {
     let properties = Properties::new().with("group.id", group).with("auto.offset.reset", "earliest");
     let client = ottla_client::Cluster::connect(servers, &properties).await?;
@@ -50,14 +50,14 @@ async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec
     Ok((consumer, values))
 }
 
-/// What a node says of the cluster, if it answers.
+/// Returns a node's metadata, or `None` if it does not respond.
 fn seen_by(cluster: &Cluster, id: i32) -> Option<View> {
     let servers = cluster.bootstrap_servers();
     let (_, port) = servers.split(',').nth(id as usize - 1)?.rsplit_once(':')?;
     view(port.parse().ok()?, LIMIT).ok()
 }
 
-/// Waits until what a node says of the cluster has what is looked for.
+/// Polls a node's metadata until `look` returns a value.
 fn until<T>(cluster: &Cluster, id: i32, what: &str, look: impl Fn(&View) -> Option<T>) -> Result<T> {
     let begun = Instant::now();
     while begun.elapsed() < LIMIT {
@@ -91,7 +91,7 @@ fn a_single_node_comes_back_with_its_data() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
-    // Who still looks at a node that was killed keeps nothing from the next one.
+    // A remaining reference to the killed node must not prevent the restart.
     let _killed = cluster.node(1)?;
     cluster.kill(1)?;
     cluster.restart(1)?;
@@ -153,7 +153,8 @@ fn time_passes_when_a_test_says_so() -> Result<()> {
 
 #[test]
 fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
-    // Replicas go on to the last byte: else acks=all waits 5 s before it does without one.
+    // Let followers write until the disk is completely full. Otherwise acks=all waits 5 s for the ISR to
+    // shrink.
     let cluster = Cluster::builder().nodes(3).property("ottla.disk.hold.bytes", 0).start()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
@@ -169,7 +170,7 @@ fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
     Ok(())
 }
 
-/// Three nodes that miss each other soon.
+/// Starts three nodes with short failure-detection timeouts.
 fn impatient() -> Result<Cluster> {
     let times = [("broker.session.timeout.ms", 1_000), ("broker.heartbeat.interval.ms", 200)];
     let builder =
@@ -212,7 +213,7 @@ fn a_paused_node_is_missed_and_comes_back() -> Result<()> {
     let cluster = impatient()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
-    // One of them leads the partition, and one the quorum.
+    // One of the nodes leads the partition, and one leads the quorum.
     for id in cluster.node_ids() {
         cluster.pause(id)?;
         run(send(&servers, "more"))?;

@@ -1,4 +1,4 @@
-//! Our own client as a member of a consumer group (KIP-848).
+//! Tests of `ottla-client` as a member of a consumer group (KIP-848).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn run(test: impl AsyncFnOnce(&str) -> Result<()>) -> Result<()> {
     runtime.block_on(async { tokio::time::timeout(LIMIT, test(&cluster.bootstrap_servers())).await? })
 }
 
-/// One record to each partition.
+/// Produces one record to each partition.
 async fn send(servers: &str) -> Result<()> {
     let properties = Properties::new();
     let producer =
@@ -44,8 +44,8 @@ async fn member(servers: &str, max_poll_ms: &str) -> Result<Consumer> {
     Ok(consumer)
 }
 
-/// Polls all until they have so many partitions each and `records` are read. No partition has two owners meanwhile, and no record
-/// comes twice.
+/// Polls all members until each has the expected number of partitions and `records` have been read. Checks
+/// that no partition has two owners and no record is delivered twice.
 async fn settle(
     members: &mut [Consumer],
     each: usize,

@@ -1,8 +1,8 @@
-//! Three nodes on this machine, a producer and a consumer that never stop, and kill -9 for one node after the other:
-//! what the cluster promises, checked while you watch.
+//! Runs three local nodes with a producer and a consumer, kills one node after another with SIGKILL, and
+//! checks that no acknowledged record is lost, duplicated or reordered.
 //!
-//! `cargo build --release && cargo run --release -p cluster`. It ends with 1 when a promise is broken; `--stay` leaves
-//! the cluster up.
+//! Run it with `cargo build --release && cargo run --release -p cluster`. It exits with status 1 if a check
+//! fails. `--stay` keeps the cluster running.
 
 mod traffic;
 
@@ -19,16 +19,16 @@ use traffic::Counters;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: usize = 3;
-/// How long anything may take before it counts as a promise that was not kept.
+/// The time after which a step counts as failed.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Three local nodes, running counters, kill -9, and the promises checked.
+/// Kill the nodes of a local cluster under load, and check that no record is lost.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The program to run [default: `ottla` beside this one].
+    /// Path of the ottla binary [default: next to this program].
     #[arg(long)]
     ottla: Option<PathBuf>,
-    /// Leave the cluster up at the end, until Ctrl-C.
+    /// Keep the cluster running at the end, until Ctrl-C.
     #[arg(long)]
     stay: bool,
 }
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     match run(&Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("\nBROKEN: {error:#}");
+            eprintln!("\nFAILED: {error:#}");
             ExitCode::FAILURE
         }
     }
@@ -48,9 +48,9 @@ fn run(arguments: &Arguments) -> Result<()> {
     let mut cluster = Cluster::ephemeral(binary(arguments)?, Topology::combined(3))?;
     cluster.start_all()?;
     cluster.wait_ready(LIMIT)?;
-    println!("three nodes serve after {} ms: {}", start.elapsed().as_millis(), cluster.bootstrap());
+    println!("three nodes are ready after {} ms: {}", start.elapsed().as_millis(), cluster.bootstrap());
     for node in cluster.nodes() {
-        println!("  node {}: pid {}", node.id, node.pid().context("it runs")?);
+        println!("  node {}: pid {}", node.id, node.pid().context("the node is not running")?);
     }
     let ports: Vec<(i32, u16)> = cluster.nodes().iter().filter_map(|n| Some((n.id, n.port?))).collect();
     let counters = Arc::new(Counters::new(PARTITIONS));
@@ -59,7 +59,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         "\n`{TOPIC}`: {PARTITIONS} partitions, three replicas each; an idempotent producer with acks=all, and a consumer\n"
     );
     let mut exercise = Exercise { cluster, counters };
-    exercise.flows("before anything happens")?;
+    exercise.flows("before any failure")?;
     exercise.whole()?;
 
     let leader = exercise.leader(0)?;
@@ -68,19 +68,19 @@ fn run(arguments: &Arguments) -> Result<()> {
     exercise.kill("the active controller", controller)?;
     for partition in 1..PARTITIONS {
         let leader = exercise.leader(partition as i32)?;
-        exercise.kill(&format!("two in turn: the leader of {TOPIC}-{partition}"), leader)?;
+        exercise.kill(&format!("next, the leader of {TOPIC}-{partition}"), leader)?;
     }
 
     let Exercise { cluster, counters } = exercise;
     counters.finish();
-    traffic.join().map_err(|_| anyhow::anyhow!("the traffic panicked"))?;
+    traffic.join().map_err(|_| anyhow::anyhow!("the producer and consumer thread panicked"))?;
     counters.broken()?;
     let (acknowledged, read) = (counters.acknowledged(), counters.read());
-    ensure!(read >= acknowledged, "{acknowledged} records were acknowledged and {read} read");
+    ensure!(read >= acknowledged, "{acknowledged} records were acknowledged, but only {read} were read");
     println!("\n{acknowledged} records acknowledged, every one read back once and in order. Lost: 0.");
-    println!("The longest silence of acknowledgements: {} ms.", counters.longest().as_millis());
+    println!("Longest gap between acknowledgements: {} ms.", counters.longest().as_millis());
     if arguments.stay {
-        println!("\nThe cluster stays at {} until Ctrl-C.", cluster.bootstrap());
+        println!("\nThe cluster keeps running at {} until Ctrl-C.", cluster.bootstrap());
         loop {
             thread::park();
         }
@@ -90,8 +90,13 @@ fn run(arguments: &Arguments) -> Result<()> {
 
 fn binary(arguments: &Arguments) -> Result<PathBuf> {
     let beside = || Some(std::env::current_exe().ok()?.parent()?.join("ottla"));
-    let binary = arguments.ottla.clone().or_else(beside).context("where is ottla? --ottla FILE")?;
-    ensure!(binary.is_file(), "there is no {}: cargo build --release, or --ottla FILE", binary.display());
+    let binary =
+        arguments.ottla.clone().or_else(beside).context("cannot find the ottla binary; pass --ottla FILE")?;
+    ensure!(
+        binary.is_file(),
+        "{} does not exist; run cargo build --release, or pass --ottla FILE",
+        binary.display()
+    );
     Ok(binary)
 }
 
@@ -101,7 +106,7 @@ struct Exercise {
 }
 
 impl Exercise {
-    /// kill -9, then the same node again; tells what that cost.
+    /// Kills a node, restarts it, and prints how long the failover and the recovery took.
     fn kill(&mut self, what: &str, id: i32) -> Result<()> {
         println!("kill -9 of node {id} ({what})");
         self.counters.new_silence();
@@ -113,14 +118,15 @@ impl Exercise {
         let again = killed.elapsed();
         self.flows("with all three")?;
         println!(
-            "  the longest silence of acks: {} ms; the ISR is whole {} ms after the kill\n",
+            "  longest gap between acks: {} ms; the ISR is complete {} ms after the kill\n",
             self.counters.silence().as_millis(),
             again.as_millis()
         );
         Ok(())
     }
 
-    /// Until every partition has acknowledged and handed out some more records, showing the counters.
+    /// Waits until more records have been produced to and consumed from every partition, then prints the
+    /// counters.
     fn flows(&self, when: &str) -> Result<()> {
         let (start, before) = (Instant::now(), self.counters.each());
         loop {
@@ -151,7 +157,7 @@ impl Exercise {
         leader.with_context(|| format!("{TOPIC}-{partition} has no leader"))
     }
 
-    /// Until every node serves and every replica is in sync.
+    /// Waits until every node is ready and every replica is in sync.
     fn whole(&mut self) -> Result<()> {
         let start = Instant::now();
         self.cluster.wait_ready(LIMIT)?;
@@ -161,7 +167,7 @@ impl Exercise {
             if mine.count() == PARTITIONS {
                 return Ok(());
             }
-            ensure!(start.elapsed() < LIMIT, "the ISR is not whole after {} s: {view:?}", LIMIT.as_secs());
+            ensure!(start.elapsed() < LIMIT, "the ISR is incomplete after {} s: {view:?}", LIMIT.as_secs());
             thread::sleep(Duration::from_millis(5));
         }
     }

@@ -1,5 +1,5 @@
-//! The producer and the consumer: for each partition a loop of each, on `ottla-client`, which go on until they are
-//! told to end, wherever the leader is.
+//! One producer and one consumer task per partition, built on `ottla-client`. They follow leader changes and
+//! run until they are stopped.
 
 use std::sync::Arc;
 use std::sync::Mutex;
@@ -17,28 +17,29 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, ProduceReq
 use ottla_protocol::wire::Records;
 use ottla_records::{BatchBuilder, BatchIter, NewRecord};
 
-/// How long one request may wait for a node that says nothing.
+/// The connect and request timeout.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The last versions that name topics instead of numbering them.
+/// The last versions that identify topics by name instead of by id.
 const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
 const DUPLICATE_SEQUENCE: i16 = 46;
 const TOPIC_EXISTS: i16 = 36;
-/// Errors that no second attempt can mend: OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, OUT_OF_ORDER_SEQUENCE and its kin,
-/// INVALID_REQUEST.
+/// Error codes that are not retriable, such as OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE,
+/// OUT_OF_ORDER_SEQUENCE_NUMBER and INVALID_REQUEST.
 const FATAL: &[i16] = &[1, 2, 10, 17, 18, 42, 45, 47, 59, 87];
 
-/// One partition's figures.
+/// The counters of one partition.
 #[derive(Default)]
 struct Partition {
     acknowledged: AtomicU64,
     read: AtomicU64,
 }
 
-/// What the loops count, for whoever watches.
+/// The progress of the producers and consumers, shared with the main thread.
 pub(crate) struct Counters {
     partitions: Vec<Partition>,
-    /// Microseconds: since the last [`Counters::new_silence`], and ever.
+    /// The longest gap between acknowledgements in microseconds: since [`Counters::new_silence`], and
+    /// overall.
     silence: AtomicU64,
     longest: AtomicU64,
     finish: AtomicBool,
@@ -56,7 +57,7 @@ impl Counters {
         }
     }
 
-    /// (acknowledged, read) of each partition.
+    /// Returns the numbers of acknowledged and read records of each partition.
     pub(crate) fn each(&self) -> Vec<(u64, u64)> {
         let figures = |p: &Partition| (p.acknowledged.load(Ordering::SeqCst), p.read.load(Ordering::SeqCst));
         self.partitions.iter().map(figures).collect()
@@ -82,12 +83,12 @@ impl Counters {
         Duration::from_micros(self.longest.load(Ordering::SeqCst))
     }
 
-    /// The producers end; the consumers when they have read everything.
+    /// Stops the producers. The consumers stop when they have read everything.
     pub(crate) fn finish(&self) {
         self.finish.store(true, Ordering::SeqCst);
     }
 
-    /// The first promise that was broken, if one was.
+    /// Returns the first failure of any task as an error.
     pub(crate) fn broken(&self) -> Result<()> {
         match self.broken.lock().map_err(|_| anyhow::anyhow!("a loop panicked"))?.clone() {
             Some(what) => bail!(what),
@@ -109,7 +110,7 @@ impl Counters {
     }
 }
 
-/// Creates the topic and runs every loop on a thread of its own.
+/// Starts a thread that creates the topic and runs all producers and consumers.
 pub(crate) fn begin(topic: &'static str, ports: Vec<(i32, u16)>, counters: Arc<Counters>) -> JoinHandle<()> {
     thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -146,14 +147,14 @@ fn options() -> Options {
     }
 }
 
-/// To any node that takes connections.
+/// Connects to the first node that accepts a connection.
 async fn any(ports: &[(i32, u16)]) -> Result<Connection> {
     for (_, port) in ports {
         if let Ok(connection) = Connection::connect("localhost", *port, &options()).await {
             return Ok(connection);
         }
     }
-    bail!("no node takes connections")
+    bail!("no node accepts connections")
 }
 
 async fn create(topic: &str, ports: &[(i32, u16)], partitions: usize) -> Result<()> {
@@ -165,12 +166,20 @@ async fn create(topic: &str, ports: &[(i32, u16)], partitions: usize) -> Result<
     };
     let request = CreateTopicsRequest { topics: vec![new], ..CreateTopicsRequest::default() };
     let answer = any(ports).await?.call(&request).await?;
-    let result = answer.topics.first().context("an empty answer")?;
-    ensure!([0, TOPIC_EXISTS].contains(&result.error_code), "CreateTopics: error {}", result.error_code);
+    let result = answer.topics.first().context("the CreateTopics response has no topic")?;
+    ensure!(
+        [0, TOPIC_EXISTS].contains(&result.error_code),
+        "CreateTopics failed: {}",
+        error_name(result.error_code)
+    );
     Ok(())
 }
 
-/// The way to a partition's leader.
+fn error_name(code: i16) -> &'static str {
+    ottla_protocol::ErrorCode::from_i16(code).map_or("UNKNOWN_SERVER_ERROR", ottla_protocol::ErrorCode::name)
+}
+
+/// A connection to the current leader of a partition.
 struct Route {
     topic: &'static str,
     partition: usize,
@@ -179,14 +188,14 @@ struct Route {
 }
 
 impl Route {
-    /// The connection to the leader, a new one if the last one was given up.
+    /// Returns the connection to the leader, reconnecting if the previous one was dropped.
     async fn leader(&mut self) -> Result<Connection> {
         if let Some(connection) = self.connection.as_ref().filter(|c| !c.is_closed()) {
             return Ok(connection.clone());
         }
         let (topic, partition, ports) = (self.topic, self.partition as i32, self.ports.clone());
         let found = tokio::task::spawn_blocking(move || {
-            // Any node may be behind: the first whose answer leads to a node that takes connections will do.
+            // Any node's metadata may be stale, so use the first leader that accepts a connection.
             ports.iter().find_map(|(_, port)| {
                 let view = ottla_local_cluster::view(*port, Duration::from_millis(500)).ok()?;
                 let leader = view.partition(topic, partition)?.leader;
@@ -200,14 +209,15 @@ impl Route {
         Ok(connection)
     }
 
-    /// What went wrong passes: another look for the leader, a moment later.
+    /// Drops the connection after a retriable error and backs off. The next request looks up the leader
+    /// again.
     async fn again(&mut self) {
         self.connection = None;
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Record after record, each again and again until it is acknowledged.
+/// Produces numbered records, retrying each until it is acknowledged.
 async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
     let (id, epoch) = loop {
         let request = InitProducerIdRequest {
@@ -221,7 +231,7 @@ async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
         match answer.await {
             Ok(answer) if answer.error_code == 0 => break (answer.producer_id, answer.producer_epoch),
             Ok(answer) if FATAL.contains(&answer.error_code) => {
-                bail!("no producer id: error {}", answer.error_code)
+                bail!("InitProducerId failed: {}", error_name(answer.error_code))
             }
             _ if counters.finish.load(Ordering::SeqCst) => return Ok(()),
             _ => to.again().await,
@@ -235,7 +245,12 @@ async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
         batch.append(&NewRecord::new(now_ms, None, Some(number.to_string().as_bytes())));
         let batch = Bytes::from(batch.build());
         while let Some(code) = send(&mut to, batch.clone()).await {
-            ensure!(!FATAL.contains(&code), "record {number} of partition {}: error {code}", to.partition);
+            ensure!(
+                !FATAL.contains(&code),
+                "failed to produce record {number} to partition {}: {}",
+                to.partition,
+                error_name(code)
+            );
             to.again().await;
         }
         let now = Instant::now();
@@ -246,7 +261,8 @@ async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
     Ok(())
 }
 
-/// None: acknowledged. Otherwise the partition's error; -1 when there was no answer.
+/// Produces one batch. Returns `None` if it was acknowledged, and otherwise the error code, or -1 if there
+/// was no response.
 async fn send(to: &mut Route, batch: Bytes) -> Option<i16> {
     let partition = PartitionProduceData { index: to.partition as i32, records: Some(Records::from(batch)) };
     let topic = TopicProduceData {
@@ -265,7 +281,8 @@ async fn send(to: &mut Route, batch: Bytes) -> Option<i16> {
     }
 }
 
-/// Reads everything, each record once and in order, until the end and all that was acknowledged.
+/// Consumes until the producer has stopped and all acknowledged records are read. Checks that each record
+/// arrives once and in order.
 async fn consume(mut from: Route, counters: &Counters) -> Result<()> {
     let own = &counters.partitions[from.partition];
     let (mut offset, mut idle) = (0, Instant::now());
@@ -286,8 +303,9 @@ async fn consume(mut from: Route, counters: &Counters) -> Result<()> {
             Err(code) => {
                 ensure!(
                     !FATAL.contains(&code),
-                    "fetch at {offset} of partition {}: error {code}",
-                    from.partition
+                    "failed to fetch offset {offset} of partition {}: {}",
+                    from.partition,
+                    error_name(code)
                 );
                 from.again().await;
                 continue;
@@ -295,7 +313,7 @@ async fn consume(mut from: Route, counters: &Counters) -> Result<()> {
         };
         for batch in BatchIter::verified(&records) {
             let batch = batch.with_context(|| format!("partition {}", from.partition))?;
-            for record in batch.plain_records().context("it was written uncompressed")? {
+            for record in batch.plain_records().context("the batch is unexpectedly compressed")? {
                 let record = record?;
                 if record.offset < offset {
                     continue;
@@ -316,7 +334,7 @@ async fn consume(mut from: Route, counters: &Counters) -> Result<()> {
     }
 }
 
-/// The error is the partition's; -1 when there was no answer.
+/// Fetches from `offset`. The error is the partition's error code, or -1 if there was no response.
 async fn fetch(from: &mut Route, offset: i64) -> Result<Bytes, i16> {
     let partition = FetchPartition {
         partition: from.partition as i32,

@@ -1,23 +1,23 @@
-//! What changed in a cluster between two looks at it, one line for each change.
+//! Describes the changes between two snapshots of a cluster, one line per change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_local_cluster::{Leader, View};
 
-/// One look at the cluster.
+/// The state of the cluster at one poll.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Look {
-    /// What a broker says; none when no broker answers.
+    /// A broker's metadata, or `None` if no broker responded.
     pub(super) view: Option<View>,
-    /// The active controller; none while there is no majority.
+    /// The active controller, or `None` if the quorum has no leader.
     pub(super) controller: Option<Leader>,
 }
 
-/// How many partitions one line names.
+/// The maximum number of partitions that one line lists.
 const NAMED: usize = 3;
 
-/// The lines that tell how `new` differs from `old`. A look that saw nothing tells nothing: what is not known has not
-/// changed.
+/// Returns one line for each difference between `old` and `new`. A part that is missing from either snapshot
+/// counts as unchanged.
 pub(super) fn lines(old: &Look, new: &Look) -> Vec<String> {
     let mut lines = Vec::new();
     if let (Some(before), Some(now)) = (old.controller, new.controller)
@@ -36,14 +36,14 @@ fn brokers(old: &View, new: &View, lines: &mut Vec<String>) {
     let before: BTreeSet<i32> = old.brokers.iter().copied().collect();
     let now: BTreeSet<i32> = new.brokers.iter().copied().collect();
     for id in before.difference(&now) {
-        lines.push(format!("node {id} is fenced: clients and replicas go elsewhere"));
+        lines.push(format!("node {id} is fenced: clients and replicas use the other brokers"));
     }
     for id in now.difference(&before) {
-        lines.push(format!("node {id} is back and serves"));
+        lines.push(format!("node {id} is back and serves clients"));
     }
 }
 
-/// Partitions that moved the same way stand on one line.
+/// Adds the leader changes. Partitions with the same old and new leader share a line.
 fn leaders(old: &View, new: &View, lines: &mut Vec<String>) {
     let before: BTreeMap<(&str, i32), i32> =
         old.partitions.iter().map(|p| ((p.topic.as_str(), p.index), p.leader)).collect();
@@ -61,8 +61,8 @@ fn leaders(old: &View, new: &View, lines: &mut Vec<String>) {
             what.push_str(&format!(" and {} more", partitions.len() - NAMED));
         }
         lines.push(match (from, to) {
-            (from, ..0) => format!("{what}: no leader any more (it was node {from})"),
-            (..0, to) => format!("{what}: node {to} leads"),
+            (from, ..0) => format!("{what}: offline, no leader (it was node {from})"),
+            (..0, to) => format!("{what}: online, the leader is node {to}"),
             _ => format!("{what}: the leader is node {to} now (it was node {from})"),
         });
     }
@@ -92,10 +92,10 @@ mod tests {
     fn nothing_changed_nothing_said() {
         let same = look(&[1, 2, 3], &[1, 2], Some((1, 4)));
         assert!(lines(&same, &same).is_empty());
-        // A re-election of the same node, or a moment without an answer, is nothing to a user.
+        // Neither a re-election of the same node nor a missed poll is reported.
         assert!(lines(&same, &look(&[1, 2, 3], &[1, 2], Some((1, 5)))).is_empty());
         assert!(lines(&same, &Look::default()).is_empty());
-        // A topic that came or went is no movement.
+        // Creating or deleting a topic is not a leader change.
         assert!(lines(&same, &look(&[1, 2, 3], &[1, 2, 3, 1], Some((1, 4)))).is_empty());
     }
 
@@ -106,11 +106,14 @@ mod tests {
             lines(&before, &after),
             [
                 "the active controller is node 3 now (epoch 5)",
-                "node 1 is fenced: clients and replicas go elsewhere",
+                "node 1 is fenced: clients and replicas use the other brokers",
                 "orders-0: the leader is node 2 now (it was node 1)",
             ]
         );
-        assert_eq!(lines(&after, &look(&[1, 2, 3], &[2, 2], Some((3, 5)))), ["node 1 is back and serves"]);
+        assert_eq!(
+            lines(&after, &look(&[1, 2, 3], &[2, 2], Some((3, 5)))),
+            ["node 1 is back and serves clients"]
+        );
     }
 
     #[test]
@@ -122,7 +125,7 @@ mod tests {
         );
         assert_eq!(
             lines(&after, &look(&[1, 2], &[-1; 9], None)),
-            ["orders-0, orders-1, orders-2 and 6 more: no leader any more (it was node 2)"]
+            ["orders-0, orders-1, orders-2 and 6 more: offline, no leader (it was node 2)"]
         );
     }
 }

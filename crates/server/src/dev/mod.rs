@@ -1,4 +1,5 @@
-//! `ottla dev`: a cluster for trying out. Formats its directory when that is empty, never touches anything else.
+//! `ottla dev`: a local cluster for development and tests. It formats an empty data directory and never
+//! modifies one with other contents.
 
 macro_rules! say {
     ($($line:tt)*) => { super::say(format_args!($($line)*)) };
@@ -27,44 +28,45 @@ use ottla_tools::storage::{self, Hold};
 use ports::Ports;
 use ready::{Format, Ready};
 
-/// How many nodes an empty directory begins with.
+/// The default number of nodes of a new cluster.
 const NODES: u16 = 3;
 
-/// A cluster for trying out.
+/// Run a local cluster for development and tests.
 #[derive(Debug, Parser)]
 #[command(name = "ottla dev")]
 struct Arguments {
-    /// How many nodes [default: what the data directory holds; 3 when it is empty].
+    /// Number of nodes [default: as in the data directory, or 3 if it is empty].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=99))]
     nodes: Option<u16>,
-    /// This many controllers of their own beside the nodes, which are brokers then; without it every node is both.
+    /// Number of dedicated controllers, which makes the nodes broker-only [default: every node is broker and
+    /// controller].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     controllers: Option<u16>,
-    /// The first port: clients from here on, one port for each node, then the controllers; 0: any that are free.
+    /// First port. Brokers use consecutive ports from here, followed by the controllers. 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// The directory for all data; formatted when it is empty or missing.
+    /// Data directory. It is formatted if it is empty or missing.
     #[arg(long, default_value = "./ottla-data")]
     data_dir: PathBuf,
-    /// Write the addresses into this file as soon as clients may come; it goes away with the cluster.
+    /// Write the bootstrap servers to this file when the cluster is ready, and delete it on shutdown.
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
-    /// Data in a temporary directory that goes away when the nodes stop.
+    /// Store the data in a temporary directory that is deleted on shutdown.
     #[arg(long, conflicts_with = "data_dir")]
     ephemeral: bool,
-    /// With certificates, users and rights, and what clients in five languages need for that. A directory that holds such a
-    /// cluster goes on with it, with or without this.
+    /// Enable TLS, SASL and ACLs, and print client settings for five languages. A data directory that was
+    /// created with this option always stays secured.
     #[arg(long)]
     secure: bool,
-    /// What is said on standard output: text for people, or json: one line for programs as soon as clients may come. With json,
-    /// `restart`, `stop`, `kill`, `pause` or `resume` and the ids of nodes, a line on standard input, is done, and answered by
-    /// such a line.
+    /// Format of standard output. With json, one line is printed when the cluster is ready. Commands can then
+    /// be written to standard input, one per line: `restart`, `stop`, `kill`, `pause` or `resume`, followed
+    /// by node ids. Each gets one line of JSON in response.
     #[arg(long, value_name = "FORMAT", value_enum, default_value = "text")]
     ready: Format,
-    /// Stop when standard input ends: a program that holds the other end is not outlived, however it ends.
+    /// Stop when standard input is closed, so that the cluster exits with its parent process.
     #[arg(long)]
     until_eof: bool,
-    /// A line of every node's configuration; may be given several times.
+    /// Set a property on every node. Can be repeated.
     #[arg(long = "override", value_name = "PROPERTY=VALUE", value_parser = property)]
     overrides: Vec<(String, String)>,
 }
@@ -75,7 +77,7 @@ fn property(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
-/// What is wanted of a cluster, whatever its nodes.
+/// The options that apply to both single-process and multi-process clusters.
 struct Wanted<'a> {
     ports: Ports,
     arguments: &'a Arguments,
@@ -83,13 +85,13 @@ struct Wanted<'a> {
 }
 
 impl Wanted<'_> {
-    /// Who hears that it serves.
+    /// Creates the notifier that announces that the cluster is ready.
     fn ready(&self) -> Result<Ready, String> {
         Ready::new(self.arguments.ready_file.as_deref(), self.arguments.ready)
     }
 }
 
-/// Where the data lies.
+/// The data directory.
 struct DataDir {
     dir: PathBuf,
     temporary: Option<Temporary>,
@@ -101,28 +103,28 @@ impl DataDir {
             let temporary = Temporary::new("ottla-dev-").map_err(|error| format!("{error:#}"))?;
             return Ok(DataDir { dir: temporary.path().to_owned(), temporary: Some(temporary) });
         }
-        // `--data-dir=~/x` comes here as it was typed.
+        // The shell does not expand the tilde in `--data-dir=~/x`.
         storage::meant(&arguments.data_dir.to_string_lossy())?;
         let dir = std::path::absolute(&arguments.data_dir).map_err(|e| e.to_string())?;
         Ok(DataDir { dir, temporary: None })
     }
 
     fn shown(&self) -> String {
-        let end = if self.temporary.is_some() { " (goes away at the end)" } else { "" };
+        let end = if self.temporary.is_some() { " (deleted on shutdown)" } else { "" };
         format!("{}{end}", self.dir.display())
     }
 
-    /// What Ctrl-C leaves.
+    /// Describes what happens to the data after Ctrl-C.
     fn left(&self) -> &'static str {
         if self.temporary.is_some() {
-            "the data go away"
+            "the data is deleted"
         } else {
-            "the same command goes on with the same data"
+            "run the same command to restart with the same data"
         }
     }
 }
 
-/// Nodes that are brokers (and controllers too, unless there are `controllers` of their own).
+/// The number of nodes. They are broker-only if `controllers` is set, and combined nodes otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Shape {
     nodes: u16,
@@ -139,7 +141,7 @@ impl Shape {
         }
     }
 
-    /// How many ports it takes.
+    /// Returns the number of ports that the cluster needs.
     fn ports(self) -> u16 {
         self.nodes + self.controllers.unwrap_or(self.nodes)
     }
@@ -153,10 +155,10 @@ impl Shape {
     }
 }
 
-/// Whether standard output belongs to a program.
+/// Whether standard output is reserved for JSON (`--ready json`).
 static IS_FOR_PROGRAMS: AtomicBool = AtomicBool::new(false);
 
-/// A line for people on standard output. The cluster goes on when nobody reads it any more (`ottla dev | head`).
+/// Prints a line of text output. Write errors are ignored, so that the cluster survives `ottla dev | head`.
 fn say(line: std::fmt::Arguments<'_>) {
     if !IS_FOR_PROGRAMS.load(Ordering::Relaxed) {
         let _ = writeln!(std::io::stdout(), "{line}");
@@ -185,7 +187,7 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     let held = held(&place.dir)?;
     let shape = choose(arguments, held).map_err(|held| {
         format!(
-            "{} holds a cluster of {}, which cannot become another; it stays as it is.\n    next: ottla dev goes on with it; ottla dev --data-dir ANOTHER_DIRECTORY begins a new one",
+            "{} holds a cluster of {}, and its size cannot be changed; nothing was modified.\n    next: run ottla dev to start it, or ottla dev --data-dir ANOTHER_DIRECTORY to create a new one",
             place.dir.display(),
             held.shown()
         )
@@ -193,13 +195,13 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     let is_secured = secure::is_in(&place.dir);
     if arguments.secure && held.is_some() && !is_secured {
         return Err(format!(
-            "{} holds a cluster without certificates and logins; it stays as it is.\n    next: ottla dev --secure --data-dir ANOTHER_DIRECTORY",
+            "{} holds a cluster without TLS and SASL; nothing was modified.\n    next: ottla dev --secure --data-dir ANOTHER_DIRECTORY",
             place.dir.display()
         ));
     }
     let wanted = Wanted { ports: Ports::of(arguments.port, shape)?, arguments, started };
     let is_secured = arguments.secure || is_secured;
-    // A program may have a node killed, which takes a process of its own.
+    // A test fixture may kill a node, so even a single node then needs its own process.
     let is_apart = is_secured || arguments.ephemeral && arguments.ready == Format::Json;
     if shape == Shape::ONE && !is_apart {
         return one::serve(&place, held.is_none(), &wanted);
@@ -207,7 +209,7 @@ fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
     several::serve(place, (shape, is_secured), wanted)
 }
 
-/// What is asked for, if it is what is there. The error: what is there.
+/// Returns the layout to run. Fails with the existing layout if the arguments request a different one.
 fn choose(arguments: &Arguments, held: Option<Shape>) -> Result<Shape, Shape> {
     let asked = arguments.nodes.is_some() || arguments.controllers.is_some();
     match held {
@@ -220,7 +222,8 @@ fn choose(arguments: &Arguments, held: Option<Shape>) -> Result<Shape, Shape> {
     }
 }
 
-/// The cluster that lies in `dir`; none when the directory is empty. An error when something else is in it.
+/// Returns the layout of the cluster in `dir`, or `None` if the directory is empty or missing. Fails if it
+/// contains anything else.
 fn held(dir: &Path) -> Result<Option<Shape>, String> {
     let entries = match std::fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -253,17 +256,18 @@ fn held(dir: &Path) -> Result<Option<Shape>, String> {
             Ok(Some(Shape { nodes, controllers: Some(controllers) }))
         }
         _ => Err(format!(
-            "{} is not empty and holds no formatted log directory; it stays as it is.\n    next: ottla dev --data-dir ANOTHER_DIRECTORY",
+            "{} is not empty and holds no formatted log directory; nothing was modified.\n    next: ottla dev --data-dir ANOTHER_DIRECTORY",
             dir.display()
         )),
     }
 }
 
-/// Nobody else works in `dir`, nor in the directories of the nodes in it; they take their own locks when they start.
+/// Locks `dir`, and checks that the nodes' log directories in it are not locked. The nodes lock those
+/// themselves when they start.
 fn hold(dir: &Path) -> Result<Hold, String> {
     let running = |error: storage::FormatError| {
         format!(
-            "{error}\n    next: a cluster runs in {} already; use it, or begin another: ottla dev --data-dir ANOTHER_DIRECTORY",
+            "{error}\n    next: a cluster is already running in {}; use it, or start another: ottla dev --data-dir ANOTHER_DIRECTORY",
             dir.display()
         )
     };

@@ -1,4 +1,4 @@
-//! `ottla dev --nodes 1`: one node in this very process.
+//! `ottla dev --nodes 1`: a single node that runs in this process.
 
 use std::io::BufRead as _;
 use std::path::Path;
@@ -15,17 +15,18 @@ use super::{DataDir, Wanted};
 use crate::signals::Signals;
 use crate::{logging, start};
 
-/// Serves on the first port, the controller on the second, until a signal; formats the directory when it is `fresh`.
+/// Runs a combined node until a signal arrives, with the broker on the first port and the controller on the
+/// second. Formats the directory if `fresh` is set.
 pub(super) fn serve(place: &DataDir, fresh: bool, wanted: &Wanted<'_>) -> Result<(), String> {
     let dir = &place.dir;
     let [port, controller_port] = wanted.ports.numbers[..] else {
-        return Err("one node takes two ports".into());
+        return Err("a single node needs two ports".into());
     };
     let config = config(dir, port, controller_port, wanted)?;
     if fresh {
         prepare(dir, &config)?;
     }
-    // The node takes it again, for good.
+    // Only a check: the node takes the lock itself.
     drop(super::hold(dir)?);
     let ready = wanted.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
@@ -61,13 +62,14 @@ pub(super) fn serve(place: &DataDir, fresh: bool, wanted: &Wanted<'_>) -> Result
     Ok(())
 }
 
-/// Standard input has nothing to say to a node that is this very process, but that it ends.
+/// Reads standard input on a thread. Commands are rejected because the node is this process; end of input
+/// stops it if `until_eof` is set.
 fn on_lines(format: Format, until_eof: bool) {
     std::thread::spawn(move || {
         for _ in std::io::stdin().lock().lines().map_while(Result::ok) {
             if format == Format::Json {
                 ready::refuse(
-                    "the one node of a data directory is ottla dev itself; with --ephemeral it is not",
+                    "commands are not supported for a single node that runs inside ottla dev; use --ephemeral",
                 );
             }
         }

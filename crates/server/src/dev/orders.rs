@@ -1,4 +1,4 @@
-//! What a program that started the cluster has done to its nodes: `--ready json` takes lines on standard input.
+//! The commands that `--ready json` accepts on standard input.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use ottla_local_cluster::{Cluster, Node};
 
 use super::ready::{Served, ServedNode};
 
-/// How long a node may take to stop.
+/// The time a node gets for its controlled shutdown.
 const STOP: Duration = Duration::from_secs(30);
 
 type Deed = fn(&mut Cluster, i32) -> anyhow::Result<()>;
 
-/// The words, and whether nodes serve again afterwards.
+/// Each command's name, whether to wait for readiness afterwards, and its action.
 const DEEDS: [(&str, bool, Deed); 5] = [
     (RESTART, true, restart),
     ("stop", false, |cluster, id| cluster.stop(id, STOP)),
@@ -22,7 +22,7 @@ const DEEDS: [(&str, bool, Deed); 5] = [
 
 const RESTART: &str = "restart";
 
-/// One that runs is stopped before.
+/// Starts a node, stopping it first if it is running.
 fn restart(cluster: &mut Cluster, id: i32) -> anyhow::Result<()> {
     if cluster.node(id).pid().is_some() {
         cluster.stop(id, STOP)?;
@@ -30,21 +30,24 @@ fn restart(cluster: &mut Cluster, id: i32) -> anyhow::Result<()> {
     cluster.start(id)
 }
 
-/// Does what `line` says: a word, then the ids of nodes. Without ids it is about all of them, and a restart about those that have
-/// ended. True when nodes begin to serve now, which is to be waited for.
+/// Executes `line`: a command followed by node ids. Without ids, `restart` applies to the nodes that have
+/// exited and the other commands to all nodes.
+///
+/// Returns whether the caller must wait until the nodes are ready.
 pub(super) fn carry_out(cluster: &mut Cluster, line: &str) -> Result<bool, String> {
     let said = |error: anyhow::Error| format!("{error:#}");
     let mut words = line.split_whitespace();
     let word = words.next().unwrap_or(RESTART);
     let deed = DEEDS.iter().find(|(name, ..)| *name == word);
-    let (_, is_awaited, deed) =
-        deed.ok_or_else(|| format!("'{word}' is none of {}", DEEDS.map(|(name, ..)| name).join(", ")))?;
+    let (_, is_awaited, deed) = deed.ok_or_else(|| {
+        format!("unknown command '{word}'; expected one of {}", DEEDS.map(|(name, ..)| name).join(", "))
+    })?;
     let all: Vec<i32> = cluster.nodes().iter().map(|node| node.id).collect();
     let known = |word: &str| word.parse().ok().filter(|id| all.contains(id));
     let mut ids = words
-        .map(|word| known(word).ok_or_else(|| format!("there is no node '{word}', but {all:?}")))
+        .map(|word| known(word).ok_or_else(|| format!("there is no node '{word}'; the node ids are {all:?}")))
         .collect::<Result<Vec<i32>, String>>()?;
-    // Those that ended by themselves are known to have.
+    // Collects the nodes that have exited on their own.
     cluster.exits().map_err(said)?;
     if ids.is_empty() {
         ids = all;
@@ -54,7 +57,7 @@ pub(super) fn carry_out(cluster: &mut Cluster, line: &str) -> Result<bool, Strin
     Ok(*is_awaited)
 }
 
-/// The cluster as it is now.
+/// Returns the current state of the cluster.
 pub(super) fn served<'a>(cluster: &'a Cluster, bootstrap: &'a str) -> Served<'a> {
     let nodes = cluster.nodes().iter().map(node).collect();
     Served { bootstrap, cluster_id: cluster.cluster_id(), dir: cluster.dir(), nodes }

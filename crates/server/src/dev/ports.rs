@@ -1,35 +1,37 @@
-//! Which ports the nodes get.
+//! Port assignment for the nodes.
 
 use ottla_local_cluster::{HeldPorts, Topology};
 
 use super::Shape;
 
-/// The ports of all nodes: one for the clients of each, then one for each controller.
+/// The ports of all nodes: one client port for each broker, then one port for each controller.
 pub(super) struct Ports {
     pub(super) numbers: Vec<u16>,
-    /// As long as this lives the system gives them to nobody else.
+    /// The reservation of the ports, with `--port 0`.
     held: Option<HeldPorts>,
 }
 
 impl Ports {
-    /// In a row from `first` on; for 0 any that the system gives.
+    /// Assigns consecutive ports starting at `first`, or reserves free ports if `first` is 0.
     pub(super) fn of(first: u16, shape: Shape) -> Result<Ports, String> {
         if first == 0 {
             let held = HeldPorts::take(shape.ports().into()).map_err(|error| format!("{error:#}"))?;
             return Ok(Ports { numbers: held.numbers().to_vec(), held: Some(held) });
         }
         let last = first.checked_add(shape.ports() - 1);
-        let last =
-            last.ok_or_else(|| format!("{} take {} ports from --port on", shape.shown(), shape.ports()))?;
+        let last = last.ok_or_else(|| {
+            format!("--port is too high: a cluster of {} needs {} ports", shape.shown(), shape.ports())
+        })?;
         Ok(Ports { numbers: (first..=last).collect(), held: None })
     }
 
-    /// What the operations ports of the nodes are to be then; nothing where they are the usual ones.
+    /// Returns the property that also puts the operations listener on a free port, or `None` if the ports are
+    /// fixed.
     pub(super) fn of_operations(&self) -> Option<(&'static str, &'static str)> {
         self.held.as_ref().map(|_| ("ottla.ops.listener", "localhost:0"))
     }
 
-    /// The topology whose nodes take them.
+    /// Adds the property of the operations listener to `topology`, if one is needed.
     pub(super) fn given_to(&self, topology: Topology) -> Topology {
         self.of_operations().into_iter().fold(topology, |topology, (key, value)| topology.with(key, value))
     }

@@ -1,4 +1,4 @@
-//! Word for scripts that the cluster serves: the last line of the greeting, and a file; or one line of JSON alone.
+//! Announces that the cluster is ready: with a line of text or JSON, and optionally with a file.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use serde::{Serialize, Serializer};
 
-/// What is said on standard output.
+/// The format of standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
-    /// A greeting for people, whose last line is `ready HOST:PORT,...`.
+    /// A banner whose last line is `ready HOST:PORT,...`.
     Text,
-    /// One line of JSON for programs, and one for each line that they write.
+    /// One line of JSON when the cluster is ready, and one in response to each command.
     Json,
 }
 
-/// What programs want to know of a cluster.
+/// The state of the cluster in the JSON output.
 #[derive(Serialize)]
 pub(super) struct Served<'a> {
     #[serde(rename = "bootstrap_servers")]
@@ -26,7 +26,7 @@ pub(super) struct Served<'a> {
     pub(super) dir: &'a Path,
 }
 
-/// What they want to know of a node.
+/// The state of a node in the JSON output.
 #[derive(Serialize)]
 pub(super) struct ServedNode<'a> {
     pub(super) id: i32,
@@ -40,7 +40,7 @@ pub(super) struct ServedNode<'a> {
     pub(super) dir: &'a Path,
 }
 
-/// The line for programs: what is served, and by which process of which release.
+/// A line of JSON output: the cluster's state, and the process id and version of `ottla dev`.
 #[derive(Serialize)]
 struct ReadyLine<'a> {
     #[serde(flatten)]
@@ -49,25 +49,25 @@ struct ReadyLine<'a> {
     version: &'static str,
 }
 
-/// A line that tells what went wrong.
+/// A line of JSON output that reports a failed command.
 #[derive(Serialize)]
 struct ErrorLine<'a> {
     error: &'a str,
 }
 
-/// A name that is no text is shown as far as it is one.
+/// Serializes a path, replacing bytes that are not UTF-8.
 fn shown<S: Serializer>(path: &&Path, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(&path.display())
 }
 
-/// Where the word goes. The file goes away with the cluster.
+/// The notifier for readiness. Dropping it deletes the ready file.
 pub(super) struct Ready {
     file: Option<PathBuf>,
     format: Format,
 }
 
 impl Ready {
-    /// A file that a cluster before left behind would lie.
+    /// Deletes the ready file of an earlier run, which would announce readiness too early.
     pub(super) fn new(file: Option<&Path>, format: Format) -> Result<Ready, String> {
         let Some(file) = file else { return Ok(Ready { file: None, format }) };
         let file = std::path::absolute(file).map_err(|error| format!("--ready-file: {error}"))?;
@@ -79,7 +79,7 @@ impl Ready {
         }
     }
 
-    /// Clients may come. The file is whole as soon as it is there.
+    /// Announces that the cluster is ready. The file is written atomically.
     pub(super) fn tell(&self, served: &Served<'_>) -> Result<(), String> {
         if let Some(file) = &self.file {
             let mut new = file.clone().into_os_string();
@@ -99,12 +99,13 @@ impl Ready {
     }
 }
 
-/// Tells a program that what it asked for was not done.
+/// Prints a JSON error in response to a command.
 pub(super) fn refuse(why: &str) {
     answer(&ErrorLine { error: why });
 }
 
-/// A line for a program. The cluster goes on when nobody reads it.
+/// Prints a line of JSON. Write errors are ignored, so that the cluster keeps running if the reader has
+/// exited.
 fn answer(line: &impl Serialize) {
     let _ = write(&mut io::stdout().lock(), line);
 }

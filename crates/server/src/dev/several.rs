@@ -1,4 +1,4 @@
-//! `ottla dev` with several nodes: each a process of this binary, watched by this one.
+//! `ottla dev` with one child process per node, supervised by this process.
 
 use std::collections::BTreeSet;
 use std::io::BufRead as _;
@@ -19,33 +19,33 @@ use super::secure::{Admin, Secrets};
 use super::{DataDir, Shape, Wanted, orders};
 use crate::port_owner;
 
-/// How long the nodes may take until all of them serve.
+/// The time that the nodes get to become ready.
 const READY: Duration = Duration::from_secs(60);
-/// How long they may take to stop.
+/// The time that the nodes get for their controlled shutdown.
 const STOP: Duration = Duration::from_secs(30);
-/// Between two looks at the cluster.
+/// The interval between two polls of the cluster.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long one node may take to answer a look.
+/// The timeout of one request of a poll.
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// What the loop below waits for.
+/// An input of the supervisor loop.
 enum Event {
     /// Ctrl-C, or SIGTERM.
     Stop,
-    /// A line of standard input: Enter, mostly.
+    /// A line on standard input: a command with `--ready json`, and otherwise Enter.
     Line(String),
-    /// The cluster was looked at.
+    /// The result of a poll.
     Looked(Look),
-    /// A node that had ended answers clients again.
+    /// A node that had exited responds to clients again.
     Serves(i32),
 }
 
-/// How the cluster is looked at.
+/// The client that polls the cluster.
 #[derive(Clone)]
 enum Eyes {
-    /// As anybody may.
+    /// Without authentication.
     Plain,
-    /// With a password.
+    /// As the super user, in a secured cluster.
     Admin(Admin),
 }
 
@@ -58,7 +58,7 @@ impl Eyes {
     }
 }
 
-/// Keeps the nodes until a signal.
+/// Starts the nodes and supervises them until a signal arrives.
 pub(super) fn serve(
     place: DataDir,
     (shape, is_secured): (Shape, bool),
@@ -69,14 +69,15 @@ pub(super) fn serve(
     let ready = wanted.ready()?;
     let ports = &wanted.ports.numbers;
     ports.iter().try_for_each(|port| free(*port))?;
-    let binary = std::env::current_exe().map_err(|e| format!("this program has no path: {e}"))?;
+    let binary =
+        std::env::current_exe().map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let (sender, events) = channel();
     on_signals(sender.clone())?;
     let said = |error: anyhow::Error| format!("{error:#}");
     let secrets = is_secured.then(|| Secrets::of(&place.dir)).transpose()?;
     let topology = wanted.ports.given_to(shape.topology());
     let topology = secrets.iter().fold(topology, |topology, secrets| secrets.secured(topology));
-    // Temporary data go away before the machine does.
+    // Temporary data does not need to survive a power loss.
     let unsynced = place.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
     let topology = unsynced.fold(topology, |topology, (key, value)| topology.with(key, value));
     let overrides = wanted.arguments.overrides.iter();
@@ -100,7 +101,7 @@ pub(super) fn serve(
         }
     }
     say!("Stopping.");
-    // Where the data go away there is nothing to put in order.
+    // Temporary data is deleted anyway, so a controlled shutdown is not needed.
     let stopped = if place.temporary.is_some() { cluster.kill_all() } else { cluster.stop_all(STOP) };
     stopped.map_err(said)?;
     say!("Stopped.");
@@ -118,12 +119,12 @@ fn free(port: u16) -> Result<(), String> {
     }
 }
 
-/// The nodes come up while Ctrl-C still works.
+/// Waits until the nodes are ready, while still reacting to Ctrl-C.
 fn wait_ready(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes) -> Result<(), String> {
     let start = Instant::now();
     loop {
         if matches!(events.try_recv(), Ok(Event::Stop)) {
-            return Err("stopped before it was ready".into());
+            return Err("interrupted before the cluster was ready".into());
         }
         match do_serve(cluster, eyes) {
             Ok(()) => return Ok(()),
@@ -143,10 +144,11 @@ fn do_serve(cluster: &mut Cluster, eyes: &Eyes) -> anyhow::Result<()> {
     }
 }
 
-/// Whether every broker lists every broker, as [`Cluster::wait_ready`] wants it.
+/// Checks once that every running broker lists all running brokers, like [`Cluster::wait_ready`] but with
+/// authentication.
 fn see_all(cluster: &mut Cluster, eyes: &Eyes, step: Duration) -> anyhow::Result<()> {
     if let Some((id, status)) = cluster.exits()?.first() {
-        anyhow::bail!("node {id} ended ({status})\n{}", cluster.node(*id).log_tail(15));
+        anyhow::bail!("node {id} exited ({status})\n{}", cluster.node(*id).log_tail(15));
     }
     let brokers: Vec<&Node> =
         cluster.nodes().iter().filter(|node| node.port.is_some() && node.is_running()).collect();
@@ -187,12 +189,12 @@ fn greet(
         say!("  echo hello | kcat -b {first} -t greetings -P");
         say!("  kcat -b {first} -t greetings -C -e\n");
     }
-    say!("kill -9 a node: what happens stands below. Enter starts it again.");
-    say!("Ctrl-C stops all; {}.\n", place.left());
+    say!("To see a failover, kill -9 a node: the changes are printed below. Enter starts it again.");
+    say!("Ctrl-C stops all nodes; {}.\n", place.left());
     Ok(())
 }
 
-/// Where a node shows its console.
+/// Returns the URL of a node's console.
 fn console(node: &Node) -> Option<String> {
     node.ops_address().map(|at| format!("http://{at}/").replace("127.0.0.1", "localhost"))
 }
@@ -204,7 +206,7 @@ fn shown(node: &Node) -> String {
     format!("{role} {}   pid {pid}   localhost:{port}   {}", node.id, node.dir.display())
 }
 
-/// Does what a program asks for until it is time to stop.
+/// Executes the commands on standard input until the cluster is told to stop.
 fn obey(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes, ready: &Ready) -> Result<(), String> {
     for event in events {
         let line = match event {
@@ -229,7 +231,7 @@ fn obey(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes, ready: &Re
     Ok(())
 }
 
-/// Tells every change until it is time to stop.
+/// Prints every change in the cluster until it is told to stop.
 fn watch(
     cluster: &mut Cluster,
     events: &Receiver<Event>,
@@ -240,7 +242,7 @@ fn watch(
     let said = |error: anyhow::Error| format!("{error:#}");
     let tell = |line: &str| say!("{} {line}", clock(offset));
     let mut known = Look::default();
-    // Clients are shown a dead broker until its session ends: whether it is there is asked of itself.
+    // Metadata lists a dead broker until its session expires, so a node that has exited is polled directly.
     let mut ended_nodes: BTreeSet<i32> = BTreeSet::new();
     let mut pids: Vec<(i32, u32)> = cluster.nodes().iter().filter_map(|n| Some((n.id, n.pid()?))).collect();
     loop {
@@ -264,12 +266,12 @@ fn watch(
                 let dead: Vec<i32> =
                     cluster.nodes().iter().filter(|n| n.pid().is_none()).map(|n| n.id).collect();
                 for id in dead {
-                    // One that was started by hand meanwhile is not this program's.
+                    // If a port is in use, the user may have restarted the node by hand.
                     let node = cluster.node(id);
                     if let Some(port) =
                         node.port.into_iter().chain(node.controller_port).find(|p| free(*p).is_err())
                     {
-                        tell(&format!("node {id} is not started: port {port} is taken"));
+                        tell(&format!("cannot start node {id}: port {port} is taken"));
                         continue;
                     }
                     cluster.start(id).map_err(said)?;
@@ -285,7 +287,7 @@ fn watch(
                     view.brokers.retain(|id| !ended_nodes.contains(id));
                 }
                 changes::lines(&known, &look).iter().for_each(|line| tell(line));
-                // What a look did not see is as it was.
+                // Keep the previous value of anything that this poll could not fetch.
                 known = Look {
                     view: look.view.or(known.view.take()),
                     controller: look.controller.or(known.controller),
@@ -298,9 +300,9 @@ fn watch(
 fn ended(status: ExitStatus) -> String {
     match (status.signal(), status.code()) {
         (Some(9), _) => "was killed (SIGKILL)".to_owned(),
-        (Some(signal), _) => format!("was ended by signal {signal}"),
+        (Some(signal), _) => format!("was terminated by signal {signal}"),
         (None, Some(0)) => "stopped".to_owned(),
-        (None, code) => format!("ended with exit code {}", code.unwrap_or(-1)),
+        (None, code) => format!("exited with status {}", code.unwrap_or(-1)),
     }
 }
 
@@ -309,9 +311,10 @@ fn clock(offset: UtcOffset) -> String {
     format!("{:02}:{:02}:{:02}.{:03}", now.hour(), now.minute(), now.second(), now.millisecond())
 }
 
-// ---- where events come from
+// ---- event sources
 
-/// The first signal asks for a clean end; at the second, this program ends at once and the nodes with it.
+/// Handles SIGINT and SIGTERM. The first signal starts a controlled shutdown; a second one exits immediately,
+/// which kills the nodes.
 fn on_signals(sender: Sender<Event>) -> Result<(), String> {
     let cannot = |error: std::io::Error| format!("cannot listen for signals: {error}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
@@ -348,7 +351,7 @@ fn on_lines(sender: Sender<Event>, until_eof: bool) {
     });
 }
 
-/// Asks a node that has ended until it answers: whoever started it again.
+/// Polls a node that has exited until it responds again, whether it was restarted by this process or by hand.
 fn on_return(id: i32, port: u16, eyes: Eyes, sender: Sender<Event>) {
     thread::spawn(move || {
         while eyes.view(port).is_none() {
@@ -358,7 +361,8 @@ fn on_return(id: i32, port: u16, eyes: Eyes, sender: Sender<Event>) {
     });
 }
 
-/// Looks at the cluster again and again: at the broker and the controller that answered the last time, as long as they do.
+/// Starts a thread that polls the cluster. It keeps using the same broker and controller for as long as they
+/// respond.
 fn look_on(cluster: &Cluster, eyes: Eyes, sender: Sender<Event>) {
     let mut brokers: Vec<u16> = cluster.nodes().iter().filter_map(|n| n.port).collect();
     let mut controllers: Vec<u16> = cluster.nodes().iter().filter_map(|n| n.controller_port).collect();
@@ -377,7 +381,7 @@ fn look_on(cluster: &Cluster, eyes: Eyes, sender: Sender<Event>) {
     });
 }
 
-/// The first answer; who gave it is asked first the next time.
+/// Returns the first response from `ports`, and moves the port that responded to the front.
 fn first<T>(ports: &mut [u16], ask: impl Fn(u16) -> Option<T>) -> Option<T> {
     let (at, answer) = ports.iter().enumerate().find_map(|(at, port)| Some((at, ask(*port)?)))?;
     ports[..=at].rotate_right(1);

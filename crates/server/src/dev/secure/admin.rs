@@ -1,4 +1,4 @@
-//! The cluster as its administrator sees it: a cluster that asks for logins tells others nothing.
+//! An admin client for a secured cluster, which does not respond to unauthenticated requests.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 use super::GREETINGS;
 
-/// How long a change may take.
+/// The timeout for creating the ACLs and the topic.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-// Numbers of the protocol.
+// Wire values of ResourceType, PatternType, AclOperation and AclPermissionType.
 const TOPIC: i8 = 2;
 const GROUP: i8 = 3;
 const LITERAL: i8 = 3;
@@ -25,7 +25,7 @@ const ALL: i8 = 2;
 const READ: i8 = 3;
 const ALLOW: i8 = 3;
 
-/// Who may do everything, and comes with a password.
+/// The client properties of the super user `admin`, who authenticates with SASL/PLAIN.
 #[derive(Debug, Clone)]
 pub(in crate::dev) struct Admin(Properties);
 
@@ -40,7 +40,8 @@ impl Admin {
         Admin(properties)
     }
 
-    /// Asks the broker at a port of this machine; nothing where it does not answer in time.
+    /// Runs `work` on a new client of the broker on the local port `port`. Returns `None` on error or
+    /// timeout.
     fn ask<T>(
         &self,
         port: u16,
@@ -57,7 +58,7 @@ impl Admin {
         runtime.block_on(async { timeout(limit, asked).await.ok().flatten() })
     }
 
-    /// Brokers and partitions as the broker at this port knows them.
+    /// Returns the brokers and partitions in the metadata of the broker on `port`.
     pub(in crate::dev) fn view(&self, port: u16, limit: Duration) -> Option<View> {
         let metadata = self.ask(port, limit, async |cluster| cluster.metadata(None).await)?;
         let mut view = View::default();
@@ -77,7 +78,7 @@ impl Admin {
         Some(view)
     }
 
-    /// The active controller, as the broker at this port hears it.
+    /// Returns the active controller, by sending DescribeQuorum through the broker on `port`.
     pub(in crate::dev) fn leader(&self, port: u16, limit: Duration) -> Option<Leader> {
         let request = DescribeQuorumRequest {
             topics: vec![describe_quorum_request::TopicData {
@@ -91,10 +92,10 @@ impl Admin {
             .then_some(Leader { id: partition.leader_id, epoch: partition.leader_epoch })
     }
 
-    /// A topic for greetings, which alice may write and bob may read.
+    /// Creates the topic `greetings` and the ACLs that let alice write to it and bob read from it.
     pub(in crate::dev) fn prepare(&self, port: u16) -> Result<(), String> {
         let rights = [("alice", ALL), ("bob", READ)];
-        // Whatever group a client takes when it was told none.
+        // All groups are allowed, because clients generate a group id if none is configured.
         let resources = [(TOPIC, GREETINGS, PREFIXED), (GROUP, "*", LITERAL)];
         let creations = resources.into_iter().flat_map(|(resource_type, name, resource_pattern_type)| {
             rights.iter().map(move |(user, operation)| AclCreation {
@@ -123,7 +124,8 @@ impl Admin {
         });
         match done {
             Some(true) => Ok(()),
-            _ => Err("the rights of alice and bob could not be given: see the nodes' server.log".to_owned()),
+            _ => Err("failed to create the topic and the ACLs for alice and bob; see the nodes' server.log"
+                .to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! An authority, and a certificate of its for all nodes of this machine.
+//! Generates a certificate authority (CA) and one certificate that all nodes share.
 
 use std::path::Path;
 
@@ -10,13 +10,13 @@ use time::{Duration, OffsetDateTime};
 
 use super::write;
 
-/// What clients trust.
+/// The CA certificate, which clients trust.
 pub(super) const AUTHORITY: &str = "ca.pem";
 /// The nodes' key and certificate.
 pub(super) const NODE: &str = "node.pem";
-/// By which more certificates can be made.
+/// The CA's private key, for issuing more certificates.
 const AUTHORITY_KEY: &str = "ca.key";
-/// How long they count.
+/// The validity period of the certificates.
 const DAYS: i64 = 3_650;
 
 struct Made {
@@ -30,7 +30,7 @@ fn parameters(name: &str, hosts: &[&str]) -> Result<CertificateParams, Error> {
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, name);
     let now = OffsetDateTime::now_utc();
-    // Clocks of others may be behind.
+    // Valid since yesterday, to allow for clock skew.
     (parameters.not_before, parameters.not_after) = (now - Duration::DAY, now + Duration::days(DAYS));
     Ok(parameters)
 }
@@ -56,9 +56,9 @@ fn made() -> Result<Made, Error> {
     })
 }
 
-/// Makes them, in PEM.
+/// Generates the keys and certificates and writes them to `dir` as PEM files.
 pub(super) fn make(dir: &Path) -> Result<(), String> {
-    let made = made().map_err(|error| format!("no certificate can be made: {error}"))?;
+    let made = made().map_err(|error| format!("failed to generate the certificates: {error}"))?;
     write(&dir.join(AUTHORITY), &made.authority)?;
     write(&dir.join(AUTHORITY_KEY), &made.authority_key)?;
     write(&dir.join(NODE), &made.node)

@@ -1,6 +1,6 @@
-//! What clients need to come in, in the words of their libraries: each is whole, and runs as it stands.
+//! Client settings and complete example programs for a secured cluster.
 
-/// Where the cluster is, whom it knows, and what may be written.
+/// The values that are substituted into the example programs.
 pub(super) struct Known<'a> {
     pub(super) bootstrap: &'a str,
     pub(super) authority: &'a str,
@@ -9,7 +9,7 @@ pub(super) struct Known<'a> {
     pub(super) topic: &'a str,
 }
 
-/// A program that writes one greeting.
+/// An example program that produces one record.
 pub(super) struct Program {
     pub(super) name: &'static str,
     pub(super) file: &'static str,
@@ -97,7 +97,7 @@ fn main() {
 }
 "#;
 
-/// The configuration of Java's clients, and of all commands.
+/// Returns the properties file for Java clients and the command-line tools.
 pub(super) fn properties(bootstrap: &str, authority: &str, (user, password): (&str, &str)) -> String {
     let module = super::PLAIN;
     format!(
@@ -121,7 +121,7 @@ impl Known<'_> {
             Program { name, file, text }
         };
         [
-            program("Python, and everything with librdkafka", "hello.py", PYTHON),
+            program("Python, and other librdkafka clients", "hello.py", PYTHON),
             program("Node", "hello.js", NODE),
             program("Go", "hello.go", GO),
             program("Rust", "hello.rs", RUST),
