@@ -108,7 +108,7 @@ impl Drop for Process {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(20);
+    const SOON: Duration = Duration::from_secs(60);
 
     fn sleeper() -> Process {
         let mut command = Command::new("sleep");

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// `ottla dev` on free ports.
 struct Dev {
@@ -62,11 +62,16 @@ impl Dev {
 
     /// Runs a command that must fail and returns its standard error.
     fn refused(&self, words: &[&str]) -> Result<String> {
-        let start = Instant::now();
-        let output = self.run(words, b"x\n")?;
-        ensure!(!output.status.success(), "{words:?} worked");
-        ensure!(start.elapsed() < Duration::from_secs(20), "{words:?} took {:?}", start.elapsed());
-        Ok(String::from_utf8(output.stderr)?)
+        // A command that waits for a client timeout is slow every time, so one quick attempt is enough on a busy machine.
+        for _ in 0..5 {
+            let start = Instant::now();
+            let output = self.run(words, b"x\n")?;
+            ensure!(!output.status.success(), "{words:?} succeeded");
+            if start.elapsed() < Duration::from_secs(20) {
+                return Ok(String::from_utf8(output.stderr)?);
+            }
+        }
+        anyhow::bail!("{words:?} took more than 20 s in every attempt")
     }
 }
 

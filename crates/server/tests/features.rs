@@ -36,7 +36,7 @@ fn unstable_levels_are_told_as_apache_kafka_tells_them() -> Result<()> {
     ] {
         let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(1).with(key, "true"))?;
         cluster.start_all()?;
-        cluster.wait_ready(std::time::Duration::from_secs(30))?;
+        cluster.wait_ready(std::time::Duration::from_secs(60))?;
         let node = &cluster.nodes()[0];
         let (port, controller_port) =
             (node.port.context("broker")?, node.controller_port.context("controller")?);

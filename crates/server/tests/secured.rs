@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla");
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../security/tests/stores");
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// A node with an authorizer and the SASL listener `LOGIN`. All operations are allowed and logged.

@@ -17,7 +17,7 @@ use crate::seat::Seat;
 use crate::{Builder, Error};
 
 /// The time that the nodes get to become ready.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A Kafka-compatible cluster whose nodes run on threads of this process.
 ///

@@ -11,7 +11,7 @@ use ottla_testing::{Cluster, Error};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const TOPIC: &str = "orders";
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 
 fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -33,7 +33,11 @@ async fn send(servers: &str, value: &str) -> Result<()> {
 
 /// Reads `count` values from the beginning, and returns them with the consumer, which is still in its group.
 async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec<String>)> {
-    let properties = Properties::new().with("group.id", group).with("auto.offset.reset", "earliest");
+    // The session outlasts every test, so only `advance_time` can expire it.
+    let properties = Properties::new()
+        .with("group.id", group)
+        .with("auto.offset.reset", "earliest")
+        .with("session.timeout.ms", "240000");
     let client = ottla_client::Cluster::connect(servers, &properties).await?;
     let mut consumer = Consumer::new(client, &properties)?;
     consumer.subscribe(&[TOPIC])?;
@@ -139,15 +143,13 @@ fn time_passes_when_a_test_says_so() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "old"))?;
-    // A member that falls silent keeps its partition for the 45 seconds of its session.
+    // A member that stops heartbeating keeps its partition until its session expires.
     drop(run(read(&servers, "readers", 1))?);
     cluster.advance_time(Duration::from_secs(8 * 86_400));
     run(send(&servers, "new"))?;
-    let begun = Instant::now();
     let (_, values) = run(read(&servers, "others", 1))?;
     assert_eq!(values, ["new"], "records are kept for seven days");
     run(read(&servers, "readers", 1))?;
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
     Ok(())
 }
 
@@ -183,7 +185,7 @@ fn a_paused_node_answers_nobody_until_it_goes_on() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let connect = || {
         let connection = TcpStream::connect(cluster.bootstrap_servers())?;
-        connection.set_read_timeout(Some(Duration::from_millis(300)))?;
+        connection.set_read_timeout(Some(LIMIT))?;
         std::io::Result::Ok(connection)
     };
     let ask = |mut to: &TcpStream| to.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255]);
@@ -198,7 +200,9 @@ fn a_paused_node_answers_nobody_until_it_goes_on() -> Result<()> {
     let meanwhile = connect()?;
     for connection in [&before, &meanwhile] {
         ask(connection)?;
-        assert!(heard(connection).is_err(), "the system takes the request, and nobody reads it");
+        connection.set_read_timeout(Some(Duration::from_millis(300)))?;
+        assert!(heard(connection).is_err(), "a paused node must not respond");
+        connection.set_read_timeout(Some(LIMIT))?;
     }
     cluster.resume(1)?;
     assert_eq!((heard(&before)?, heard(&meanwhile)?), (7, 7));

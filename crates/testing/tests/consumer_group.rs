@@ -89,7 +89,7 @@ fn members_hand_partitions_over_where_they_were() -> Result<()> {
 fn a_member_that_does_not_poll_loses_its_partitions_and_joins_again() -> Result<()> {
     run(async |servers| {
         send(servers).await?;
-        let mut members = [member(servers, "1000").await?];
+        let mut members = [member(servers, "5000").await?];
         settle(&mut members, PARTITIONS, &mut BTreeSet::new(), 0).await?;
         let id = members[0].member_id().to_owned();
         let offsets = [(members[0].assignment().remove(0), zero())];
