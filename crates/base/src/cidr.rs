@@ -106,7 +106,7 @@ mod tests {
 
     /// The expected results are those of Apache Kafka 4.4.0.
     #[test]
-    fn texts_are_read_as_apache_kafka_reads_them() {
+    fn parsing_matches_apache_kafka() {
         for block in [
             "10.0.0.0/8",
             "10.1.2.3/24",
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_lie_in_their_blocks() {
+    fn blocks_contain_their_addresses() {
         let lies = |host: &str, block: &str| Cidr::parse(block).unwrap().contains(host);
         assert!(lies("10.1.2.3", "10.0.0.0/8") && !lies("11.1.2.3", "10.0.0.0/8"));
         assert!(lies("10.1.2.0", "10.1.2.3/24") && lies("10.1.2.255", "10.1.2.3/24"));

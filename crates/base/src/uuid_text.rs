@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_texts_are_named() {
+    fn invalid_text_is_rejected_with_its_cause() {
         assert!(
             matches!(decode("AAAAAAAAAAAAAAAAAAAAAAAAA"), Err(UuidTextError::TooLong { prefix }) if prefix.len() == 24)
         );

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::ask::{self, Leader, View};
 use crate::node::Node;
 use crate::ports::HeldPorts;
+use crate::query::{self, Leader, View};
 use crate::temporary::Temporary;
 use crate::topology::{Quorum, Topology};
 
@@ -217,7 +217,7 @@ impl Cluster {
             let wanted: Vec<i32> = running.iter().filter(|n| n.port.is_some()).map(|n| n.id).collect();
             let missing = running.iter().find(|node| {
                 let Some(port) = node.port else { return false };
-                let seen = ask::view(port, Duration::from_secs(2)).map(|v| v.brokers).unwrap_or_default();
+                let seen = query::view(port, Duration::from_secs(2)).map(|v| v.brokers).unwrap_or_default();
                 !wanted.iter().all(|id| seen.contains(id))
             });
             let Some(node) = missing else { return Ok(()) };
@@ -237,7 +237,7 @@ impl Cluster {
     pub fn view(&self) -> Result<View> {
         let mut last = None;
         for port in self.nodes.iter().filter(|n| n.is_running()).filter_map(|n| n.port) {
-            match ask::view(port, Duration::from_secs(2)) {
+            match query::view(port, Duration::from_secs(2)) {
                 Ok(view) => return Ok(view),
                 Err(error) => last = Some(error),
             }
@@ -250,7 +250,7 @@ impl Cluster {
         let ports = self.nodes.iter().filter(|n| n.is_running()).filter_map(|n| n.controller_port);
         // A deposed leader may not know it yet, so the highest epoch wins.
         ports
-            .filter_map(|port| ask::quorum_leader(port, Duration::from_secs(1)).ok()?)
+            .filter_map(|port| query::quorum_leader(port, Duration::from_secs(1)).ok()?)
             .max_by_key(|l| l.epoch)
     }
 

@@ -14,21 +14,21 @@
 //! | `query` | Metadata and DescribeQuorum requests |
 //! | `spawner` | the thread that is the parent of every process |
 
-mod ask;
 mod cluster;
 mod node;
 mod ports;
 mod process;
 mod properties;
+mod query;
 mod spawner;
 mod temporary;
 mod topology;
 
-pub use ask::{Leader, Partition, View, quorum_leader, view};
 pub use cluster::Cluster;
 pub use node::{Node, OPS_FILE};
 pub use ports::{HeldPorts, free_ports};
 pub use process::Process;
+pub use query::{Leader, Partition, View, quorum_leader, view};
 pub use spawner::OWNER;
 pub use temporary::Temporary;
 pub use topology::{Quorum, Role, Topology};

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_held_port_is_a_servers_again_and_again_and_nobody_elses() {
+    fn reserved_port_can_be_rebound_and_is_not_reassigned() {
         if ottla_platform::IS_PORTABLE {
             // Only Linux can reserve a port.
             return;

@@ -108,7 +108,7 @@ impl Drop for Process {
 mod tests {
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     fn sleeper() -> Process {
         let mut command = Command::new("sleep");
@@ -117,13 +117,13 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_process_ends_when_it_is_asked_to() {
+    fn paused_process_can_be_terminated() {
         let mut process = sleeper();
         assert!(process.exit().expect("a child").is_none());
         process.pause().expect("it stands");
         assert!(process.is_paused());
         process.terminate().expect("it is asked");
-        let status = process.wait(SOON).expect("a child").expect("it ends");
+        let status = process.wait(TEST_TIMEOUT).expect("a child").expect("it ends");
         assert!(!status.success() && !process.is_paused());
         // A process that has reused the id must not be signalled.
         process.pause().expect("nothing happens");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_end_is_told_and_killed() {
+    fn wait_times_out_and_kill_ends_the_process() {
         let mut process = sleeper();
         assert!(process.wait(Duration::from_millis(5)).expect("a child").is_none());
         process.kill().expect("it is gone");

@@ -30,8 +30,8 @@ pub(crate) fn spawn(mut command: Command) -> io::Result<Child> {
         });
         sender
     });
-    let (reply, answer) = channel();
-    let gone = |_| io::Error::other("the thread that starts processes has exited");
-    spawner.send((command, reply)).map_err(|_| gone(()))?;
-    answer.recv().map_err(|_| gone(()))?
+    let (reply, result) = channel();
+    let spawner_exited = |_| io::Error::other("the thread that starts processes has exited");
+    spawner.send((command, reply)).map_err(|_| spawner_exited(()))?;
+    result.recv().map_err(|_| spawner_exited(()))?
 }

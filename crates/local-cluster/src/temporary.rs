@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use rustix::fs::{FlockOperation, flock};
 
 /// A directory younger than this is never removed as an orphan, because its owner may be about to lock it.
-const YOUNG: Duration = Duration::from_secs(30);
+const MIN_ORPHAN_AGE: Duration = Duration::from_secs(30);
 
 /// A temporary directory that is deleted with its contents when it is dropped.
 ///
@@ -58,7 +58,7 @@ fn remove_orphans(place: &Path, prefix: &str) {
 
 fn is_old(metadata: &fs::Metadata) -> bool {
     let changed = metadata.modified().ok();
-    changed.and_then(|at| SystemTime::now().duration_since(at).ok()).is_some_and(|age| age > YOUNG)
+    changed.and_then(|at| SystemTime::now().duration_since(at).ok()).is_some_and(|age| age > MIN_ORPHAN_AGE)
 }
 
 #[cfg(test)]
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_left_over_goes_and_what_is_held_stays() {
+    fn orphans_are_removed_and_locked_directories_kept() {
         let place = tempfile::tempdir().expect("a directory");
         let make = |name: &str, age: Duration| {
             let dir = place.path().join(name);
@@ -76,7 +76,7 @@ mod tests {
             dir.set_modified(SystemTime::now() - age).expect("its owner may");
             dir
         };
-        let old = YOUNG * 2;
+        let old = MIN_ORPHAN_AGE * 2;
         drop(make("ours-left", old));
         drop(make("ours-young", Duration::ZERO));
         drop(make("theirs", old));
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_with_its_owner() {
+    fn directory_is_deleted_on_drop() {
         let temporary = Temporary::new("ottla-temporary-").expect("a directory");
         let path = temporary.path().to_owned();
         fs::write(path.join("file"), "x").expect("a file");

@@ -7,7 +7,7 @@ use ottla_tools::machine;
 
 /// Returns the lines that are appended to a bind error when the listener's address does not belong to this
 /// machine.
-pub(crate) fn not_ours(config: &str, listener: &str, address: SocketAddr) -> String {
+pub(crate) fn explain_foreign_address(config: &str, listener: &str, address: SocketAddr) -> String {
     let have: Vec<String> = machine::addresses().iter().map(ToString::to_string).collect();
     let have = if have.is_empty() { "only loopback".to_owned() } else { have.join(", ") };
     format!(
@@ -44,9 +44,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_foreign_address_is_told_with_what_to_write() {
-        let said = not_ours("PLAINTEXT://kafka3:9092", "PLAINTEXT", "10.20.0.3:9092".parse().unwrap());
-        assert!(said.contains("cannot bind PLAINTEXT://kafka3:9092: 10.20.0.3 is not an address"), "{said}");
-        assert!(said.contains("use PLAINTEXT://:9092 to listen on all"), "{said}");
+    fn foreign_address_error_suggests_a_fix() {
+        let message = explain_foreign_address(
+            "PLAINTEXT://kafka3:9092",
+            "PLAINTEXT",
+            "10.20.0.3:9092".parse().unwrap(),
+        );
+        assert!(
+            message.contains("cannot bind PLAINTEXT://kafka3:9092: 10.20.0.3 is not an address"),
+            "{message}"
+        );
+        assert!(message.contains("use PLAINTEXT://:9092 to listen on all"), "{message}");
     }
 }

@@ -40,14 +40,15 @@ pub(crate) fn launch(args: &[OsString], log_dirs: &[PathBuf]) -> Result<(), Stri
     let length = file.metadata().map_or(0, |m| m.len());
     let own = std::env::current_exe()
         .map_err(|error| format!("cannot find the path of this executable: {error}"))?;
-    let (ready, told) = rustix::pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
+    let (ready, ready_writer) =
+        rustix::pipe::pipe().map_err(|error| format!("cannot create a pipe: {error}"))?;
     let errors = file.try_clone().map_err(|error| error.to_string())?;
     let mut child = Command::new(own)
         // Scripts such as kafka-server-stop.sh find the server by this argument.
         .arg("kafka.Kafka")
         .arg(DETACHED)
         .args(args.iter().filter(|a| !matches!(a.to_str(), Some("-daemon" | "--daemon"))))
-        .stdin(Stdio::from(told))
+        .stdin(Stdio::from(ready_writer))
         .stdout(Stdio::from(file))
         .stderr(Stdio::from(errors))
         .spawn()
@@ -104,7 +105,7 @@ pub(crate) fn detach() {
 }
 
 /// Notifies the launcher, if there is one, that the server is ready, and closes the pipe.
-pub(crate) fn tell_ready() {
+pub(crate) fn notify_ready() {
     if !std::env::args_os().any(|a| a == DETACHED) {
         return;
     }

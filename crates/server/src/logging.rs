@@ -48,16 +48,16 @@ pub(crate) fn start(file: Option<&Path>, stdout: bool) -> io::Result<()> {
 
 /// Parses a log filter such as `debug` or `ottla_broker=debug,info`. A missing or invalid filter means
 /// `info`.
-fn filter(said: Option<&str>) -> Targets {
-    let said = said.map(str::trim).filter(|said| !said.is_empty());
-    let filter = said.and_then(|said| {
-        let parts = said.split(',').map(str::trim);
+fn filter(spec: Option<&str>) -> Targets {
+    let spec = spec.map(str::trim).filter(|spec| !spec.is_empty());
+    let filter = spec.and_then(|spec| {
+        let parts = spec.split(',').map(str::trim);
         // A level for `ottla_broker` also applies to the replica and controller crates, unless the filter
         // names those itself.
         let of_broker = parts.filter_map(|part| part.strip_prefix("ottla_broker"));
         let of_broker = of_broker.filter(|level| level.is_empty() || level.starts_with('='));
         let of_joins = of_broker.map(|level| format!("ottla_replica{level},ottla_controller{level},"));
-        format!("{}{said}", of_joins.collect::<String>()).parse().ok()
+        format!("{}{spec}", of_joins.collect::<String>()).parse().ok()
     });
     filter.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO))
 }
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_filter_is_a_level_or_one_for_each_part() {
-        let of = |said, target, level| filter(said).would_enable(target, &level);
+        let of = |spec, target, level| filter(spec).would_enable(target, &level);
         for nothing in [None, Some(""), Some("ottla_broker=loud")] {
             assert!(of(nothing, "ottla_broker", Level::INFO) && !of(nothing, "ottla_broker", Level::DEBUG));
         }

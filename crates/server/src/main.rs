@@ -8,10 +8,10 @@ mod notify;
 mod ops;
 mod owner;
 mod port_owner;
-mod previous;
 mod process;
 mod signals;
 mod start;
+mod startup_state;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let own = args.next().unwrap_or_default();
     let args: Vec<OsString> = args.collect();
-    owner::follow();
+    owner::exit_with_owner();
     // Raise the limit as a JVM does. Shells and systemd set it to 1,024 for programs that use `select`, and
     // expect servers to raise it.
     ottla_platform::raise_open_file_limit();

@@ -12,7 +12,7 @@ pub(crate) const READY: &str = "READY=1";
 pub(crate) const STOPPING: &str = "STOPPING=1";
 
 /// Sends `state` to the service manager, if `NOTIFY_SOCKET` is set.
-pub(crate) fn tell(state: &str) {
+pub(crate) fn send_state(state: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(socket.as_bytes(), state) {
         warn!(
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_of_names_are_reached() {
+    fn path_and_abstract_sockets_are_notified() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("notify");
         let mut sockets =
@@ -50,9 +50,9 @@ mod tests {
         }
         for (name, socket) in sockets {
             send(name.as_bytes(), READY).expect("sent");
-            let mut heard = [0; 64];
-            let length = socket.recv(&mut heard).expect("heard");
-            assert_eq!(&heard[..length], READY.as_bytes());
+            let mut buffer = [0; 64];
+            let length = socket.recv(&mut buffer).expect("heard");
+            assert_eq!(&buffer[..length], READY.as_bytes());
         }
         assert!(send(b"/nobody/listens/here", READY).is_err());
     }

@@ -14,7 +14,7 @@ use crate::{port_owner, process};
 
 /// The adapter through which the operations port reads the node. It reports a fixed status until the node
 /// exists.
-struct View {
+struct NodeAdapter {
     node: OnceLock<Weak<Node>>,
     before: NodeStatus,
     /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
@@ -26,7 +26,7 @@ struct View {
 pub(crate) struct Port {
     bound: Option<Bound>,
     names: Vec<String>,
-    view: Arc<View>,
+    view: Arc<NodeAdapter>,
 }
 
 impl Port {
@@ -55,9 +55,10 @@ impl Port {
             }
             OpsListener::At(at) => {
                 names.push(at.host.clone());
-                let refused = |why: String| format!("ottla.ops.listener={at}: {why}");
-                let found =
-                    (at.host.as_str(), at.port).to_socket_addrs().map_err(|e| refused(e.to_string()))?;
+                let error_message = |why: String| format!("ottla.ops.listener={at}: {why}");
+                let found = (at.host.as_str(), at.port)
+                    .to_socket_addrs()
+                    .map_err(|e| error_message(e.to_string()))?;
                 let mut found: Vec<SocketAddr> = found.collect();
                 // As for client listeners, prefer the first IPv4 address of the host.
                 found.sort_by_key(SocketAddr::is_ipv6);
@@ -67,20 +68,20 @@ impl Port {
                     let taken = found.first().filter(|_| error.kind() == std::io::ErrorKind::AddrInUse);
                     let next = taken
                         .map_or_else(|| format!("next: {other}"), |at| port_owner::explain(at.port(), other));
-                    refused(format!("{error}\n    {next}"))
+                    error_message(format!("{error}\n    {next}"))
                 })?;
                 Some(bound)
             }
         };
-        let told = config.settings().list("ottla.ops.open");
-        let is_told = |what: &str| told.iter().any(|entry| entry == what);
-        let open = Open { health: is_told("health"), metrics: is_told("metrics") };
+        let open_endpoints = config.settings().list("ottla.ops.open");
+        let is_open = |endpoint: &str| open_endpoints.iter().any(|entry| entry == endpoint);
+        let open = Open { health: is_open("health"), metrics: is_open("metrics") };
         let asks = config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
-        let view = View { node: OnceLock::new(), before: before(config), asks, open };
+        let view = NodeAdapter { node: OnceLock::new(), before: before(config), asks, open };
         Ok(Port { bound, names, view: Arc::new(view) })
     }
 
-    /// Starts serving. Attach the node later with [`Port::meets`]. If the thread cannot be started, logs a
+    /// Starts serving. Attach the node later with [`Port::node_attacher`]. If the thread cannot be started, logs a
     /// warning, and the node runs without the port.
     pub(crate) fn serve(&mut self) -> Option<Ops> {
         let served = Ops::serve(self.bound.take()?, std::mem::take(&mut self.names), self.view.clone());
@@ -88,7 +89,7 @@ impl Port {
             Ok(ops) => {
                 let (id, address) = (self.view.before.node_id, ops.address());
                 info!("[Ops nodeId={id}] console, JSON API, metrics and health at http://{address}/");
-                tell_owner(address);
+                write_address_file(address);
                 Some(ops)
             }
             Err(error) => {
@@ -101,14 +102,14 @@ impl Port {
     }
 
     /// Returns a callback that attaches the node to the port once the node exists.
-    pub(crate) fn meets(&self) -> impl FnOnce(&Arc<Node>) + use<> {
+    pub(crate) fn node_attacher(&self) -> impl FnOnce(&Arc<Node>) + use<> {
         let view = self.view.clone();
         move |node| drop(view.node.set(Arc::downgrade(node)))
     }
 }
 
 /// Writes the port's address to the file that the parent process named in `OTTLA_OPS_FILE`, if any.
-fn tell_owner(address: SocketAddr) {
+fn write_address_file(address: SocketAddr) {
     if let Some(file) = std::env::var_os(ottla_local_cluster::OPS_FILE)
         && let Err(error) = std::fs::write(&file, format!("{address}\n"))
     {
@@ -136,13 +137,13 @@ fn door(door: ottla_broker::Door) -> Door {
     Door { address, is_controller, mechanism, settings }
 }
 
-impl View {
+impl NodeAdapter {
     fn node(&self) -> Option<Arc<Node>> {
         self.node.get()?.upgrade()
     }
 }
 
-impl Observed for View {
+impl Observed for NodeAdapter {
     fn standing(&self) -> NodeStatus {
         let Some(node) = self.node() else { return self.before.clone() };
         let seen = node.observe();
@@ -166,15 +167,15 @@ impl Observed for View {
         }
     }
 
-    fn measure(&self, tell: &mut dyn FnMut(Figure<'_>)) {
-        process::measure(tell);
+    fn measure(&self, sink: &mut dyn FnMut(Figure<'_>)) {
+        process::measure(sink);
         let Some(node) = self.node() else { return };
         node.measure(&mut |family, labels, value| {
             let kind = match family.kind {
                 FigureKind::Counter => Kind::Counter,
                 FigureKind::Gauge => Kind::Gauge,
             };
-            tell(Figure { name: family.name, help: family.help, kind, labels, value });
+            sink(Figure { name: family.name, help: family.help, kind, labels, value });
         });
     }
 

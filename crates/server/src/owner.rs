@@ -6,7 +6,7 @@ use ottla_tools::eprintln;
 
 /// Ties this process to the parent named in `OTTLA_OWNER`, if that is set. Exits with status 1 if that
 /// process is not the parent.
-pub(crate) fn follow() {
+pub(crate) fn exit_with_owner() {
     let Some(owner) = std::env::var(OWNER).ok().and_then(|pid| pid.parse::<i32>().ok()) else { return };
     // The check also rejects a process that merely inherited the variable.
     if !ottla_platform::exit_with_parent(owner) {

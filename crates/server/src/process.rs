@@ -3,10 +3,10 @@
 use ottla_ops::{Figure, Kind};
 
 /// Reports the process metrics. Those that the system does not provide are omitted.
-pub(crate) fn measure(tell: &mut dyn FnMut(Figure<'_>)) {
-    let mut say = |name, help, kind, value| tell(Figure { name, help, kind, labels: &[], value });
+pub(crate) fn measure(sink: &mut dyn FnMut(Figure<'_>)) {
+    let mut report = |name, help, kind, value| sink(Figure { name, help, kind, labels: &[], value });
     if let Some(seconds) = ottla_platform::cpu_seconds() {
-        say(
+        report(
             "process_cpu_seconds_total",
             "Total user and system CPU time in seconds.",
             Kind::Counter,
@@ -15,20 +15,20 @@ pub(crate) fn measure(tell: &mut dyn FnMut(Figure<'_>)) {
     }
     if let Some(start) = ottla_platform::start_time_seconds() {
         let help = "Start time of the process in seconds since the Unix epoch.";
-        say("process_start_time_seconds", help, Kind::Gauge, start);
+        report("process_start_time_seconds", help, Kind::Gauge, start);
     }
     if let Some(bytes) = ottla_platform::resident_bytes() {
-        say("process_resident_memory_bytes", "Resident memory size in bytes.", Kind::Gauge, bytes as f64);
+        report("process_resident_memory_bytes", "Resident memory size in bytes.", Kind::Gauge, bytes as f64);
     }
     if let Some(open) = ottla_platform::open_descriptors() {
-        say("process_open_fds", "Number of open file descriptors.", Kind::Gauge, open as f64);
+        report("process_open_fds", "Number of open file descriptors.", Kind::Gauge, open as f64);
     }
     if let Some(most) = ottla_platform::open_file_limit() {
-        say("process_max_fds", "Maximum number of open file descriptors.", Kind::Gauge, most as f64);
+        report("process_max_fds", "Maximum number of open file descriptors.", Kind::Gauge, most as f64);
     }
     let labels: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION")), ("kafka_version", "4.3.1")];
     let (name, help) = ("ottla_build_info", "Always 1; the labels give the version.");
-    tell(Figure { name, help, kind: Kind::Gauge, labels, value: 1.0 });
+    sink(Figure { name, help, kind: Kind::Gauge, labels, value: 1.0 });
 }
 
 #[cfg(test)]
@@ -36,10 +36,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_knows_what_it_takes() {
-        let mut told = Vec::new();
-        measure(&mut |figure| told.push((figure.name, figure.value)));
-        let value = |name: &str| told.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    fn process_metrics_are_reported() {
+        let mut samples = Vec::new();
+        measure(&mut |figure| samples.push((figure.name, figure.value)));
+        let value = |name: &str| samples.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
         assert!(value("process_resident_memory_bytes").expect("told") > 1e5);
         assert!(value("process_open_fds").expect("told") >= 3.0);
         let started = value("process_start_time_seconds").expect("told");

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 /// A signal handler that runs on its own thread.
 pub(crate) struct Signals {
     flag: Arc<AtomicBool>,
-    told: watch::Receiver<bool>,
+    received: watch::Receiver<bool>,
 }
 
 impl Signals {
@@ -19,7 +19,7 @@ impl Signals {
     /// process.
     pub(crate) fn listen() -> Signals {
         let flag = Arc::new(AtomicBool::new(false));
-        let (tell, told) = watch::channel(false);
+        let (sender, received) = watch::channel(false);
         let (ready, listening) = std::sync::mpsc::channel::<()>();
         let set = flag.clone();
         let run = move || {
@@ -33,7 +33,7 @@ impl Signals {
                     _ = interrupt.recv() => info!("SIGINT: stopping"),
                 }
                 set.store(true, Ordering::SeqCst);
-                tell.send_replace(true);
+                sender.send_replace(true);
                 std::io::Result::Ok(())
             };
             if let Err(error) = runtime.and_then(|runtime| runtime.block_on(wait)) {
@@ -45,7 +45,7 @@ impl Signals {
             Ok(_) => drop(listening.recv()),
             Err(error) => warn!("cannot listen for signals: {error}"),
         }
-        Signals { flag, told }
+        Signals { flag, received }
     }
 
     /// Returns a flag that is set when a signal arrives.
@@ -54,8 +54,8 @@ impl Signals {
     }
 
     /// Waits for a signal.
-    pub(crate) async fn told(&mut self) {
-        if self.told.wait_for(|told| *told).await.is_err() {
+    pub(crate) async fn received(&mut self) {
+        if self.received.wait_for(|received| *received).await.is_err() {
             std::future::pending::<()>().await;
         }
     }

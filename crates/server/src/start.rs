@@ -15,12 +15,12 @@ use tracing::{info, warn};
 
 use crate::ops::Port;
 use crate::signals::Signals;
-use crate::{addresses, daemon, logging, notify, port_owner, previous};
+use crate::{addresses, daemon, logging, notify, port_owner, startup_state};
 
 const USAGE: &str = "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
 /// The time after which a detached server releases its launcher even if it is not ready. Most startup errors
 /// occur before that.
-const LAUNCHER_PATIENCE: Duration = Duration::from_secs(5);
+const LAUNCHER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Environment variables for a JVM, which scripts written for Kafka set.
 const JVM: [&str; 6] = [
     "KAFKA_HEAP_OPTS",
@@ -138,16 +138,16 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     for line in addresses::loopback_names(&config) {
         warn!("{line}");
     }
-    info!("{}", previous::memory());
+    info!("{}", startup_state::memory());
     let node_id = config.node_id;
-    let unclean = previous::unclean_end(&config.dirs.all(), &config.dirs.metadata);
+    let unclean = startup_state::unclean_shutdown_time(&config.dirs.all(), &config.dirs.metadata);
     let shown = arguments.file.display().to_string();
     let mut signals = Signals::listen();
     if arguments.detached {
         // Other nodes may be down for a long time, and the launcher should not wait for them.
         std::thread::spawn(|| {
-            std::thread::sleep(LAUNCHER_PATIENCE);
-            daemon::tell_ready();
+            std::thread::sleep(LAUNCHER_TIMEOUT);
+            daemon::notify_ready();
         });
     }
     let Some(running) = start(config, &signals, &shown)? else {
@@ -158,9 +158,9 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
             "previous run of this node ended without shutdown at ~{when} (killed or crashed; check `dmesg | grep -i oom`)"
         );
     }
-    let _pid = file.as_deref().and_then(Path::parent).map(|dir| previous::PidFile::write(dir, node_id));
-    daemon::tell_ready();
-    notify::tell(notify::READY);
+    let _pid = file.as_deref().and_then(Path::parent).map(|dir| startup_state::PidFile::write(dir, node_id));
+    daemon::notify_ready();
+    notify::send_state(notify::READY);
     running.wait_and_stop(&mut signals)
 }
 
@@ -175,8 +175,8 @@ pub(crate) struct Running {
 ///
 /// One thread moves hundreds of MiB per second. The other cores are left for the fetchers, the quorum and the
 /// disk, and a record that is produced and consumed on the same thread needs no cross-thread wakeup.
-fn network_threads(asked: i32, cores: usize) -> i32 {
-    asked.clamp(1, i32::try_from(cores.div_ceil(2)).unwrap_or(i32::MAX))
+fn network_threads(configured: i32, cores: usize) -> i32 {
+    configured.clamp(1, i32::try_from(cores.div_ceil(2)).unwrap_or(i32::MAX))
 }
 
 /// Starts a node and logs "Kafka Server started". Returns `None` if a signal arrived while it waited for
@@ -210,9 +210,9 @@ pub(crate) fn start(
         OpsListener::At(HostPort { host: at.ip().to_string(), port: at.port() })
     });
     let collector = collector(&config);
-    let (meets, intake) = (port.meets(), collector.as_ref().map(Collector::intake));
+    let (attach, intake) = (port.node_attacher(), collector.as_ref().map(Collector::intake));
     let started_node = Node::start_unless(config.clone(), signals.flag(), move |node| {
-        meets(node);
+        attach(node);
         if let Some(intake) = intake {
             node.forward_client_metrics(intake);
         }
@@ -227,14 +227,18 @@ pub(crate) fn start(
         if let StartError::Bind { address, source, .. } = &error
             && source.kind() == std::io::ErrorKind::AddrInUse
         {
-            let told = port_owner::explain(address.port(), &format!("choose another port in {file}"));
-            text.push_str(&format!("\n    {told}"));
+            let explanation = port_owner::explain(address.port(), &format!("choose another port in {file}"));
+            text.push_str(&format!("\n    {explanation}"));
         }
         if let StartError::Bind { address, listener, source } = &error
             && source.kind() == std::io::ErrorKind::AddrNotAvailable
         {
             let written = listeners.iter().find(|(name, _)| name == listener).map(|(_, text)| text.as_str());
-            text.push_str(&addresses::not_ours(written.unwrap_or(listener), listener, *address));
+            text.push_str(&addresses::explain_foreign_address(
+                written.unwrap_or(listener),
+                listener,
+                *address,
+            ));
         }
         if let StartError::NotFormatted { path } = &error
             && let Err(why) = ottla_tools::storage::meant(&path.to_string_lossy())
@@ -267,12 +271,12 @@ impl Running {
         let waited = runtime.map(|runtime| {
             runtime.block_on(async {
                 tokio::select! {
-                    () = signals.told() => {}
+                    () = signals.received() => {}
                     () = node.failed() => {}
                 }
             });
         });
-        notify::tell(notify::STOPPING);
+        notify::send_state(notify::STOPPING);
         node.stop();
         drop((ops, collector));
         info!("[KafkaRaftServer] stopped");
@@ -284,7 +288,7 @@ impl Running {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn misuse_is_told_in_kafkas_words() {
+    fn usage_errors_match_apache_kafka() {
         let said = |words: &str| {
             let words: Vec<std::ffi::OsString> = words.split(' ').map(Into::into).collect();
             super::parse(&words).err().unwrap_or_default().lines().next().unwrap_or_default().to_owned()
@@ -296,7 +300,7 @@ mod tests {
 
     #[test]
     fn network_threads_leave_half_of_the_cores() {
-        let threads = |asked, cores| super::network_threads(asked, cores);
+        let threads = |configured, cores| super::network_threads(configured, cores);
         assert_eq!(
             [threads(3, 1), threads(3, 2), threads(3, 3), threads(3, 4), threads(3, 8)],
             [1, 1, 2, 2, 3]

@@ -53,7 +53,7 @@ impl Dev {
     }
 
     /// Runs a command that must succeed and returns its standard output.
-    fn said(&self, words: &[&str], input: &[u8]) -> Result<String> {
+    fn output_text(&self, words: &[&str], input: &[u8]) -> Result<String> {
         let output = self.run(words, input)?;
         let text = String::from_utf8(output.stdout)?;
         ensure!(output.status.success(), "{words:?}: {}{text}", String::from_utf8_lossy(&output.stderr));
@@ -83,40 +83,43 @@ impl Drop for Dev {
 }
 
 /// Returns the write end of a pipe whose read end is closed.
-fn unread() -> Result<OwnedFd> {
+fn closed_pipe() -> Result<OwnedFd> {
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
     Ok(writer.into())
 }
 
 /// Runs a command with a closed pipe as its output. A panic shows as exit status 101 or a signal.
-fn into_nothing(words: &[&str], bootstrap: &str) -> Result<()> {
+fn run_with_closed_output(words: &[&str], bootstrap: &str) -> Result<()> {
     let mut child = Command::new(OTTLA)
         .args(words)
         .env("OTTLA_BOOTSTRAP", bootstrap)
         .stdin(Stdio::null())
-        .stdout(unread()?)
+        .stdout(closed_pipe()?)
         .stderr(Stdio::piped())
         .spawn()?;
-    let mut said = String::new();
-    child.stderr.take().context("piped")?.read_to_string(&mut said)?;
+    let mut output_text = String::new();
+    child.stderr.take().context("piped")?.read_to_string(&mut output_text)?;
     let code = child.wait()?.code();
-    ensure!(code.is_some_and(|code| code < 100) && !said.contains("panic"), "{words:?}: {code:?} {said}");
+    ensure!(
+        code.is_some_and(|code| code < 100) && !output_text.contains("panic"),
+        "{words:?}: {code:?} {output_text}"
+    );
     // Again, with both standard output and standard error closed.
     let mut command = Command::new(OTTLA);
     command.args(words).env("OTTLA_BOOTSTRAP", bootstrap).stdin(Stdio::null());
-    let code = command.stdout(unread()?).stderr(unread()?).status()?.code();
+    let code = command.stdout(closed_pipe()?).stderr(closed_pipe()?).status()?.code();
     ensure!(code.is_some_and(|code| code < 100), "{words:?} 2>&1: {code:?}");
     Ok(())
 }
 
 #[test]
-fn no_tool_minds_that_nobody_reads_it() -> Result<()> {
+fn tools_tolerate_a_closed_output_pipe() -> Result<()> {
     let names = Command::new(OTTLA).arg("man").output()?;
     let names = String::from_utf8(names.stdout)?;
     for name in names.lines() {
-        into_nothing(&[name, "--help"], "")?;
-        into_nothing(&[name, "--no-such-flag"], "")?;
+        run_with_closed_output(&[name, "--help"], "")?;
+        run_with_closed_output(&[name, "--no-such-flag"], "")?;
     }
     for words in [
         &[][..],
@@ -132,7 +135,7 @@ fn no_tool_minds_that_nobody_reads_it() -> Result<()> {
         &["kafka-features", "version-mapping"],
         &["zookeeper-server-start"],
     ] {
-        into_nothing(words, "")?;
+        run_with_closed_output(words, "")?;
     }
     Ok(())
 }
@@ -140,7 +143,7 @@ fn no_tool_minds_that_nobody_reads_it() -> Result<()> {
 /// `kafka-server-stop` prints the servers that it stops. The server here is a shell with a server's command
 /// line and a unique node id.
 #[test]
-fn a_stop_says_whom_it_stops() -> Result<()> {
+fn server_stop_prints_the_servers_it_stops() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("server.properties");
     let id = 1_000_000 + std::process::id();
@@ -157,12 +160,12 @@ fn a_stop_says_whom_it_stops() -> Result<()> {
         .spawn()?;
     // Retry until the shell has been executed and has its command line.
     let start = Instant::now();
-    let mut told = stop("broker")?;
-    while told.0 != Some(0) && start.elapsed() < LIMIT {
-        told = stop("broker")?;
+    let mut reported = stop("broker")?;
+    while reported.0 != Some(0) && start.elapsed() < LIMIT {
+        reported = stop("broker")?;
     }
     let wanted = format!("stopping node {id} (pid {}, {})\n", server.id(), file.display());
-    ensure!(told == (Some(0), wanted.clone()), "{told:?}, not {wanted}");
+    ensure!(reported == (Some(0), wanted.clone()), "{reported:?}, not {wanted}");
     ensure!(server.wait()?.signal() == Some(15));
     let nobody = format!("No kafka server with role controller with node id {id} to stop\n");
     ensure!(stop("controller")? == (Some(1), nobody));
@@ -172,14 +175,14 @@ fn a_stop_says_whom_it_stops() -> Result<()> {
 #[test]
 fn commands_on_a_cluster() -> Result<()> {
     let dev = Dev::start()?;
-    waits_are_told_the_real_address(&dev)?;
-    answers_come_as_json(&dev)?;
-    names_nearly_right_are_told(&dev)?;
-    bytes_go_there_and_back(&dev)?;
+    wait_messages_show_the_real_address(&dev)?;
+    output_can_be_json(&dev)?;
+    misspelled_names_get_a_suggestion(&dev)?;
+    records_round_trip(&dev)?;
     slow_pipes_are_not_waited_for(&dev)?;
     lines_are_read_as_they_were_saved(&dev)?;
-    no_directory_is_made_that_nobody_meant(&dev)?;
-    health_is_one_truth(&dev)?;
+    unexpanded_tilde_creates_no_directory(&dev)?;
+    health_checks_agree(&dev)?;
     for words in [
         &["status"][..],
         &["status", "--watch", "1"],
@@ -194,21 +197,21 @@ fn commands_on_a_cluster() -> Result<()> {
         &["kafka-topics", "--bootstrap-server", &dev.bootstrap, "--describe"],
         &["kafka-broker-api-versions", "--bootstrap-server", &dev.bootstrap],
     ] {
-        into_nothing(words, &dev.bootstrap)?;
+        run_with_closed_output(words, &dev.bootstrap)?;
     }
     Ok(())
 }
 
-fn waits_are_told_the_real_address(dev: &Dev) -> Result<()> {
-    let said = std::fs::read_to_string(dev.dir.path().join("said"))?;
+fn wait_messages_show_the_real_address(dev: &Dev) -> Result<()> {
+    let output_text = std::fs::read_to_string(dev.dir.path().join("said"))?;
     ensure!(dev.bootstrap.starts_with("localhost:") && !dev.bootstrap.ends_with(":0"), "{}", dev.bootstrap);
-    ensure!(said.lines().last() == Some(&format!("ready {}", dev.bootstrap)), "{said}");
+    ensure!(output_text.lines().last() == Some(&format!("ready {}", dev.bootstrap)), "{output_text}");
     Ok(())
 }
 
-fn answers_come_as_json(dev: &Dev) -> Result<()> {
+fn output_can_be_json(dev: &Dev) -> Result<()> {
     let json = |words: &[&str]| -> Result<serde_json::Value> {
-        let text = dev.said(words, b"")?;
+        let text = dev.output_text(words, b"")?;
         serde_json::from_str(&text).with_context(|| format!("{words:?}: {text}"))
     };
     let made = json(&["topic", "create", "orders", "-p", "6", "-o", "json"])?;
@@ -230,12 +233,12 @@ fn answers_come_as_json(dev: &Dev) -> Result<()> {
         ensure!(json(&short)?.is_array() == json(&long)?.is_array(), "{words:?}");
     }
     let twice = dev.run(&["topic", "create", "orders", "--json"], b"")?;
-    let told: serde_json::Value = serde_json::from_slice(&twice.stdout)?;
-    ensure!(twice.status.code() == Some(1) && told[0]["error"] == "TOPIC_ALREADY_EXISTS", "{told}");
+    let reported: serde_json::Value = serde_json::from_slice(&twice.stdout)?;
+    ensure!(twice.status.code() == Some(1) && reported[0]["error"] == "TOPIC_ALREADY_EXISTS", "{reported}");
     Ok(())
 }
 
-fn names_nearly_right_are_told(dev: &Dev) -> Result<()> {
+fn misspelled_names_get_a_suggestion(dev: &Dev) -> Result<()> {
     for (words, meant) in [
         (&["statsu"][..], "did you mean: ottla status?"),
         (&["topic", "describe", "ordres"], "did you mean: orders?"),
@@ -247,30 +250,33 @@ fn names_nearly_right_are_told(dev: &Dev) -> Result<()> {
         (&["topic", "list", "-b", "localhost"], "-b takes HOST:PORT"),
         (&["produce", "-t", "orders", "-p", "9"], "orders has no partition 9: it has 6 partitions, 0 to 5"),
     ] {
-        let said = dev.refused(words)?;
-        ensure!(said.contains(meant), "{words:?}: {said}");
+        let output_text = dev.refused(words)?;
+        ensure!(output_text.contains(meant), "{words:?}: {output_text}");
     }
-    dev.said(&["produce", "-t", "orders"], b"a\nb\n")?;
-    dev.said(&["consume", "-t", "orders", "-G", "billing", "-e", "-q"], b"")?;
-    let said = dev.refused(&["group", "describe", "biling"])?;
-    ensure!(said.contains("did you mean: billing?"), "{said}");
-    let said = dev.refused(&["group", "delete", "biling"])?;
-    ensure!(said.contains("did you mean: billing?"), "{said}");
+    dev.output_text(&["produce", "-t", "orders"], b"a\nb\n")?;
+    dev.output_text(&["consume", "-t", "orders", "-G", "billing", "-e", "-q"], b"")?;
+    let output_text = dev.refused(&["group", "describe", "biling"])?;
+    ensure!(output_text.contains("did you mean: billing?"), "{output_text}");
+    let output_text = dev.refused(&["group", "delete", "biling"])?;
+    ensure!(output_text.contains("did you mean: billing?"), "{output_text}");
     // Kafka's tools print Kafka's own message first, then the same suggestion.
     for (tool, flag, name, words, meant) in [
         ("kafka-topics", "--topic", "ordres", "Topic 'ordres' does not exist as expected", "orders"),
         ("kafka-consumer-groups", "--group", "biling", "Consumer group 'biling' does not exist.", "billing"),
     ] {
         let output = dev.run(&[tool, "--bootstrap-server", &dev.bootstrap, "--describe", flag, name], b"")?;
-        let said = String::from_utf8([output.stdout, output.stderr].concat())?;
-        ensure!(said.contains(words) && said.contains(&format!("did you mean: {meant}?")), "{said}");
+        let output_text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(
+            output_text.contains(words) && output_text.contains(&format!("did you mean: {meant}?")),
+            "{output_text}"
+        );
     }
     Ok(())
 }
 
 /// Returns the records of a topic without their offsets and topic name, which change in a copy.
 fn records(dev: &Dev, topic: &str) -> Result<Vec<serde_json::Value>> {
-    let text = dev.said(&["consume", "-t", topic, "-e", "-q", "-J"], b"")?;
+    let text = dev.output_text(&["consume", "-t", topic, "-e", "-q", "-J"], b"")?;
     let mut all = Vec::new();
     for line in text.lines() {
         let mut record: serde_json::Value = serde_json::from_str(line)?;
@@ -282,77 +288,80 @@ fn records(dev: &Dev, topic: &str) -> Result<Vec<serde_json::Value>> {
     Ok(all)
 }
 
-fn bytes_go_there_and_back(dev: &Dev) -> Result<()> {
-    dev.said(&["topic", "create", "images", "copy", "-p", "3"], b"")?;
-    dev.said(&["topic", "create", "small", "-p", "1"], b"")?;
+fn records_round_trip(dev: &Dev) -> Result<()> {
+    dev.output_text(&["topic", "create", "images", "copy", "-p", "3"], b"")?;
+    dev.output_text(&["topic", "create", "small", "-p", "1"], b"")?;
     let all: Vec<u8> = (0..=255).collect();
     let file = dev.dir.path().join("all-bytes");
     std::fs::write(&file, &all)?;
     let path = |path: &Path| path.to_str().map(str::to_owned).context("UTF-8");
     let file = path(&file)?;
-    dev.said(&["produce", "-t", "images", "-p", "2", "-k", "가", "-H", "name=all", &file], b"")?;
-    dev.said(&["produce", "-t", "images", "-p", "1", "-K:", "-Z"], b"gone:\nkey:plain text\n")?;
-    dev.said(
+    dev.output_text(&["produce", "-t", "images", "-p", "2", "-k", "가", "-H", "name=all", &file], b"")?;
+    dev.output_text(&["produce", "-t", "images", "-p", "1", "-K:", "-Z"], b"gone:\nkey:plain text\n")?;
+    dev.output_text(
         &["produce", "-J", "-t", "images"],
         br#"{"ts":7,"payload":"","headers":[["a",null],["a",{"base64":"/w=="}]]}"#,
     )?;
     let saved = dev.dir.path().join("images.jsonl");
-    std::fs::write(&saved, dev.said(&["consume", "-t", "images", "-e", "-q", "-J"], b"")?)?;
+    std::fs::write(&saved, dev.output_text(&["consume", "-t", "images", "-e", "-q", "-J"], b"")?)?;
     let text = std::fs::read_to_string(&saved)?;
     ensure!(text.contains(r#""payload":"plain text""#) && !text.contains('\u{fffd}'), "{text}");
-    dev.said(&["produce", "-t", "copy", "-J", &path(&saved)?], b"")?;
+    dev.output_text(&["produce", "-t", "copy", "-J", &path(&saved)?], b"")?;
     let (original, copy) = (records(dev, "images")?, records(dev, "copy")?);
     ensure!(original.len() == 4 && original == copy, "{original:#?}\n{copy:#?}");
     ensure!(original.iter().any(|record| record["ts"] == 7), "{original:#?}");
     let raw = dev.run(&["consume", "-t", "copy", "-p", "2", "-e", "-q", "-f", "%s"], b"")?;
     ensure!(raw.stdout.windows(256).any(|window| window == all), "{raw:?}");
     // A deleted topic is recreated with its original number of partitions.
-    dev.said(&["produce", "-t", "afresh", "-J", &path(&saved)?], b"")?;
+    dev.output_text(&["produce", "-t", "afresh", "-J", &path(&saved)?], b"")?;
     let afresh = records(dev, "afresh")?;
     ensure!(original == afresh, "{original:#?}\n{afresh:#?}");
     // The same records fit into fewer partitions. Without -t they are restored to their original topic.
-    dev.said(&["produce", "-t", "small", "-J"], format!("\u{feff}{text}").as_bytes())?;
+    dev.output_text(&["produce", "-t", "small", "-J"], format!("\u{feff}{text}").as_bytes())?;
     ensure!(records(dev, "small")?.len() == 4);
-    dev.said(&["produce", "-J", "-c", "1"], text.as_bytes())?;
+    dev.output_text(&["produce", "-J", "-c", "1"], text.as_bytes())?;
     ensure!(records(dev, "images")?.len() == 5);
-    let said = dev.refused(&["produce", "-t", "small", "-J"])?;
-    ensure!(said.contains("record 1: "), "{said}");
+    let output_text = dev.refused(&["produce", "-t", "small", "-J"])?;
+    ensure!(output_text.contains("record 1: "), "{output_text}");
     Ok(())
 }
 
 fn lines_are_read_as_they_were_saved(dev: &Dev) -> Result<()> {
-    dev.said(&["topic", "create", "lines", "-p", "1"], b"")?;
-    dev.said(&["produce", "-t", "lines"], b"\xef\xbb\xbfWindows\r\nlast\r\n")?;
-    dev.said(&["produce", "-t", "lines", "-D", "\\n"], b"as it is\r\n")?;
-    let said = dev.said(&["consume", "-t", "lines", "-e", "-q", "-D", "|"], b"")?;
-    ensure!(said == "Windows|last|as it is\r|", "{said:?}");
-    dev.said(&["produce", "-t", "lines", "-D", "\\0"], b"\xff\xfe\0")?;
+    dev.output_text(&["topic", "create", "lines", "-p", "1"], b"")?;
+    dev.output_text(&["produce", "-t", "lines"], b"\xef\xbb\xbfWindows\r\nlast\r\n")?;
+    dev.output_text(&["produce", "-t", "lines", "-D", "\\n"], b"as it is\r\n")?;
+    let output_text = dev.output_text(&["consume", "-t", "lines", "-e", "-q", "-D", "|"], b"")?;
+    ensure!(output_text == "Windows|last|as it is\r|", "{output_text:?}");
+    dev.output_text(&["produce", "-t", "lines", "-D", "\\0"], b"\xff\xfe\0")?;
     let bytes = dev.run(&["consume", "-t", "lines", "-o", "3", "-e", "-q"], b"")?.stdout;
     ensure!(bytes == b"\xff\xfe\n", "{bytes:?}");
     for words in [&["produce", "-t", "lines"][..], &["produce", "-t", "lines", "-J"]] {
         let output = dev.run(words, b"\xff\xfea\0\n\0")?;
-        let said = String::from_utf8(output.stderr)?;
-        ensure!(!output.status.success() && said.contains("UTF-16"), "{words:?}: {said}");
+        let output_text = String::from_utf8(output.stderr)?;
+        ensure!(!output.status.success() && output_text.contains("UTF-16"), "{words:?}: {output_text}");
     }
     Ok(())
 }
 
 /// A shell expands `~` after a space, but not after `=`.
-fn no_directory_is_made_that_nobody_meant(dev: &Dev) -> Result<()> {
+fn unexpanded_tilde_creates_no_directory(dev: &Dev) -> Result<()> {
     for words in [
         &["config", "init", "--nodes", "localhost", "--dir=~/nodes"][..],
         &["config", "init", "--nodes", "localhost", "--dir=nodes", "--data-dir=~/data"],
         &["man", "--dir=~/man"],
     ] {
-        let said = dev.refused(words)?;
-        ensure!(said.contains("home directory") && !Path::new("~").exists(), "{words:?}: {said}");
+        let output_text = dev.refused(words)?;
+        ensure!(
+            output_text.contains("home directory") && !Path::new("~").exists(),
+            "{words:?}: {output_text}"
+        );
     }
     Ok(())
 }
 
 /// Input from a pipe is produced without waiting for more input.
 fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
-    dev.said(&["topic", "create", "slow"], b"")?;
+    dev.output_text(&["topic", "create", "slow"], b"")?;
     let mut child = Command::new(OTTLA)
         .args(["produce", "-t", "slow"])
         .env("OTTLA_BOOTSTRAP", &dev.bootstrap)
@@ -361,7 +370,7 @@ fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
     let mut pipe = child.stdin.take().context("piped")?;
     pipe.write_all(b"first\n")?;
     let start = Instant::now();
-    while dev.said(&["consume", "-t", "slow", "-e", "-q"], b"")? != "first\n" {
+    while dev.output_text(&["consume", "-t", "slow", "-e", "-q"], b"")? != "first\n" {
         ensure!(start.elapsed() < LIMIT, "not written while the pipe is open");
     }
     drop(pipe);
@@ -370,11 +379,11 @@ fn slow_pipes_are_not_waited_for(dev: &Dev) -> Result<()> {
 }
 
 /// A topic with fewer replicas than min.insync.replicas accepts writes, so it counts as healthy.
-fn health_is_one_truth(dev: &Dev) -> Result<()> {
-    dev.said(&["topic", "create", "strict", "-r", "1", "-c", "min.insync.replicas=2"], b"")?;
-    dev.said(&["produce", "-t", "strict", "-X", "acks=all"], b"x\n")?;
-    ensure!(dev.said(&["health"], b"")? == "healthy\n");
-    ensure!(dev.said(&["status"], b"")?.contains(": healthy\n"));
-    ensure!(dev.said(&["doctor"], b"")?.contains("all is well"));
+fn health_checks_agree(dev: &Dev) -> Result<()> {
+    dev.output_text(&["topic", "create", "strict", "-r", "1", "-c", "min.insync.replicas=2"], b"")?;
+    dev.output_text(&["produce", "-t", "strict", "-X", "acks=all"], b"x\n")?;
+    ensure!(dev.output_text(&["health"], b"")? == "healthy\n");
+    ensure!(dev.output_text(&["status"], b"")?.contains(": healthy\n"));
+    ensure!(dev.output_text(&["doctor"], b"")?.contains("all is well"));
     Ok(())
 }

@@ -37,7 +37,7 @@ fn metrics(cluster: &Cluster, id: i32, query: &str) -> Result<String> {
 }
 
 #[test]
-fn every_node_speaks_for_the_whole_cluster() -> Result<()> {
+fn every_node_exports_cluster_wide_metrics() -> Result<()> {
     let mut cluster = Cluster::ephemeral(OTTLA, Topology::combined(3))?;
     cluster.start_all()?;
     cluster.wait_ready(LIMIT)?;
@@ -68,12 +68,12 @@ fn every_node_speaks_for_the_whole_cluster() -> Result<()> {
     for id in [1, 2, 3] {
         let start = Instant::now();
         loop {
-            let told = metrics(&cluster, id, "")?;
-            let missing: Vec<&String> = wanted.iter().filter(|line| !told.contains(*line)).collect();
+            let scrape = metrics(&cluster, id, "")?;
+            let missing: Vec<&String> = wanted.iter().filter(|line| !scrape.contains(*line)).collect();
             if missing.is_empty() {
                 break;
             }
-            ensure!(start.elapsed() < LIMIT, "node {id} does not tell {missing:?} in\n{told}");
+            ensure!(start.elapsed() < LIMIT, "node {id} does not tell {missing:?} in\n{scrape}");
             std::thread::sleep(Duration::from_millis(100));
         }
         let (node, all) = (metrics(&cluster, id, "?only=node")?, metrics(&cluster, id, "?only=cluster")?);
@@ -93,12 +93,15 @@ fn every_node_speaks_for_the_whole_cluster() -> Result<()> {
             std::thread::sleep(Duration::from_millis(2_100));
             cluster.pause(id)?;
             let start = Instant::now();
-            let told = metrics(&cluster, id % 3 + 1, "")?;
+            let scrape = metrics(&cluster, id % 3 + 1, "")?;
             let took = start.elapsed();
             cluster.resume(id)?;
             cluster.wait_ready(LIMIT)?;
             if took < QUICK {
-                ensure!(told.contains(&format!("\nkafka_consumergroup_current_offset{one} 1\n")), "{told}");
+                ensure!(
+                    scrape.contains(&format!("\nkafka_consumergroup_current_offset{one} 1\n")),
+                    "{scrape}"
+                );
                 break;
             }
             ensure!(

@@ -35,8 +35,8 @@ impl Dev {
         serde_json::from_str(&line).with_context(|| format!("it said '{line}'"))
     }
 
-    fn ask(&mut self, order: &str) -> Result<Value> {
-        writeln!(self.input, "{order}")?;
+    fn send(&mut self, command: &str) -> Result<Value> {
+        writeln!(self.input, "{command}")?;
         self.line()
     }
 
@@ -55,13 +55,13 @@ impl Dev {
     }
 }
 
-fn answers(port: &Value) -> bool {
+fn accepts_connections(port: &Value) -> bool {
     let port = port.as_u64().and_then(|port| u16::try_from(port).ok());
     port.is_some_and(|port| TcpStream::connect(("127.0.0.1", port)).is_ok())
 }
 
 #[test]
-fn nodes_are_killed_paused_and_started_and_all_goes_with_the_input() -> Result<()> {
+fn commands_control_nodes_and_eof_stops_the_cluster() -> Result<()> {
     let mut dev = Dev::start(&["--ephemeral", "--nodes", "3", "--override", "num.partitions=2"])?;
     let ready = dev.line()?;
     let nodes = ready["nodes"].as_array().context("nodes")?;
@@ -70,7 +70,9 @@ fn nodes_are_killed_paused_and_started_and_all_goes_with_the_input() -> Result<(
     for node in nodes {
         ensure!(node["state"] == "running" && node["pid"] != ready["pid"], "{node}");
         ensure!(
-            ["port", "controller_port", "operations_port"].iter().all(|port| answers(&node[port])),
+            ["port", "controller_port", "operations_port"]
+                .iter()
+                .all(|port| accepts_connections(&node[port])),
             "{node}"
         );
     }
@@ -78,17 +80,17 @@ fn nodes_are_killed_paused_and_started_and_all_goes_with_the_input() -> Result<(
     let text = std::fs::read_to_string(dir.join("node-2/server.properties"))?;
     ensure!(text.contains("num.partitions=2\n"), "{text}");
 
-    let killed = dev.ask("kill 2")?;
+    let killed = dev.send("kill 2")?;
     ensure!(killed["nodes"][1]["state"] == "ended" && killed["nodes"][1]["pid"].is_null(), "{killed}");
-    ensure!(!answers(&killed["nodes"][1]["port"]), "it still listens");
-    let back = dev.ask("restart")?;
+    ensure!(!accepts_connections(&killed["nodes"][1]["port"]), "it still listens");
+    let back = dev.send("restart")?;
     ensure!(back["nodes"][1]["state"] == "running" && back["nodes"][1]["port"] == nodes[1]["port"], "{back}");
     ensure!(back["nodes"][0]["pid"] == nodes[0]["pid"], "the others went on: {back}");
-    ensure!(dev.ask("restart 3")?["nodes"][2]["pid"] != nodes[2]["pid"], "one that runs is stopped before");
-    ensure!(dev.ask("pause 1")?["nodes"][0]["state"] == "paused", "it stands still");
-    ensure!(dev.ask("resume 1")?["nodes"][0]["state"] == "running", "it goes on");
+    ensure!(dev.send("restart 3")?["nodes"][2]["pid"] != nodes[2]["pid"], "one that runs is stopped before");
+    ensure!(dev.send("pause 1")?["nodes"][0]["state"] == "paused", "it stands still");
+    ensure!(dev.send("resume 1")?["nodes"][0]["state"] == "running", "it goes on");
     for (wrong, why) in [("kill 7", "no node '7'"), ("dance 1", "'dance'")] {
-        let refused = dev.ask(wrong)?;
+        let refused = dev.send(wrong)?;
         ensure!(refused["error"].as_str().is_some_and(|error| error.contains(why)), "{refused}");
     }
     ensure!(dir.exists(), "its directory");
@@ -105,9 +107,12 @@ fn one_node_with_a_directory_of_its_own_keeps_it() -> Result<()> {
     for _ in 0..2 {
         let mut dev = Dev::start(&["--nodes", "1", "--data-dir", &data.display().to_string()])?;
         let ready = dev.line()?;
-        ensure!(ready["nodes"][0]["pid"] == ready["pid"] && answers(&ready["nodes"][0]["port"]), "{ready}");
+        ensure!(
+            ready["nodes"][0]["pid"] == ready["pid"] && accepts_connections(&ready["nodes"][0]["port"]),
+            "{ready}"
+        );
         ids.push(ready["cluster_id"].clone());
-        ensure!(dev.ask("kill 1")?["error"].is_string(), "it is the program itself");
+        ensure!(dev.send("kill 1")?["error"].is_string(), "it is the program itself");
         dev.end()?;
     }
     ensure!(ids[0] == ids[1], "{ids:?}");
@@ -115,11 +120,11 @@ fn one_node_with_a_directory_of_its_own_keeps_it() -> Result<()> {
 }
 
 #[test]
-fn what_is_wrong_is_an_error_and_no_line() -> Result<()> {
+fn startup_error_goes_to_stderr_without_json() -> Result<()> {
     let mut dev = Dev::start(&["--ephemeral", "--nodes", "1", "--override", "num.partitions=many"])?;
     ensure!(dev.line().is_err(), "it is ready");
-    let mut said = String::new();
-    dev.process.stderr.take().context("piped")?.read_to_string(&mut said)?;
-    ensure!(said.contains("num.partitions") && !dev.process.wait()?.success(), "{said}");
+    let mut stderr_text = String::new();
+    dev.process.stderr.take().context("piped")?.read_to_string(&mut stderr_text)?;
+    ensure!(stderr_text.contains("num.partitions") && !dev.process.wait()?.success(), "{stderr_text}");
     Ok(())
 }

@@ -27,7 +27,7 @@ fn metadata_version(flag: &str, port: u16) -> Result<(String, String)> {
 }
 
 #[test]
-fn unstable_levels_are_told_as_apache_kafka_tells_them() -> Result<()> {
+fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
     // In Apache Kafka, controllers follow the setting for unstable APIs, and brokers the one for unstable
     // features.
     for (key, of_broker, of_controller, finalized) in [

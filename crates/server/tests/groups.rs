@@ -27,7 +27,7 @@ fn cluster(nodes: u16) -> Result<Cluster> {
     cluster.start_all()?;
     cluster.wait_ready(LIMIT)?;
     let bootstrap = cluster.bootstrap();
-    said(&bootstrap, &["topic", "create", TOPIC, "-p", "3", "-r", "1"])?;
+    output_text(&bootstrap, &["topic", "create", TOPIC, "-p", "3", "-r", "1"])?;
     for partition in ["0", "1", "2"] {
         let mut command = Command::new(OTTLA);
         command.args(["produce", "-t", TOPIC, "-p", partition]).env("OTTLA_BOOTSTRAP", &bootstrap);
@@ -39,7 +39,7 @@ fn cluster(nodes: u16) -> Result<Cluster> {
 }
 
 /// Runs a command that must succeed and returns its standard output.
-fn said(bootstrap: &str, words: &[&str]) -> Result<String> {
+fn output_text(bootstrap: &str, words: &[&str]) -> Result<String> {
     let output = Command::new(OTTLA).args(words).env("OTTLA_BOOTSTRAP", bootstrap).output()?;
     ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
@@ -49,24 +49,24 @@ fn said(bootstrap: &str, words: &[&str]) -> Result<String> {
 fn earliest(bootstrap: &str, group: &str) -> Result<()> {
     let group = ["--entity-type", "groups", "--entity-name", group, "--bootstrap-server", bootstrap];
     let begin = ["--add-config", "share.auto.offset.reset=earliest"];
-    said(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat()).map(drop)
+    output_text(bootstrap, &[&["kafka-configs", "--alter"], &group[..], &begin].concat()).map(drop)
 }
 
 /// Returns the JSON output of `ottla group` for one group.
 fn group(bootstrap: &str, words: &[&str]) -> Result<Value> {
-    let text = said(bootstrap, &[&["group"], words, &["-o", "json"]].concat())?;
-    let told: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
-    Ok(if told.is_array() { told[0].clone() } else { told })
+    let text = output_text(bootstrap, &[&["group"], words, &["-o", "json"]].concat())?;
+    let response: Value = serde_json::from_str(&text).with_context(|| text.clone())?;
+    Ok(if response.is_array() { response[0].clone() } else { response })
 }
 
 /// Sends a request to a node's operations port and returns the JSON response.
-fn api(cluster: &Cluster, id: i32, asked: &str) -> Result<Value> {
+fn api(cluster: &Cluster, id: i32, request: &str) -> Result<Value> {
     let log = cluster.node(id).log();
     let at = log.rsplit_once("metrics and health at http://").context("a port")?.1;
     let at = at.split('/').next().context("an address")?;
     let mut stream = TcpStream::connect(at)?;
     stream.set_read_timeout(Some(LIMIT))?;
-    write!(stream, "{asked} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
+    write!(stream, "{request} HTTP/1.1\r\nHost: {at}\r\nX-Ottla-Console: 1\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     let (_, body) = answer.split_once("\r\n\r\n").context("a body")?;
@@ -81,17 +81,17 @@ fn run<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
 fn until_in_flight(bootstrap: &str, count: u64, waiting: u64) -> Result<Value> {
     let start = Instant::now();
     loop {
-        let told = group(bootstrap, &["describe", "workers"])?;
-        if told["in_flight"] == count && told["waiting"] == waiting {
-            return Ok(told);
+        let response = group(bootstrap, &["describe", "workers"])?;
+        if response["in_flight"] == count && response["waiting"] == waiting {
+            return Ok(response);
         }
-        ensure!(start.elapsed() < LIMIT, "not {count} in flight and {waiting} waiting: {told}");
+        ensure!(start.elapsed() < LIMIT, "not {count} in flight and {waiting} waiting: {response}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
-fn what_a_share_group_has_in_flight_is_told_by_any_node() -> Result<()> {
+fn any_node_reports_in_flight_records_of_a_share_group() -> Result<()> {
     let cluster = cluster(3)?;
     let bootstrap = cluster.bootstrap();
     earliest(&bootstrap, "workers")?;
@@ -111,17 +111,17 @@ fn what_a_share_group_has_in_flight_is_told_by_any_node() -> Result<()> {
             held.push(records);
         }
 
-        let told = until_in_flight(&bootstrap, RECORDS as u64, 0)?;
-        ensure!(told["notices"] == Value::Array(Vec::new()), "{told}");
-        let rows = told["partitions"].as_array().context("partitions")?;
+        let response = until_in_flight(&bootstrap, RECORDS as u64, 0)?;
+        ensure!(response["notices"] == Value::Array(Vec::new()), "{response}");
+        let rows = response["partitions"].as_array().context("partitions")?;
         ensure!(
             rows.len() == 3 && rows.iter().all(|row| row["in_flight"] == 10 && row["deliveries"] == 1),
-            "{told}"
+            "{response}"
         );
         let members = group(&bootstrap, &["members", "workers"])?;
         let one = &members["members"][0];
         ensure!(one["member"] == member.member_id() && one["in_flight"] == RECORDS, "{members}");
-        let text = said(&bootstrap, &["group", "describe", "workers"])?;
+        let text = output_text(&bootstrap, &["group", "describe", "workers"])?;
         ensure!(text.contains(", in flight 30\n") && text.contains(" in flight held deliveries "), "{text}");
         for id in [1, 2, 3] {
             let page = api(&cluster, id, "GET /api/groups/workers")?;
@@ -173,13 +173,13 @@ async fn accepted(
 }
 
 #[test]
-fn where_nothing_is_released_members_have_records_in_order_and_once() -> Result<()> {
+fn share_members_get_records_once_and_in_order_without_releases() -> Result<()> {
     let cluster = cluster(1)?;
     let bootstrap = cluster.bootstrap();
     earliest(&bootstrap, "queue")?;
     let many = ["--num-records", "900", "--record-size", "50", "--throughput", "-1"];
     let to = ["kafka-producer-perf-test", "--bootstrap-server", &bootstrap, "--topic", TOPIC];
-    said(&bootstrap, &[&to[..], &many, &["--command-property", "batch.size=300"]].concat())?;
+    output_text(&bootstrap, &[&to[..], &many, &["--command-property", "batch.size=300"]].concat())?;
     let (read, wanted, begun) = (AtomicUsize::new(0), RECORDS + 900, Barrier::new(2));
     let member = || accepted(&bootstrap, &read, wanted, &begun);
     let (mut all, other) = run(async {
@@ -253,12 +253,12 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
     run(make_groups(&bootstrap))?;
     for kind in ["classic", "consumer", "share", "streams"] {
         let committed = || -> Result<Vec<Value>> {
-            let told = group(&bootstrap, &["describe", kind])?;
-            let rows = told["partitions"].as_array().context("partitions")?;
+            let response = group(&bootstrap, &["describe", kind])?;
+            let rows = response["partitions"].as_array().context("partitions")?;
             Ok(rows.iter().map(|row| row["committed"].clone()).collect())
         };
-        let told = group(&bootstrap, &["reset", kind, "--to", "7", "-t", TOPIC])?;
-        ensure!(told["done"] == true, "{kind}: {told}");
+        let response = group(&bootstrap, &["reset", kind, "--to", "7", "-t", TOPIC])?;
+        ensure!(response["done"] == true, "{kind}: {response}");
         ensure!(committed()? == [7, 7, 7], "{kind}: {:?}", committed()?);
         group(&bootstrap, &["reset", kind, "--to", "-2", "--dry-run"])?;
         ensure!(committed()? == [7, 7, 7], "{kind}: a dry run moves nothing");
@@ -268,11 +268,14 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         ensure!(committed()? == [0, 0, 0], "{kind}: {:?}", committed()?);
 
         let console = |query: &str| api(&cluster, 1, &format!("POST /api/groups/{kind}/offsets?{query}"));
-        let told = console("to=4&dry_run")?;
-        ensure!(told["done"] == false && told["partitions"][2]["to"] == 4, "{kind}: {told}");
+        let response = console("to=4&dry_run")?;
+        ensure!(response["done"] == false && response["partitions"][2]["to"] == 4, "{kind}: {response}");
         ensure!(committed()? == [0, 0, 0], "{kind}: a dry run moves nothing");
-        let told = console("to=4&topic=orders")?;
-        ensure!(told["done"] == true && told["left_out"] == Value::Array(Vec::new()), "{kind}: {told}");
+        let response = console("to=4&topic=orders")?;
+        ensure!(
+            response["done"] == true && response["left_out"] == Value::Array(Vec::new()),
+            "{kind}: {response}"
+        );
         ensure!(committed()? == [4, 4, 4], "{kind}: {:?}", committed()?);
         // No record has a later timestamp.
         console("to=@9999999999999")?;
@@ -282,7 +285,7 @@ fn offsets_of_each_kind_of_group_are_reset() -> Result<()> {
         }
         ensure!(committed()? == [10, 10, 10], "{kind}: {:?}", committed()?);
     }
-    let listed = said(&bootstrap, &["group", "list"])?;
+    let listed = output_text(&bootstrap, &["group", "list"])?;
     for kind in ["classic", "consumer", "share", "streams"] {
         let row = listed.lines().find(|line| line.trim_start().starts_with(kind));
         ensure!(row.is_some_and(|row| row.matches(kind).count() > 1), "{kind} is of another kind: {listed}");

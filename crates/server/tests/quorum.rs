@@ -40,7 +40,7 @@ fn metadata_bytes(cluster: &Cluster, id: i32) -> u64 {
     std::fs::metadata(log).map_or(0, |file| file.len())
 }
 
-fn lives_on(quorum: Quorum) -> Result<()> {
+fn survives_leader_loss(quorum: Quorum) -> Result<()> {
     let copies = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
     let topology = copies.into_iter().fold(Topology::split(0, 3).quorum(quorum), |t, key| t.with(key, "3"));
     let topology = topology
@@ -95,10 +95,10 @@ fn lives_on(quorum: Quorum) -> Result<()> {
 
 #[test]
 fn static_voters_outlive_their_leader() -> Result<()> {
-    lives_on(Quorum::Static)
+    survives_leader_loss(Quorum::Static)
 }
 
 #[test]
 fn dynamic_voters_outlive_their_leader() -> Result<()> {
-    lives_on(Quorum::InitialControllers)
+    survives_leader_loss(Quorum::InitialControllers)
 }

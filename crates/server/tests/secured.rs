@@ -67,7 +67,7 @@ impl Node {
 
     /// Returns whether the user, whose credentials are in a JAAS file too, can create a topic with the user's
     /// name.
-    fn lets_in(&self, user: &str, password: &str) -> Result<bool> {
+    fn authenticates(&self, user: &str, password: &str) -> Result<bool> {
         let dir = self.dir.path();
         let login = format!("KafkaClient {{ {PLAIN} username=\"{user}\" password=\"{password}\"; }};");
         fs::write(dir.join("client.conf"), login)?;
@@ -102,7 +102,7 @@ impl Drop for Node {
 }
 
 #[test]
-fn users_come_from_a_jaas_file_and_what_they_are_allowed_is_written_down() -> Result<()> {
+fn jaas_file_users_authenticate_and_authorizations_are_logged() -> Result<()> {
     let jaas = format!(
         "KafkaServer {{ {PLAIN} user_other=\"o\"; }};\n\
          // The listener's own section counts.\n\
@@ -111,9 +111,9 @@ fn users_come_from_a_jaas_file_and_what_they_are_allowed_is_written_down() -> Re
     );
     let node =
         Node::start(&jaas, "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN")?;
-    ensure!(!node.lets_in("ann", "wrong")? && !node.lets_in("other", "o")?, "{}", node.log());
+    ensure!(!node.authenticates("ann", "wrong")? && !node.authenticates("other", "o")?, "{}", node.log());
     for (user, rule) in [("ann", "DefaultAllow"), ("admin", "SuperUser")] {
-        ensure!(node.lets_in(user, &format!("{user}-secret"))?, "{}", node.log());
+        ensure!(node.authenticates(user, &format!("{user}-secret"))?, "{}", node.log());
         let allowed =
             format!("DEBUG Principal = User:{user} is Allowed operation = CREATE from host = 127.0.0.1");
         let log = node.log();
@@ -134,7 +134,7 @@ fn a_debug_bundle_has_the_cluster_and_the_node_and_no_secret() -> Result<()> {
          listener.name.other.plain.sasl.jaas.config={PLAIN}\n  user_ann=\"hush-7\"\n  \"hush-8\";"
     );
     let mut node = Node::start(&jaas, &more)?;
-    ensure!(node.lets_in("admin", "hush-1")?, "{}", node.log());
+    ensure!(node.authenticates("admin", "hush-1")?, "{}", node.log());
     let (dir, bootstrap) = (node.dir.path().to_owned(), format!("127.0.0.1:{}", node.port));
     let run = |program: &str, line: &str| {
         let mut command = Command::new(program);

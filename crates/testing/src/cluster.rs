@@ -13,11 +13,11 @@ use ottla_local_cluster::{HeldPorts, Temporary, Topology, view};
 use ottla_records::uuid_text;
 
 use crate::format::format;
-use crate::seat::Seat;
+use crate::slot::NodeSlot;
 use crate::{Builder, Error};
 
 /// The time that the nodes get to become ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A Kafka-compatible cluster whose nodes run on threads of this process.
 ///
@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// normally. To inspect a node's process, or to kill it at an arbitrary instruction, use
 /// [`ottla_local_cluster::Cluster`].
 pub struct Cluster {
-    seats: Vec<Seat>,
+    slots: Vec<NodeSlot>,
     cluster_id: String,
     _ports: HeldPorts,
     // Last: the nodes have ended before their files go.
@@ -72,17 +72,17 @@ impl Cluster {
         Builder::default()
     }
 
-    pub(crate) fn build(wanted: Builder) -> Result<Cluster, Error> {
+    pub(crate) fn build(builder: Builder) -> Result<Cluster, Error> {
         let setup = |error: &dyn fmt::Display| Error::Setup(format!("{error:#}"));
-        if wanted.nodes == 0 {
+        if builder.nodes == 0 {
             return Err(Error::Setup("a cluster needs at least one node".to_owned()));
         }
         if ottla_platform::IS_PORTABLE {
             // The default of macOS, 256 open files, is too low for tests that run clusters in parallel.
             ottla_platform::raise_open_file_limit();
         }
-        let mut topology = Topology::combined(wanted.nodes);
-        for (key, value) in wanted.properties {
+        let mut topology = Topology::combined(builder.nodes);
+        for (key, value) in builder.properties {
             topology = topology.with(&key, value);
         }
         let ports = HeldPorts::take(topology.brokers() + topology.controllers()).map_err(|e| setup(&e))?;
@@ -92,16 +92,18 @@ impl Cluster {
         for place in &places {
             format(&place.data(), &cluster_id, place.id)?;
         }
-        let seats =
-            places.iter().map(|place| Seat::new(&topology, &places, place)).collect::<Result<Vec<_>, _>>()?;
-        let cluster = Cluster { seats, cluster_id, _ports: ports, dir };
-        cluster.start_nodes(&cluster.seats.iter().collect::<Vec<_>>())?;
+        let slots = places
+            .iter()
+            .map(|place| NodeSlot::new(&topology, &places, place))
+            .collect::<Result<Vec<_>, _>>()?;
+        let cluster = Cluster { slots, cluster_id, _ports: ports, dir };
+        cluster.start_nodes(&cluster.slots.iter().collect::<Vec<_>>())?;
         Ok(cluster)
     }
 
     /// Returns the addresses of all nodes, as the value of `bootstrap.servers` for any Kafka client.
     pub fn bootstrap_servers(&self) -> String {
-        let all = self.seats.iter().map(|seat| format!("localhost:{}", seat.port));
+        let all = self.slots.iter().map(|slot| format!("localhost:{}", slot.port));
         all.collect::<Vec<_>>().join(",")
     }
 
@@ -112,7 +114,7 @@ impl Cluster {
 
     /// Returns the ids of all nodes, running or not.
     pub fn node_ids(&self) -> Vec<i32> {
-        self.seats.iter().map(|seat| seat.id).collect()
+        self.slots.iter().map(|slot| slot.id).collect()
     }
 
     /// Returns the temporary directory, which holds the log directories `node-1/data`, `node-2/data` and so
@@ -126,11 +128,11 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn node(&self, id: i32) -> Result<Arc<Node>, Error> {
-        self.seat(id)?.node().ok_or(Error::NotRunning(id))
+        self.slot(id)?.node().ok_or(Error::NotRunning(id))
     }
 
-    fn seat(&self, id: i32) -> Result<&Seat, Error> {
-        self.seats.iter().find(|seat| seat.id == id).ok_or(Error::NoNode(id))
+    fn slot(&self, id: i32) -> Result<&NodeSlot, Error> {
+        self.slots.iter().find(|slot| slot.id == id).ok_or(Error::NoNode(id))
     }
 
     // ---- stopping and starting
@@ -141,7 +143,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn stop(&self, id: i32) -> Result<(), Error> {
-        self.seat(id)?.leave().ok_or(Error::NotRunning(id))?.stop();
+        self.slot(id)?.take_node().ok_or(Error::NotRunning(id))?.stop();
         Ok(())
     }
 
@@ -151,7 +153,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn kill(&self, id: i32) -> Result<(), Error> {
-        self.seat(id)?.leave().ok_or(Error::NotRunning(id))?.kill();
+        self.slot(id)?.take_node().ok_or(Error::NotRunning(id))?.kill();
         Ok(())
     }
 
@@ -164,11 +166,11 @@ impl Cluster {
     /// [`Error::NoNode`]; [`Error::Setup`] if its port is in use; [`Error::Start`] or [`Error::NotReady`] if
     /// it fails to start.
     pub fn restart(&self, id: i32) -> Result<(), Error> {
-        let seat = self.seat(id)?;
-        if let Some(node) = seat.leave() {
+        let slot = self.slot(id)?;
+        if let Some(node) = slot.take_node() {
             node.stop();
         }
-        self.start_nodes(&[seat])
+        self.start_nodes(&[slot])
     }
 
     /// Starts all stopped nodes concurrently, and waits until they are ready. After a full outage, no node
@@ -177,7 +179,7 @@ impl Cluster {
     /// # Errors
     /// The same as [`Cluster::restart`].
     pub fn restart_all(&self) -> Result<(), Error> {
-        self.start_nodes(&self.seats.iter().filter(|seat| seat.node().is_none()).collect::<Vec<_>>())
+        self.start_nodes(&self.slots.iter().filter(|slot| slot.node().is_none()).collect::<Vec<_>>())
     }
 
     /// Freezes a node, like `SIGSTOP`: its connections stay open, but it responds to nothing. The other nodes
@@ -212,7 +214,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn cut(&self, id: i32) -> Result<(), Error> {
-        self.seat(id)?.cut_off(true)
+        self.slot(id)?.cut_off(true)
     }
 
     /// Ends the network partition of [`Cluster::cut`]. Does not wait for the node to rejoin.
@@ -220,7 +222,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn heal(&self, id: i32) -> Result<(), Error> {
-        self.seat(id)?.cut_off(false)
+        self.slot(id)?.cut_off(false)
     }
 
     /// Simulates a full disk on a node: it rejects produce requests and transfers partition leadership. No
@@ -248,31 +250,34 @@ impl Cluster {
     /// committed offsets expire, and live group members rejoin. Record timestamps and the timeouts between
     /// nodes keep using the real clock.
     pub fn advance_time(&self, by: Duration) {
-        self.seats.iter().filter_map(Seat::node).for_each(|node| node.advance_time(by));
+        self.slots.iter().filter_map(NodeSlot::node).for_each(|node| node.advance_time(by));
     }
 
-    fn start_nodes(&self, seats: &[&Seat]) -> Result<(), Error> {
+    fn start_nodes(&self, slots: &[&NodeSlot]) -> Result<(), Error> {
         let interrupt = Arc::new(AtomicBool::new(false));
         // Bind all ports before starting any node, so that no connection between nodes is refused and
         // retried.
-        let sockets = seats.iter().map(|seat| seat.listen()).collect::<Result<Vec<_>, _>>();
+        let sockets = slots.iter().map(|slot| slot.listen()).collect::<Result<Vec<_>, _>>();
         let sockets =
             sockets.map_err(|error| Error::Setup(format!("failed to bind a node's port: {error}")))?;
         let outcome = thread::scope(|scope| {
             let (sender, started) = channel();
-            for (seat, sockets) in seats.iter().zip(sockets) {
+            for (slot, sockets) in slots.iter().zip(sockets) {
                 let (sender, interrupt) = (sender.clone(), interrupt.clone());
-                scope.spawn(move || sender.send((seat.id, seat.start(sockets, interrupt))));
+                scope.spawn(move || sender.send((slot.id, slot.start(sockets, interrupt))));
             }
             drop(sender);
-            let until = Instant::now() + PATIENCE;
+            let until = Instant::now() + READY_TIMEOUT;
             loop {
                 let why = match started.recv_timeout(until.saturating_duration_since(Instant::now())) {
                     Ok((_, Ok(()))) => continue,
                     Ok((node, Err(why))) => Error::Start { node, why },
                     Err(RecvTimeoutError::Timeout) => {
-                        let waits = seats.iter().find(|seat| seat.node().is_none());
-                        Error::NotReady { node: waits.map_or(0, |seat| seat.id), seconds: PATIENCE.as_secs() }
+                        let waits = slots.iter().find(|slot| slot.node().is_none());
+                        Error::NotReady {
+                            node: waits.map_or(0, |slot| slot.id),
+                            seconds: READY_TIMEOUT.as_secs(),
+                        }
                     }
                     Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 };
@@ -287,16 +292,16 @@ impl Cluster {
     /// Waits until every reachable node lists all reachable nodes, so that a client can bootstrap from any of
     /// them.
     fn wait_ready(&self) -> Result<(), Error> {
-        let until = Instant::now() + PATIENCE;
-        let reached: Vec<&Seat> = self.seats.iter().filter(|seat| seat.is_reached()).collect();
-        for seat in &reached {
+        let until = Instant::now() + READY_TIMEOUT;
+        let reachable: Vec<&NodeSlot> = self.slots.iter().filter(|slot| slot.is_reachable()).collect();
+        for slot in &reachable {
             loop {
-                let seen = view(seat.port, PATIENCE).map(|view| view.brokers).unwrap_or_default();
-                if reached.iter().all(|seat| seen.contains(&seat.id)) {
+                let seen = view(slot.port, READY_TIMEOUT).map(|view| view.brokers).unwrap_or_default();
+                if reachable.iter().all(|slot| seen.contains(&slot.id)) {
                     break;
                 }
                 if Instant::now() > until {
-                    return Err(Error::NotReady { node: seat.id, seconds: PATIENCE.as_secs() });
+                    return Err(Error::NotReady { node: slot.id, seconds: READY_TIMEOUT.as_secs() });
                 }
                 thread::sleep(Duration::from_millis(1));
             }
@@ -309,7 +314,7 @@ impl Drop for Cluster {
     /// Kills the nodes. Their data is deleted, so a controlled shutdown is not needed.
     fn drop(&mut self) {
         thread::scope(|scope| {
-            for node in self.seats.iter().filter_map(Seat::leave) {
+            for node in self.slots.iter().filter_map(NodeSlot::take_node) {
                 scope.spawn(move || node.kill());
             }
         });

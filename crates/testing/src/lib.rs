@@ -4,7 +4,7 @@ mod builder;
 mod cluster;
 mod error;
 mod format;
-mod seat;
+mod slot;
 
 pub use builder::Builder;
 pub use cluster::Cluster;

@@ -55,26 +55,26 @@ async fn read(servers: &str, group: &str, count: usize) -> Result<(Consumer, Vec
 }
 
 /// Returns a node's metadata, or `None` if it does not respond.
-fn seen_by(cluster: &Cluster, id: i32) -> Option<View> {
+fn metadata_of(cluster: &Cluster, id: i32) -> Option<View> {
     let servers = cluster.bootstrap_servers();
     let (_, port) = servers.split(',').nth(id as usize - 1)?.rsplit_once(':')?;
     view(port.parse().ok()?, LIMIT).ok()
 }
 
 /// Polls a node's metadata until `look` returns a value.
-fn until<T>(cluster: &Cluster, id: i32, what: &str, look: impl Fn(&View) -> Option<T>) -> Result<T> {
+fn until<T>(cluster: &Cluster, id: i32, description: &str, look: impl Fn(&View) -> Option<T>) -> Result<T> {
     let begun = Instant::now();
     while begun.elapsed() < LIMIT {
-        if let Some(found) = seen_by(cluster, id).as_ref().and_then(&look) {
+        if let Some(found) = metadata_of(cluster, id).as_ref().and_then(&look) {
             return Ok(found);
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    Err(format!("never: {what}; node {id} says {:?}", seen_by(cluster, id)).into())
+    Err(format!("never: {description}; node {id} says {:?}", metadata_of(cluster, id)).into())
 }
 
 #[test]
-fn what_was_acknowledged_outlives_a_killed_node() -> Result<()> {
+fn acknowledged_records_survive_a_killed_node() -> Result<()> {
     let cluster = Cluster::start(3)?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
@@ -107,7 +107,7 @@ fn a_single_node_comes_back_with_its_data() -> Result<()> {
 }
 
 #[test]
-fn an_outage_of_all_is_over_when_all_are_back() -> Result<()> {
+fn cluster_recovers_from_a_full_outage() -> Result<()> {
     let cluster = Cluster::start(3)?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
@@ -119,7 +119,7 @@ fn an_outage_of_all_is_over_when_all_are_back() -> Result<()> {
 }
 
 #[test]
-fn clusters_stand_side_by_side_and_leave_nothing() -> Result<()> {
+fn clusters_run_in_parallel_and_leave_no_files() -> Result<()> {
     let (one, other) = (Cluster::start(1)?, Cluster::builder().property("num.partitions", 4).start()?);
     assert_ne!((one.cluster_id(), one.bootstrap_servers()), (other.cluster_id(), other.bootstrap_servers()));
     run(send(&one.bootstrap_servers(), "one"))?;
@@ -133,13 +133,13 @@ fn clusters_stand_side_by_side_and_leave_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_property_that_is_wrong_is_told() {
-    let refused = Cluster::builder().property("num.partitions", "many").start().expect_err("it is no number");
-    assert!(refused.to_string().contains("num.partitions"), "{refused}");
+fn invalid_property_is_reported() {
+    let error = Cluster::builder().property("num.partitions", "many").start().expect_err("it is no number");
+    assert!(error.to_string().contains("num.partitions"), "{error}");
 }
 
 #[test]
-fn time_passes_when_a_test_says_so() -> Result<()> {
+fn advance_time_expires_records_and_sessions() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "old"))?;
@@ -154,7 +154,7 @@ fn time_passes_when_a_test_says_so() -> Result<()> {
 }
 
 #[test]
-fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
+fn full_disk_moves_leadership_to_another_node() -> Result<()> {
     // Let followers write until the disk is completely full. Otherwise acks=all waits 5 s for the ISR to
     // shrink.
     let cluster = Cluster::builder().nodes(3).property("ottla.disk.hold.bytes", 0).start()?;
@@ -173,7 +173,7 @@ fn a_full_disk_takes_no_records_and_the_others_do() -> Result<()> {
 }
 
 /// Starts three nodes with short failure-detection timeouts.
-fn impatient() -> Result<Cluster> {
+fn cluster_with_short_timeouts() -> Result<Cluster> {
     let times = [("broker.session.timeout.ms", 1_000), ("broker.heartbeat.interval.ms", 200)];
     let builder =
         times.iter().fold(Cluster::builder().nodes(3), |builder, (key, value)| builder.property(key, value));
@@ -181,31 +181,31 @@ fn impatient() -> Result<Cluster> {
 }
 
 #[test]
-fn a_paused_node_answers_nobody_until_it_goes_on() -> Result<()> {
+fn paused_node_responds_only_after_resume() -> Result<()> {
     let cluster = Cluster::start(1)?;
     let connect = || {
         let connection = TcpStream::connect(cluster.bootstrap_servers())?;
         connection.set_read_timeout(Some(LIMIT))?;
         std::io::Result::Ok(connection)
     };
-    let ask = |mut to: &TcpStream| to.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255]);
-    let heard = |mut from: &TcpStream| {
-        let mut answer = [0; 4096];
-        from.read(&mut answer).map(|_| answer[7])
+    let send_request = |mut to: &TcpStream| to.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 255, 255]);
+    let read_response = |mut from: &TcpStream| {
+        let mut response = [0; 4096];
+        from.read(&mut response).map(|_| response[7])
     };
     let before = connect()?;
-    ask(&before)?;
-    assert_eq!(heard(&before)?, 7, "ApiVersions has its correlation id back");
+    send_request(&before)?;
+    assert_eq!(read_response(&before)?, 7, "ApiVersions has its correlation id back");
     cluster.pause(1)?;
     let meanwhile = connect()?;
     for connection in [&before, &meanwhile] {
-        ask(connection)?;
+        send_request(connection)?;
         connection.set_read_timeout(Some(Duration::from_millis(300)))?;
-        assert!(heard(connection).is_err(), "a paused node must not respond");
+        assert!(read_response(connection).is_err(), "a paused node must not respond");
         connection.set_read_timeout(Some(LIMIT))?;
     }
     cluster.resume(1)?;
-    assert_eq!((heard(&before)?, heard(&meanwhile)?), (7, 7));
+    assert_eq!((read_response(&before)?, read_response(&meanwhile)?), (7, 7));
     cluster.pause(1)?;
     cluster.kill(1)?;
     assert!(matches!(cluster.resume(1), Err(Error::NotRunning(1))));
@@ -213,8 +213,8 @@ fn a_paused_node_answers_nobody_until_it_goes_on() -> Result<()> {
 }
 
 #[test]
-fn a_paused_node_is_missed_and_comes_back() -> Result<()> {
-    let cluster = impatient()?;
+fn paused_node_fails_over_and_rejoins() -> Result<()> {
+    let cluster = cluster_with_short_timeouts()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
     // One of the nodes leads the partition, and one leads the quorum.
@@ -229,18 +229,18 @@ fn a_paused_node_is_missed_and_comes_back() -> Result<()> {
 }
 
 #[test]
-fn a_node_that_is_cut_off_is_missed_and_comes_back() -> Result<()> {
-    let cluster = impatient()?;
+fn isolated_node_is_fenced_and_rejoins() -> Result<()> {
+    let cluster = cluster_with_short_timeouts()?;
     let servers = cluster.bootstrap_servers();
     run(send(&servers, "one"))?;
     for id in [1, 2] {
         cluster.cut(id)?;
         until(&cluster, 3, "it is missed", |view| (!view.brokers.contains(&id)).then_some(()))?;
-        assert_eq!(seen_by(&cluster, id), None, "no client reaches it");
+        assert_eq!(metadata_of(&cluster, id), None, "no client reaches it");
         run(send(&servers, "more"))?;
         cluster.heal(id)?;
-        for asked in [3, id] {
-            until(&cluster, asked, "it is back", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
+        for queried in [3, id] {
+            until(&cluster, queried, "it is back", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
         }
     }
     let (_, values) = run(read(&servers, "readers", 3))?;

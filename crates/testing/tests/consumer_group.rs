@@ -70,7 +70,7 @@ async fn settle(
 }
 
 #[test]
-fn members_hand_partitions_over_where_they_were() -> Result<()> {
+fn reassigned_partitions_resume_at_their_offsets() -> Result<()> {
     run(async |servers| {
         let (mut members, mut read) = (vec![member(servers, "300000").await?], BTreeSet::new());
         send(servers).await?;

@@ -59,8 +59,8 @@ fn run(arguments: &Arguments) -> Result<()> {
         "\n`{TOPIC}`: {PARTITIONS} partitions, three replicas each; an idempotent producer with acks=all, and a consumer\n"
     );
     let mut exercise = Exercise { cluster, counters };
-    exercise.flows("before any failure")?;
-    exercise.whole()?;
+    exercise.wait_for_progress("before any failure")?;
+    exercise.wait_for_full_isr()?;
 
     let leader = exercise.leader(0)?;
     exercise.kill(&format!("the leader of {TOPIC}-0"), leader)?;
@@ -74,11 +74,11 @@ fn run(arguments: &Arguments) -> Result<()> {
     let Exercise { cluster, counters } = exercise;
     counters.finish();
     traffic.join().map_err(|_| anyhow::anyhow!("the producer and consumer thread panicked"))?;
-    counters.broken()?;
+    counters.failure()?;
     let (acknowledged, read) = (counters.acknowledged(), counters.read());
     ensure!(read >= acknowledged, "{acknowledged} records were acknowledged, but only {read} were read");
     println!("\n{acknowledged} records acknowledged, every one read back once and in order. Lost: 0.");
-    println!("Longest gap between acknowledgements: {} ms.", counters.longest().as_millis());
+    println!("Longest gap between acknowledgements: {} ms.", counters.max_ack_gap().as_millis());
     if arguments.stay {
         println!("\nThe cluster keeps running at {} until Ctrl-C.", cluster.bootstrap());
         loop {
@@ -107,19 +107,19 @@ struct Exercise {
 
 impl Exercise {
     /// Kills a node, restarts it, and prints how long the failover and the recovery took.
-    fn kill(&mut self, what: &str, id: i32) -> Result<()> {
-        println!("kill -9 of node {id} ({what})");
-        self.counters.new_silence();
+    fn kill(&mut self, description: &str, id: i32) -> Result<()> {
+        println!("kill -9 of node {id} ({description})");
+        self.counters.reset_ack_gap();
         let killed = Instant::now();
         self.cluster.kill(id)?;
-        self.flows("with two nodes")?;
+        self.wait_for_progress("with two nodes")?;
         self.cluster.start(id)?;
-        self.whole()?;
+        self.wait_for_full_isr()?;
         let again = killed.elapsed();
-        self.flows("with all three")?;
+        self.wait_for_progress("with all three")?;
         println!(
             "  longest gap between acks: {} ms; the ISR is complete {} ms after the kill\n",
-            self.counters.silence().as_millis(),
+            self.counters.ack_gap().as_millis(),
             again.as_millis()
         );
         Ok(())
@@ -127,10 +127,10 @@ impl Exercise {
 
     /// Waits until more records have been produced to and consumed from every partition, then prints the
     /// counters.
-    fn flows(&self, when: &str) -> Result<()> {
+    fn wait_for_progress(&self, when: &str) -> Result<()> {
         let (start, before) = (Instant::now(), self.counters.each());
         loop {
-            self.counters.broken()?;
+            self.counters.failure()?;
             let now = self.counters.each();
             let moved = before.iter().zip(&now).all(|(old, new)| new.0 >= old.0 + 100 && new.1 > old.1);
             if moved && start.elapsed() > Duration::from_millis(500) {
@@ -158,7 +158,7 @@ impl Exercise {
     }
 
     /// Waits until every node is ready and every replica is in sync.
-    fn whole(&mut self) -> Result<()> {
+    fn wait_for_full_isr(&mut self) -> Result<()> {
         let start = Instant::now();
         self.cluster.wait_ready(LIMIT)?;
         loop {

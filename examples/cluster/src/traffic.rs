@@ -18,7 +18,7 @@ use ottla_protocol::wire::Records;
 use ottla_records::{BatchBuilder, BatchIter, NewRecord};
 
 /// The connect and request timeout.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The last versions that identify topics by name instead of by id.
 const PRODUCE: i16 = 12;
 const FETCH: i16 = 12;
@@ -38,29 +38,29 @@ struct Partition {
 /// The progress of the producers and consumers, shared with the main thread.
 pub(crate) struct Counters {
     partitions: Vec<Partition>,
-    /// The longest gap between acknowledgements in microseconds: since [`Counters::new_silence`], and
+    /// The longest gap between acknowledgements in microseconds: since [`Counters::reset_ack_gap`], and
     /// overall.
-    silence: AtomicU64,
-    longest: AtomicU64,
+    ack_gap: AtomicU64,
+    max_ack_gap: AtomicU64,
     finish: AtomicBool,
-    broken: Mutex<Option<String>>,
+    failure: Mutex<Option<String>>,
 }
 
 impl Counters {
     pub(crate) fn new(partitions: usize) -> Counters {
         Counters {
             partitions: (0..partitions).map(|_| Partition::default()).collect(),
-            silence: AtomicU64::new(0),
-            longest: AtomicU64::new(0),
+            ack_gap: AtomicU64::new(0),
+            max_ack_gap: AtomicU64::new(0),
             finish: AtomicBool::new(false),
-            broken: Mutex::new(None),
+            failure: Mutex::new(None),
         }
     }
 
     /// Returns the numbers of acknowledged and read records of each partition.
     pub(crate) fn each(&self) -> Vec<(u64, u64)> {
-        let figures = |p: &Partition| (p.acknowledged.load(Ordering::SeqCst), p.read.load(Ordering::SeqCst));
-        self.partitions.iter().map(figures).collect()
+        let counts = |p: &Partition| (p.acknowledged.load(Ordering::SeqCst), p.read.load(Ordering::SeqCst));
+        self.partitions.iter().map(counts).collect()
     }
 
     pub(crate) fn acknowledged(&self) -> u64 {
@@ -71,16 +71,16 @@ impl Counters {
         self.each().iter().map(|(_, read)| read).sum()
     }
 
-    pub(crate) fn new_silence(&self) {
-        self.silence.store(0, Ordering::SeqCst);
+    pub(crate) fn reset_ack_gap(&self) {
+        self.ack_gap.store(0, Ordering::SeqCst);
     }
 
-    pub(crate) fn silence(&self) -> Duration {
-        Duration::from_micros(self.silence.load(Ordering::SeqCst))
+    pub(crate) fn ack_gap(&self) -> Duration {
+        Duration::from_micros(self.ack_gap.load(Ordering::SeqCst))
     }
 
-    pub(crate) fn longest(&self) -> Duration {
-        Duration::from_micros(self.longest.load(Ordering::SeqCst))
+    pub(crate) fn max_ack_gap(&self) -> Duration {
+        Duration::from_micros(self.max_ack_gap.load(Ordering::SeqCst))
     }
 
     /// Stops the producers. The consumers stop when they have read everything.
@@ -89,23 +89,23 @@ impl Counters {
     }
 
     /// Returns the first failure of any task as an error.
-    pub(crate) fn broken(&self) -> Result<()> {
-        match self.broken.lock().map_err(|_| anyhow::anyhow!("a loop panicked"))?.clone() {
-            Some(what) => bail!(what),
+    pub(crate) fn failure(&self) -> Result<()> {
+        match self.failure.lock().map_err(|_| anyhow::anyhow!("a loop panicked"))?.clone() {
+            Some(description) => bail!(description),
             None => Ok(()),
         }
     }
 
-    fn acknowledge(&self, partition: usize, silence: Option<Duration>) {
+    fn acknowledge(&self, partition: usize, ack_gap: Option<Duration>) {
         self.partitions[partition].acknowledged.fetch_add(1, Ordering::SeqCst);
-        let silence = silence.map_or(0, |s| s.as_micros() as u64);
-        self.silence.fetch_max(silence, Ordering::SeqCst);
-        self.longest.fetch_max(silence, Ordering::SeqCst);
+        let ack_gap = ack_gap.map_or(0, |s| s.as_micros() as u64);
+        self.ack_gap.fetch_max(ack_gap, Ordering::SeqCst);
+        self.max_ack_gap.fetch_max(ack_gap, Ordering::SeqCst);
     }
 
     fn ended(&self, outcome: Result<()>) {
-        if let (Err(error), Ok(mut broken)) = (outcome, self.broken.lock()) {
-            broken.get_or_insert_with(|| format!("{error:#}"));
+        if let (Err(error), Ok(mut failure)) = (outcome, self.failure.lock()) {
+            failure.get_or_insert_with(|| format!("{error:#}"));
         }
     }
 }
@@ -141,8 +141,8 @@ pub(crate) fn begin(topic: &'static str, ports: Vec<(i32, u16)>, counters: Arc<C
 fn options() -> Options {
     Options {
         client_id: "cluster".to_owned(),
-        connect_timeout: PATIENCE,
-        request_timeout: PATIENCE,
+        connect_timeout: REQUEST_TIMEOUT,
+        request_timeout: REQUEST_TIMEOUT,
         ..Options::default()
     }
 }
@@ -165,8 +165,8 @@ async fn create(topic: &str, ports: &[(i32, u16)], partitions: usize) -> Result<
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![new], ..CreateTopicsRequest::default() };
-    let answer = any(ports).await?.call(&request).await?;
-    let result = answer.topics.first().context("the CreateTopics response has no topic")?;
+    let response = any(ports).await?.call(&request).await?;
+    let result = response.topics.first().context("the CreateTopics response has no topic")?;
     ensure!(
         [0, TOPIC_EXISTS].contains(&result.error_code),
         "CreateTopics failed: {}",
@@ -227,11 +227,13 @@ async fn produce(mut to: Route, counters: &Counters) -> Result<()> {
             producer_epoch: -1,
             ..Default::default()
         };
-        let answer = async { Ok::<_, anyhow::Error>(any(&to.ports).await?.call(&request).await?) };
-        match answer.await {
-            Ok(answer) if answer.error_code == 0 => break (answer.producer_id, answer.producer_epoch),
-            Ok(answer) if FATAL.contains(&answer.error_code) => {
-                bail!("InitProducerId failed: {}", error_name(answer.error_code))
+        let response = async { Ok::<_, anyhow::Error>(any(&to.ports).await?.call(&request).await?) };
+        match response.await {
+            Ok(response) if response.error_code == 0 => {
+                break (response.producer_id, response.producer_epoch);
+            }
+            Ok(response) if FATAL.contains(&response.error_code) => {
+                bail!("InitProducerId failed: {}", error_name(response.error_code))
             }
             _ if counters.finish.load(Ordering::SeqCst) => return Ok(()),
             _ => to.again().await,
@@ -273,8 +275,8 @@ async fn send(to: &mut Route, batch: Bytes) -> Option<i16> {
     let request =
         ProduceRequest { acks: -1, timeout_ms: 2_500, topic_data: vec![topic], ..Default::default() };
     let Ok(connection) = to.leader().await else { return Some(-1) };
-    let answer = connection.call_at(PRODUCE, &request).await;
-    let code = answer.ok().and_then(|a| Some(a.responses.first()?.partition_responses.first()?.error_code));
+    let response = connection.call_at(PRODUCE, &request).await;
+    let code = response.ok().and_then(|a| Some(a.responses.first()?.partition_responses.first()?.error_code));
     match code {
         Some(0 | DUPLICATE_SEQUENCE) => None,
         other => Some(other.unwrap_or(-1)),
@@ -353,8 +355,9 @@ async fn fetch(from: &mut Route, offset: i64) -> Result<Bytes, i16> {
         ..FetchRequest::default()
     };
     let connection = from.leader().await.map_err(|_| -1i16)?;
-    let answer = connection.call_at(FETCH, &request).await.map_err(|_| -1i16)?;
-    let partition = answer.responses.first().and_then(|t| t.partitions.first()).ok_or(answer.error_code)?;
+    let response = connection.call_at(FETCH, &request).await.map_err(|_| -1i16)?;
+    let partition =
+        response.responses.first().and_then(|t| t.partitions.first()).ok_or(response.error_code)?;
     match partition.error_code {
         0 => Ok(partition.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default()),
         code => Err(code),

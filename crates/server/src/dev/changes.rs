@@ -6,7 +6,7 @@ use ottla_local_cluster::{Leader, View};
 
 /// The state of the cluster at one poll.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Look {
+pub(super) struct Snapshot {
     /// A broker's metadata, or `None` if no broker responded.
     pub(super) view: Option<View>,
     /// The active controller, or `None` if the quorum has no leader.
@@ -14,11 +14,11 @@ pub(super) struct Look {
 }
 
 /// The maximum number of partitions that one line lists.
-const NAMED: usize = 3;
+const MAX_LISTED_PARTITIONS: usize = 3;
 
 /// Returns one line for each difference between `old` and `new`. A part that is missing from either snapshot
 /// counts as unchanged.
-pub(super) fn lines(old: &Look, new: &Look) -> Vec<String> {
+pub(super) fn lines(old: &Snapshot, new: &Snapshot) -> Vec<String> {
     let mut lines = Vec::new();
     if let (Some(before), Some(now)) = (old.controller, new.controller)
         && before.id != now.id
@@ -56,14 +56,14 @@ fn leaders(old: &View, new: &View, lines: &mut Vec<String>) {
         }
     }
     for ((from, to), partitions) in moved {
-        let mut what = partitions[..partitions.len().min(NAMED)].join(", ");
-        if partitions.len() > NAMED {
-            what.push_str(&format!(" and {} more", partitions.len() - NAMED));
+        let mut names = partitions[..partitions.len().min(MAX_LISTED_PARTITIONS)].join(", ");
+        if partitions.len() > MAX_LISTED_PARTITIONS {
+            names.push_str(&format!(" and {} more", partitions.len() - MAX_LISTED_PARTITIONS));
         }
         lines.push(match (from, to) {
-            (from, ..0) => format!("{what}: offline, no leader (it was node {from})"),
-            (..0, to) => format!("{what}: online, the leader is node {to}"),
-            _ => format!("{what}: the leader is node {to} now (it was node {from})"),
+            (from, ..0) => format!("{names}: offline, no leader (it was node {from})"),
+            (..0, to) => format!("{names}: online, the leader is node {to}"),
+            _ => format!("{names}: the leader is node {to} now (it was node {from})"),
         });
     }
 }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use ottla_local_cluster::Partition;
 
-    fn look(brokers: &[i32], leaders: &[i32], controller: Option<(i32, i32)>) -> Look {
+    fn snapshot(brokers: &[i32], leaders: &[i32], controller: Option<(i32, i32)>) -> Snapshot {
         let partition = |(index, leader): (usize, &i32)| Partition {
             topic: "orders".into(),
             index: index as i32,
@@ -82,26 +82,27 @@ mod tests {
             isr: vec![1, 2, 3],
         };
         let partitions = leaders.iter().enumerate().map(partition).collect();
-        Look {
+        Snapshot {
             view: Some(View { brokers: brokers.to_vec(), partitions }),
             controller: controller.map(|(id, epoch)| Leader { id, epoch }),
         }
     }
 
     #[test]
-    fn nothing_changed_nothing_said() {
-        let same = look(&[1, 2, 3], &[1, 2], Some((1, 4)));
+    fn no_change_prints_nothing() {
+        let same = snapshot(&[1, 2, 3], &[1, 2], Some((1, 4)));
         assert!(lines(&same, &same).is_empty());
         // Neither a re-election of the same node nor a missed poll is reported.
-        assert!(lines(&same, &look(&[1, 2, 3], &[1, 2], Some((1, 5)))).is_empty());
-        assert!(lines(&same, &Look::default()).is_empty());
+        assert!(lines(&same, &snapshot(&[1, 2, 3], &[1, 2], Some((1, 5)))).is_empty());
+        assert!(lines(&same, &Snapshot::default()).is_empty());
         // Creating or deleting a topic is not a leader change.
-        assert!(lines(&same, &look(&[1, 2, 3], &[1, 2, 3, 1], Some((1, 4)))).is_empty());
+        assert!(lines(&same, &snapshot(&[1, 2, 3], &[1, 2, 3, 1], Some((1, 4)))).is_empty());
     }
 
     #[test]
     fn a_node_that_goes_and_comes_back() {
-        let (before, after) = (look(&[1, 2, 3], &[1, 2], Some((1, 4))), look(&[2, 3], &[2, 2], Some((3, 5))));
+        let (before, after) =
+            (snapshot(&[1, 2, 3], &[1, 2], Some((1, 4))), snapshot(&[2, 3], &[2, 2], Some((3, 5))));
         assert_eq!(
             lines(&before, &after),
             [
@@ -111,20 +112,20 @@ mod tests {
             ]
         );
         assert_eq!(
-            lines(&after, &look(&[1, 2, 3], &[2, 2], Some((3, 5)))),
+            lines(&after, &snapshot(&[1, 2, 3], &[2, 2], Some((3, 5)))),
             ["node 1 is back and serves clients"]
         );
     }
 
     #[test]
     fn many_partitions_are_one_line() {
-        let (before, after) = (look(&[1, 2], &[1; 9], None), look(&[1, 2], &[2; 9], None));
+        let (before, after) = (snapshot(&[1, 2], &[1; 9], None), snapshot(&[1, 2], &[2; 9], None));
         assert_eq!(
             lines(&before, &after),
             ["orders-0, orders-1, orders-2 and 6 more: the leader is node 2 now (it was node 1)"]
         );
         assert_eq!(
-            lines(&after, &look(&[1, 2], &[-1; 9], None)),
+            lines(&after, &snapshot(&[1, 2], &[-1; 9], None)),
             ["orders-0, orders-1, orders-2 and 6 more: offline, no leader (it was node 2)"]
         );
     }

@@ -1,17 +1,17 @@
 //! `ottla dev`: a local cluster for development and tests. It formats an empty data directory and never
 //! modifies one with other contents.
 
-macro_rules! say {
-    ($($line:tt)*) => { super::say(format_args!($($line)*)) };
+macro_rules! outln {
+    ($($line:tt)*) => { super::outln(format_args!($($line)*)) };
 }
 
 mod changes;
-mod one;
-mod orders;
+mod commands;
 mod ports;
 mod ready;
 mod secure;
-mod several;
+mod single_node;
+mod supervisor;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -78,13 +78,13 @@ fn property(text: &str) -> Result<(String, String), String> {
 }
 
 /// The options that apply to both single-process and multi-process clusters.
-struct Wanted<'a> {
+struct DevOptions<'a> {
     ports: Ports,
     arguments: &'a Arguments,
     started: Instant,
 }
 
-impl Wanted<'_> {
+impl DevOptions<'_> {
     /// Creates the notifier that announces that the cluster is ready.
     fn ready(&self) -> Result<Ready, String> {
         Ready::new(self.arguments.ready_file.as_deref(), self.arguments.ready)
@@ -109,13 +109,13 @@ impl DataDir {
         Ok(DataDir { dir, temporary: None })
     }
 
-    fn shown(&self) -> String {
+    fn describe(&self) -> String {
         let end = if self.temporary.is_some() { " (deleted on shutdown)" } else { "" };
         format!("{}{end}", self.dir.display())
     }
 
     /// Describes what happens to the data after Ctrl-C.
-    fn left(&self) -> &'static str {
+    fn after_shutdown(&self) -> &'static str {
         if self.temporary.is_some() {
             "the data is deleted"
         } else {
@@ -126,13 +126,13 @@ impl DataDir {
 
 /// The number of nodes. They are broker-only if `controllers` is set, and combined nodes otherwise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Shape {
+struct Layout {
     nodes: u16,
     controllers: Option<u16>,
 }
 
-impl Shape {
-    const ONE: Shape = Shape { nodes: 1, controllers: None };
+impl Layout {
+    const ONE: Layout = Layout { nodes: 1, controllers: None };
 
     fn topology(self) -> Topology {
         match self.controllers {
@@ -146,7 +146,7 @@ impl Shape {
         self.nodes + self.controllers.unwrap_or(self.nodes)
     }
 
-    fn shown(self) -> String {
+    fn describe(self) -> String {
         let s = |count| if count == 1 { "" } else { "s" };
         match self.controllers {
             None => format!("{} node{}", self.nodes, s(self.nodes)),
@@ -156,11 +156,11 @@ impl Shape {
 }
 
 /// Whether standard output is reserved for JSON (`--ready json`).
-static IS_FOR_PROGRAMS: AtomicBool = AtomicBool::new(false);
+static IS_JSON_OUTPUT: AtomicBool = AtomicBool::new(false);
 
 /// Prints a line of text output. Write errors are ignored, so that the cluster survives `ottla dev | head`.
-fn say(line: std::fmt::Arguments<'_>) {
-    if !IS_FOR_PROGRAMS.load(Ordering::Relaxed) {
+fn outln(line: std::fmt::Arguments<'_>) {
+    if !IS_JSON_OUTPUT.load(Ordering::Relaxed) {
         let _ = writeln!(std::io::stdout(), "{line}");
     }
 }
@@ -175,7 +175,7 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
             return if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS };
         }
     };
-    IS_FOR_PROGRAMS.store(arguments.ready == Format::Json, Ordering::Relaxed);
+    IS_JSON_OUTPUT.store(arguments.ready == Format::Json, Ordering::Relaxed);
     serve(&arguments, started).err().map_or(ExitCode::SUCCESS, |message| {
         eprintln!("{message}");
         ExitCode::from(1)
@@ -183,55 +183,55 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
 }
 
 fn serve(arguments: &Arguments, started: Instant) -> Result<(), String> {
-    let place = DataDir::of(arguments)?;
-    let held = held(&place.dir)?;
-    let shape = choose(arguments, held).map_err(|held| {
+    let data_dir = DataDir::of(arguments)?;
+    let existing = existing(&data_dir.dir)?;
+    let layout = choose(arguments, existing).map_err(|existing| {
         format!(
             "{} holds a cluster of {}, and its size cannot be changed; nothing was modified.\n    next: run ottla dev to start it, or ottla dev --data-dir ANOTHER_DIRECTORY to create a new one",
-            place.dir.display(),
-            held.shown()
+            data_dir.dir.display(),
+            existing.describe()
         )
     })?;
-    let is_secured = secure::is_in(&place.dir);
-    if arguments.secure && held.is_some() && !is_secured {
+    let is_secured = secure::is_in(&data_dir.dir);
+    if arguments.secure && existing.is_some() && !is_secured {
         return Err(format!(
             "{} holds a cluster without TLS and SASL; nothing was modified.\n    next: ottla dev --secure --data-dir ANOTHER_DIRECTORY",
-            place.dir.display()
+            data_dir.dir.display()
         ));
     }
-    let wanted = Wanted { ports: Ports::of(arguments.port, shape)?, arguments, started };
+    let options = DevOptions { ports: Ports::of(arguments.port, layout)?, arguments, started };
     let is_secured = arguments.secure || is_secured;
     // A test fixture may kill a node, so even a single node then needs its own process.
-    let is_apart = is_secured || arguments.ephemeral && arguments.ready == Format::Json;
-    if shape == Shape::ONE && !is_apart {
-        return one::serve(&place, held.is_none(), &wanted);
+    let needs_child_process = is_secured || arguments.ephemeral && arguments.ready == Format::Json;
+    if layout == Layout::ONE && !needs_child_process {
+        return single_node::serve(&data_dir, existing.is_none(), &options);
     }
-    several::serve(place, (shape, is_secured), wanted)
+    supervisor::serve(data_dir, (layout, is_secured), options)
 }
 
 /// Returns the layout to run. Fails with the existing layout if the arguments request a different one.
-fn choose(arguments: &Arguments, held: Option<Shape>) -> Result<Shape, Shape> {
-    let asked = arguments.nodes.is_some() || arguments.controllers.is_some();
-    match held {
-        Some(held) if !asked => Ok(held),
+fn choose(arguments: &Arguments, existing: Option<Layout>) -> Result<Layout, Layout> {
+    let has_size_option = arguments.nodes.is_some() || arguments.controllers.is_some();
+    match existing {
+        Some(existing) if !has_size_option => Ok(existing),
         _ => {
             let nodes = arguments.nodes.unwrap_or(NODES);
-            let wanted = Shape { nodes, controllers: arguments.controllers };
-            held.filter(|held| *held != wanted).map_or(Ok(wanted), Err)
+            let options = Layout { nodes, controllers: arguments.controllers };
+            existing.filter(|existing| *existing != options).map_or(Ok(options), Err)
         }
     }
 }
 
 /// Returns the layout of the cluster in `dir`, or `None` if the directory is empty or missing. Fails if it
 /// contains anything else.
-fn held(dir: &Path) -> Result<Option<Shape>, String> {
+fn existing(dir: &Path) -> Result<Option<Layout>, String> {
     let entries = match std::fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(format!("cannot read {}: {error}", dir.display())),
     };
     if dir.join("meta.properties").is_file() {
-        return Ok(Some(Shape::ONE));
+        return Ok(Some(Layout::ONE));
     }
     let (mut brokers, mut controllers, mut combined, mut others) = (0, 0, 0, 0);
     for entry in entries {
@@ -250,10 +250,10 @@ fn held(dir: &Path) -> Result<Option<Shape>, String> {
     }
     match (combined, brokers, controllers) {
         (0, 0, 0) if others == 0 => Ok(None),
-        (1, 0, 0) if secure::is_in(dir) => Ok(Some(Shape::ONE)),
-        (nodes, 0, 0) if nodes > 1 => Ok(Some(Shape { nodes, controllers: None })),
+        (1, 0, 0) if secure::is_in(dir) => Ok(Some(Layout::ONE)),
+        (nodes, 0, 0) if nodes > 1 => Ok(Some(Layout { nodes, controllers: None })),
         (0, nodes, controllers) if nodes > 0 && controllers > 0 => {
-            Ok(Some(Shape { nodes, controllers: Some(controllers) }))
+            Ok(Some(Layout { nodes, controllers: Some(controllers) }))
         }
         _ => Err(format!(
             "{} is not empty and holds no formatted log directory; nothing was modified.\n    next: ottla dev --data-dir ANOTHER_DIRECTORY",
@@ -264,7 +264,7 @@ fn held(dir: &Path) -> Result<Option<Shape>, String> {
 
 /// Locks `dir`, and checks that the nodes' log directories in it are not locked. The nodes lock those
 /// themselves when they start.
-fn hold(dir: &Path) -> Result<Hold, String> {
+fn lock_data_dir(dir: &Path) -> Result<Hold, String> {
     let running = |error: storage::FormatError| {
         format!(
             "{error}\n    next: a cluster is already running in {}; use it, or start another: ottla dev --data-dir ANOTHER_DIRECTORY",
@@ -272,10 +272,10 @@ fn hold(dir: &Path) -> Result<Hold, String> {
         )
     };
     std::fs::create_dir_all(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
-    let held = Hold::of([dir]).map_err(running)?;
+    let existing = Hold::of([dir]).map_err(running)?;
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     Hold::of(entries.map(|entry| entry.path().join("data")).filter(|data| data.is_dir())).map_err(running)?;
-    Ok(held)
+    Ok(existing)
 }
 
 #[cfg(test)]
@@ -293,18 +293,18 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_tells_what_it_holds() {
+    fn layout_is_detected_from_the_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let dir = dir.path();
-        assert_eq!(held(&dir.join("missing")), Ok(None));
-        assert_eq!(held(dir), Ok(None));
+        assert_eq!(existing(&dir.join("missing")), Ok(None));
+        assert_eq!(existing(dir), Ok(None));
         node(dir, 1, "broker,controller");
         node(dir, 2, "broker,controller");
-        assert_eq!(held(dir), Ok(Some(Shape { nodes: 2, controllers: None })));
+        assert_eq!(existing(dir), Ok(Some(Layout { nodes: 2, controllers: None })));
         node(dir, 3, "controller");
-        assert!(held(dir).is_err());
+        assert!(existing(dir).is_err());
         std::fs::write(dir.join("meta.properties"), "version=1\n").expect("a file");
-        assert_eq!(held(dir), Ok(Some(Shape::ONE)));
+        assert_eq!(existing(dir), Ok(Some(Layout::ONE)));
     }
 
     #[test]
@@ -317,23 +317,23 @@ mod tests {
         std::fs::create_dir(&data).expect("a directory");
         let before = std::fs::read(dir.join("node-1/server.properties")).expect("a file");
         let running = Hold::of([&data]).expect("a node");
-        let shape = Shape { nodes: 2, controllers: None };
-        let place = || DataDir { dir: dir.to_owned(), temporary: None };
+        let layout = Layout { nodes: 2, controllers: None };
+        let data_dir = || DataDir { dir: dir.to_owned(), temporary: None };
         let arguments = arguments(&[]);
-        let wanted = || Wanted {
-            ports: Ports::of(19_092, shape).expect("ports"),
+        let options = || DevOptions {
+            ports: Ports::of(19_092, layout).expect("ports"),
             arguments: &arguments,
             started: Instant::now(),
         };
-        let said = several::serve(place(), (shape, false), wanted()).expect_err("node 2 runs");
-        assert!(said.contains("held by process") && said.contains("nothing was written"), "{said}");
+        let message = supervisor::serve(data_dir(), (layout, false), options()).expect_err("node 2 runs");
+        assert!(message.contains("held by process") && message.contains("nothing was written"), "{message}");
         drop(running);
         let running = Hold::of([dir]).expect("another ottla dev");
-        assert!(several::serve(place(), (shape, false), wanted()).is_err());
-        assert!(one::serve(&place(), false, &wanted()).is_err());
+        assert!(supervisor::serve(data_dir(), (layout, false), options()).is_err());
+        assert!(single_node::serve(&data_dir(), false, &options()).is_err());
         drop(running);
         assert_eq!(std::fs::read(dir.join("node-1/server.properties")).expect("a file"), before);
-        assert_eq!(held(dir), Ok(Some(shape)));
+        assert_eq!(existing(dir), Ok(Some(layout)));
     }
 
     #[test]
@@ -349,17 +349,17 @@ mod tests {
     fn foreign_files_are_left_alone() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("thesis.txt"), "years").expect("a file");
-        assert!(held(dir.path()).is_err());
+        assert!(existing(dir.path()).is_err());
     }
 
     #[test]
-    fn what_is_held_goes_on_and_cannot_become_another() {
-        let three = Shape { nodes: 3, controllers: None };
-        let split = Shape { nodes: 3, controllers: Some(1) };
-        assert_eq!(choose(&arguments(&[]), None), Ok(Shape { nodes: NODES, controllers: None }));
-        assert_eq!(choose(&arguments(&[]), Some(Shape::ONE)), Ok(Shape::ONE));
+    fn existing_layout_is_kept_and_cannot_change() {
+        let three = Layout { nodes: 3, controllers: None };
+        let split = Layout { nodes: 3, controllers: Some(1) };
+        assert_eq!(choose(&arguments(&[]), None), Ok(Layout { nodes: NODES, controllers: None }));
+        assert_eq!(choose(&arguments(&[]), Some(Layout::ONE)), Ok(Layout::ONE));
         assert_eq!(choose(&arguments(&[]), Some(split)), Ok(split));
-        assert_eq!(choose(&arguments(&["--nodes", "3"]), Some(Shape::ONE)), Err(Shape::ONE));
+        assert_eq!(choose(&arguments(&["--nodes", "3"]), Some(Layout::ONE)), Err(Layout::ONE));
         assert_eq!(choose(&arguments(&["--nodes", "3"]), Some(three)), Ok(three));
         assert_eq!(choose(&arguments(&["--nodes", "3", "--controllers", "1"]), Some(three)), Err(three));
         assert_eq!((three.ports(), split.ports()), (6, 4));

@@ -17,18 +17,18 @@ pub(super) enum Format {
 
 /// The state of the cluster in the JSON output.
 #[derive(Serialize)]
-pub(super) struct Served<'a> {
+pub(super) struct ClusterState<'a> {
     #[serde(rename = "bootstrap_servers")]
     pub(super) bootstrap: &'a str,
     pub(super) cluster_id: &'a str,
-    pub(super) nodes: Vec<ServedNode<'a>>,
+    pub(super) nodes: Vec<NodeState<'a>>,
     #[serde(serialize_with = "shown")]
     pub(super) dir: &'a Path,
 }
 
 /// The state of a node in the JSON output.
 #[derive(Serialize)]
-pub(super) struct ServedNode<'a> {
+pub(super) struct NodeState<'a> {
     pub(super) id: i32,
     /// `running`, `paused` or `ended`.
     pub(super) state: &'static str,
@@ -44,7 +44,7 @@ pub(super) struct ServedNode<'a> {
 #[derive(Serialize)]
 struct ReadyLine<'a> {
     #[serde(flatten)]
-    served: &'a Served<'a>,
+    cluster_state: &'a ClusterState<'a>,
     pid: u32,
     version: &'static str,
 }
@@ -56,7 +56,7 @@ struct ErrorLine<'a> {
 }
 
 /// Serializes a path, replacing bytes that are not UTF-8.
-fn shown<S: Serializer>(path: &&Path, to: S) -> Result<S::Ok, S::Error> {
+fn serialize_path<S: Serializer>(path: &&Path, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(&path.display())
 }
 
@@ -80,33 +80,35 @@ impl Ready {
     }
 
     /// Announces that the cluster is ready. The file is written atomically.
-    pub(super) fn tell(&self, served: &Served<'_>) -> Result<(), String> {
+    pub(super) fn announce(&self, cluster_state: &ClusterState<'_>) -> Result<(), String> {
         if let Some(file) = &self.file {
             let mut new = file.clone().into_os_string();
             new.push(".new");
-            let written = std::fs::write(&new, format!("{}\n", served.bootstrap));
+            let written = std::fs::write(&new, format!("{}\n", cluster_state.bootstrap));
             written
                 .and_then(|()| std::fs::rename(&new, file))
                 .map_err(|error| format!("--ready-file {}: {error}", file.display()))?;
         }
         match self.format {
-            Format::Text => say!("ready {}", served.bootstrap),
-            Format::Json => {
-                answer(&ReadyLine { served, pid: std::process::id(), version: env!("CARGO_PKG_VERSION") })
-            }
+            Format::Text => outln!("ready {}", cluster_state.bootstrap),
+            Format::Json => print_json(&ReadyLine {
+                cluster_state,
+                pid: std::process::id(),
+                version: env!("CARGO_PKG_VERSION"),
+            }),
         }
         Ok(())
     }
 }
 
 /// Prints a JSON error in response to a command.
-pub(super) fn refuse(why: &str) {
-    answer(&ErrorLine { error: why });
+pub(super) fn report_error(why: &str) {
+    print_json(&ErrorLine { error: why });
 }
 
 /// Prints a line of JSON. Write errors are ignored, so that the cluster keeps running if the reader has
 /// exited.
-fn answer(line: &impl Serialize) {
+fn print_json(line: &impl Serialize) {
     let _ = write(&mut io::stdout().lock(), line);
 }
 
@@ -129,8 +131,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_told_in_one_line() {
-        let node = ServedNode {
+    fn json_output_is_one_line() {
+        let node = NodeState {
             id: 1,
             state: "paused",
             pid: Some(7),
@@ -139,10 +141,14 @@ mod tests {
             operations_port: None,
             dir: Path::new("/d/1"),
         };
-        let served =
-            Served { bootstrap: "localhost:9092", cluster_id: "c", nodes: vec![node], dir: Path::new("/d") };
+        let cluster_state = ClusterState {
+            bootstrap: "localhost:9092",
+            cluster_id: "c",
+            nodes: vec![node],
+            dir: Path::new("/d"),
+        };
         let mut out = Vec::new();
-        write(&mut out, &ReadyLine { served: &served, pid: 5, version: "0" }).unwrap();
+        write(&mut out, &ReadyLine { cluster_state: &cluster_state, pid: 5, version: "0" }).unwrap();
         assert_eq!(
             String::from_utf8(out).unwrap(),
             concat!(

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::GREETINGS;
 
 /// The timeout for creating the ACLs and the topic.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 // Wire values of ResourceType, PatternType, AclOperation and AclPermissionType.
 const TOPIC: i8 = 2;
@@ -42,25 +42,25 @@ impl Admin {
 
     /// Runs `work` on a new client of the broker on the local port `port`. Returns `None` on error or
     /// timeout.
-    fn ask<T>(
+    fn with_client<T>(
         &self,
         port: u16,
         limit: Duration,
         work: impl AsyncFnOnce(&Cluster) -> Result<T, ClusterError>,
     ) -> Option<T> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        let asked = async {
+        let request = async {
             let cluster = Cluster::connect(&format!("localhost:{port}"), &self.0).await.ok()?;
-            let answer = work(&cluster).await.ok();
+            let response = work(&cluster).await.ok();
             cluster.close();
-            answer
+            response
         };
-        runtime.block_on(async { timeout(limit, asked).await.ok().flatten() })
+        runtime.block_on(async { timeout(limit, request).await.ok().flatten() })
     }
 
     /// Returns the brokers and partitions in the metadata of the broker on `port`.
     pub(in crate::dev) fn view(&self, port: u16, limit: Duration) -> Option<View> {
-        let metadata = self.ask(port, limit, async |cluster| cluster.metadata(None).await)?;
+        let metadata = self.with_client(port, limit, async |cluster| cluster.metadata(None).await)?;
         let mut view = View::default();
         view.brokers.extend(metadata.brokers.iter().map(|broker| broker.node_id));
         for topic in &metadata.topics {
@@ -86,19 +86,19 @@ impl Admin {
                 partitions: vec![describe_quorum_request::PartitionData { partition_index: 0 }],
             }],
         };
-        let answer = self.ask(port, limit, async |cluster| cluster.any(&request).await)?;
-        let partition = answer.topics.first()?.partitions.first()?;
+        let response = self.with_client(port, limit, async |cluster| cluster.any(&request).await)?;
+        let partition = response.topics.first()?.partitions.first()?;
         (partition.error_code == 0 && partition.leader_id >= 0)
             .then_some(Leader { id: partition.leader_id, epoch: partition.leader_epoch })
     }
 
     /// Creates the topic `greetings` and the ACLs that let alice write to it and bob read from it.
     pub(in crate::dev) fn prepare(&self, port: u16) -> Result<(), String> {
-        let rights = [("alice", ALL), ("bob", READ)];
+        let grants = [("alice", ALL), ("bob", READ)];
         // All groups are allowed, because clients generate a group id if none is configured.
         let resources = [(TOPIC, GREETINGS, PREFIXED), (GROUP, "*", LITERAL)];
         let creations = resources.into_iter().flat_map(|(resource_type, name, resource_pattern_type)| {
-            rights.iter().map(move |(user, operation)| AclCreation {
+            grants.iter().map(move |(user, operation)| AclCreation {
                 resource_type,
                 resource_name: name.to_owned(),
                 resource_pattern_type,
@@ -116,7 +116,7 @@ impl Admin {
             ..Default::default()
         };
         let topics = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-        let done = self.ask(port, PATIENCE, async |cluster| {
+        let done = self.with_client(port, REQUEST_TIMEOUT, async |cluster| {
             let acls = cluster.any(&acls).await?;
             let topics = cluster.any(&topics).await?;
             let codes = acls.results.iter().map(|result| result.error_code);

@@ -19,7 +19,7 @@ const AUTHORITY_KEY: &str = "ca.key";
 /// The validity period of the certificates.
 const DAYS: i64 = 3_650;
 
-struct Made {
+struct Certificates {
     authority: String,
     authority_key: String,
     node: String,
@@ -35,7 +35,7 @@ fn parameters(name: &str, hosts: &[&str]) -> Result<CertificateParams, Error> {
     Ok(parameters)
 }
 
-fn made() -> Result<Made, Error> {
+fn generate() -> Result<Certificates, Error> {
     let key = KeyPair::generate()?;
     let mut authority = parameters("Ottla dev authority", &[])?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -49,7 +49,7 @@ fn made() -> Result<Made, Error> {
     node.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     node.use_authority_key_identifier_extension = true;
     let signed = node.signed_by(&own, &issuer)?;
-    Ok(Made {
+    Ok(Certificates {
         authority: certificate.pem(),
         authority_key,
         node: format!("{}{}", own.serialize_pem(), signed.pem()),
@@ -58,8 +58,8 @@ fn made() -> Result<Made, Error> {
 
 /// Generates the keys and certificates and writes them to `dir` as PEM files.
 pub(super) fn make(dir: &Path) -> Result<(), String> {
-    let made = made().map_err(|error| format!("failed to generate the certificates: {error}"))?;
-    write(&dir.join(AUTHORITY), &made.authority)?;
-    write(&dir.join(AUTHORITY_KEY), &made.authority_key)?;
-    write(&dir.join(NODE), &made.node)
+    let generate = generate().map_err(|error| format!("failed to generate the certificates: {error}"))?;
+    write(&dir.join(AUTHORITY), &generate.authority)?;
+    write(&dir.join(AUTHORITY_KEY), &generate.authority_key)?;
+    write(&dir.join(NODE), &generate.node)
 }

@@ -1,7 +1,7 @@
 //! Client settings and complete example programs for a secured cluster.
 
 /// The values that are substituted into the example programs.
-pub(super) struct Known<'a> {
+pub(super) struct ClientSettings<'a> {
     pub(super) bootstrap: &'a str,
     pub(super) authority: &'a str,
     pub(super) user: &'a str,
@@ -110,7 +110,7 @@ pub(super) fn properties(bootstrap: &str, authority: &str, (user, password): (&s
     )
 }
 
-impl Known<'_> {
+impl ClientSettings<'_> {
     pub(super) fn programs(&self) -> [Program; 4] {
         let program = |name, file, text: &str| {
             let text = text.replace("BOOTSTRAP", self.bootstrap).replace("AUTHORITY", self.authority);

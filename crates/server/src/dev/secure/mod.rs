@@ -117,35 +117,35 @@ impl Secrets {
     }
 
     /// Writes the client settings and example programs, and prints them.
-    pub(super) fn greet(&self, bootstrap: &str) -> Result<(), String> {
+    pub(super) fn print_banner(&self, bootstrap: &str) -> Result<(), String> {
         let settings = |user: &str| {
             clients::properties(bootstrap, &self.path(certificates::AUTHORITY), (user, self.password(user)))
         };
         for user in &USERS[1..] {
             write(&self.dir.join(format!("{user}.properties")), &settings(user))?;
         }
-        say!("Users, whose passwords are in {}:", self.path(PASSWORDS));
-        say!("  admin   super user");
-        say!("  alice   can write to and read from topics that start with {GREETINGS}");
-        say!("  bob     can read from them; all other access is denied until kafka-acls allows it\n");
-        say!("Command-line tools (the console takes the same user names and passwords):");
-        say!("  ottla status -b {} --command-config {}\n", first(bootstrap), self.path("admin.properties"));
-        say!("Client settings for alice, ready to paste:\n");
-        let known = clients::Known {
+        outln!("Users, whose passwords are in {}:", self.path(PASSWORDS));
+        outln!("  admin   super user");
+        outln!("  alice   can write to and read from topics that start with {GREETINGS}");
+        outln!("  bob     can read from them; all other access is denied until kafka-acls allows it\n");
+        outln!("Command-line tools (the console takes the same user names and passwords):");
+        outln!("  ottla status -b {} --command-config {}\n", first(bootstrap), self.path("admin.properties"));
+        outln!("Client settings for alice, ready to paste:\n");
+        let known = clients::ClientSettings {
             bootstrap,
             authority: &self.path(certificates::AUTHORITY),
             user: "alice",
             password: self.password("alice"),
             topic: GREETINGS,
         };
-        say!(
+        outln!(
             "--- Java, and other clients that use Kafka's properties: {}\n{}",
             self.path("alice.properties"),
             settings("alice")
         );
         for program in known.programs() {
             write(&self.dir.join(program.file), &program.text)?;
-            say!("--- {}: {}\n{}", program.name, self.path(program.file), program.text);
+            outln!("--- {}: {}\n{}", program.name, self.path(program.file), program.text);
         }
         Ok(())
     }
@@ -176,7 +176,7 @@ mod tests {
         let again = Secrets::of(data.path()).expect("the same");
         assert!(!again.is_new);
         assert_eq!(again.password("alice"), new.password("alice"));
-        new.greet("localhost:1,localhost:2").expect("written");
+        new.print_banner("localhost:1,localhost:2").expect("written");
         for entry in fs::read_dir(data.path().join(DIR)).expect("a directory") {
             let entry = entry.expect("an entry");
             let mode = entry.metadata().expect("a file").permissions().mode();

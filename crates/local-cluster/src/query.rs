@@ -12,7 +12,7 @@ const METADATA: i16 = 3;
 const DESCRIBE_QUORUM: i16 = 55;
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The maximum response size, which is ample for a local cluster.
-const LONGEST: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub struct Leader {
 /// timeout of each socket operation.
 pub fn view(port: u16, limit: Duration) -> Result<View> {
     // A null topic list (-1) requests all topics.
-    let body = ask(port, METADATA, 1, false, &(-1i32).to_be_bytes(), limit)?;
+    let body = send_request(port, METADATA, 1, false, &(-1i32).to_be_bytes(), limit)?;
     read_view(&body)
 }
 
@@ -103,7 +103,7 @@ pub fn quorum_leader(port: u16, limit: Duration) -> Result<Option<Leader>> {
     let mut body = vec![2, METADATA_TOPIC.len() as u8 + 1];
     body.extend(METADATA_TOPIC.as_bytes());
     body.extend([2, 0, 0, 0, 0, 0, 0, 0]);
-    read_leader(&ask(port, DESCRIBE_QUORUM, 0, true, &body, limit)?)
+    read_leader(&send_request(port, DESCRIBE_QUORUM, 0, true, &body, limit)?)
 }
 
 fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
@@ -127,7 +127,14 @@ fn read_leader(body: &[u8]) -> Result<Option<Leader>> {
 }
 
 /// Sends one request on a new connection and returns the bytes of the response after the correlation id.
-fn ask(port: u16, key: i16, version: i16, flexible: bool, body: &[u8], limit: Duration) -> Result<Vec<u8>> {
+fn send_request(
+    port: u16,
+    key: i16,
+    version: i16,
+    flexible: bool,
+    body: &[u8],
+    limit: Duration,
+) -> Result<Vec<u8>> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut stream = TcpStream::connect_timeout(&address, limit)?;
     stream.set_read_timeout(Some(limit))?;
@@ -151,12 +158,12 @@ fn ask(port: u16, key: i16, version: i16, flexible: bool, body: &[u8], limit: Du
     let length = i32::from_be_bytes([head[0], head[1], head[2], head[3]]);
     let length =
         usize::try_from(length).ok().and_then(|l| l.checked_sub(4)).context("invalid response length")?;
-    ensure!(length <= LONGEST, "the response is too large: {length} bytes");
+    ensure!(length <= MAX_RESPONSE_BYTES, "the response is too large: {length} bytes");
     ensure!(head[4..] == 1i32.to_be_bytes(), "the response has the wrong correlation id");
-    let mut answer = Vec::new();
-    stream.take(length as u64).read_to_end(&mut answer)?;
-    ensure!(answer.len() == length, "the response is truncated");
-    Ok(answer)
+    let mut response = Vec::new();
+    stream.take(length as u64).read_to_end(&mut response)?;
+    ensure!(response.len() == length, "the response is truncated");
+    Ok(response)
 }
 
 /// A reader over the bytes of a response.
@@ -214,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_metadata_answer_is_read() {
+    fn metadata_response_is_parsed() {
         let view = read_view(&metadata()).expect("a right answer");
         assert_eq!(view.brokers, [7]);
         let partition = view.partition("orders", 0).expect("orders-0");
@@ -226,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_breaks_off_is_an_error_wherever_it_does() {
+    fn truncated_response_is_an_error_at_any_length() {
         let whole = metadata();
         for length in 0..whole.len() {
             assert!(read_view(&whole[..length]).is_err(), "{length} bytes");
@@ -234,15 +241,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_leader_names_one() {
-        let mut answer = b"\0\0\0\x02\x13__cluster_metadata\x02\0\0\0\0\0\0".to_vec();
-        answer.extend(number(3));
-        answer.extend(number(9));
-        assert_eq!(read_leader(&answer).expect("read"), Some(Leader { id: 3, epoch: 9 }));
+    fn only_the_quorum_leader_reports_a_leader() {
+        let mut response = b"\0\0\0\x02\x13__cluster_metadata\x02\0\0\0\0\0\0".to_vec();
+        response.extend(number(3));
+        response.extend(number(9));
+        assert_eq!(read_leader(&response).expect("read"), Some(Leader { id: 3, epoch: 9 }));
         // NOT_LEADER_OR_FOLLOWER, first for the partition and then as the top-level error.
         let error = 1 + 2 + 1 + 19 + 1 + 4 + 1;
-        answer[error] = 6;
-        assert_eq!(read_leader(&answer).expect("read"), None);
+        response[error] = 6;
+        assert_eq!(read_leader(&response).expect("read"), None);
         assert_eq!(read_leader(b"\0\0\x06\x01\0").expect("read"), None);
     }
 }

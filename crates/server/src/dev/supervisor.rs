@@ -13,20 +13,20 @@ use ottla_local_cluster::{Cluster, Leader, Node, View, quorum_leader, view};
 use time::{OffsetDateTime, UtcOffset};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::changes::{self, Look};
+use super::changes::{self, Snapshot};
 use super::ready::{self, Format, Ready};
 use super::secure::{Admin, Secrets};
-use super::{DataDir, Shape, Wanted, orders};
+use super::{DataDir, DevOptions, Layout, commands};
 use crate::port_owner;
 
 /// The time that the nodes get to become ready.
-const READY: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that the nodes get for their controlled shutdown.
-const STOP: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between two polls of the cluster.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout of one request of a poll.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An input of the supervisor loop.
 enum Event {
@@ -35,80 +35,81 @@ enum Event {
     /// A line on standard input: a command with `--ready json`, and otherwise Enter.
     Line(String),
     /// The result of a poll.
-    Looked(Look),
+    Polled(Snapshot),
     /// A node that had exited responds to clients again.
-    Serves(i32),
+    Restarted(i32),
 }
 
 /// The client that polls the cluster.
 #[derive(Clone)]
-enum Eyes {
+enum Observer {
     /// Without authentication.
     Plain,
     /// As the super user, in a secured cluster.
     Admin(Admin),
 }
 
-impl Eyes {
+impl Observer {
     fn view(&self, port: u16) -> Option<View> {
         match self {
-            Eyes::Plain => view(port, PATIENCE).ok(),
-            Eyes::Admin(admin) => admin.view(port, PATIENCE),
+            Observer::Plain => view(port, REQUEST_TIMEOUT).ok(),
+            Observer::Admin(admin) => admin.view(port, REQUEST_TIMEOUT),
         }
     }
 }
 
 /// Starts the nodes and supervises them until a signal arrives.
 pub(super) fn serve(
-    place: DataDir,
-    (shape, is_secured): (Shape, bool),
-    wanted: Wanted<'_>,
+    data_dir: DataDir,
+    (layout, is_secured): (Layout, bool),
+    options: DevOptions<'_>,
 ) -> Result<(), String> {
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
-    let _hold = super::hold(&place.dir)?;
-    let ready = wanted.ready()?;
-    let ports = &wanted.ports.numbers;
-    ports.iter().try_for_each(|port| free(*port))?;
+    let _hold = super::lock_data_dir(&data_dir.dir)?;
+    let ready = options.ready()?;
+    let ports = &options.ports.numbers;
+    ports.iter().try_for_each(|port| check_port_free(*port))?;
     let binary =
         std::env::current_exe().map_err(|e| format!("cannot find the path of this executable: {e}"))?;
     let (sender, events) = channel();
     on_signals(sender.clone())?;
-    let said = |error: anyhow::Error| format!("{error:#}");
-    let secrets = is_secured.then(|| Secrets::of(&place.dir)).transpose()?;
-    let topology = wanted.ports.given_to(shape.topology());
+    let to_message = |error: anyhow::Error| format!("{error:#}");
+    let secrets = is_secured.then(|| Secrets::of(&data_dir.dir)).transpose()?;
+    let topology = options.ports.apply_to(layout.topology());
     let topology = secrets.iter().fold(topology, |topology, secrets| secrets.secured(topology));
     // Temporary data does not need to survive a power loss.
-    let unsynced = place.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
+    let unsynced = data_dir.temporary.iter().map(|_| ("ottla.disk.sync", "false"));
     let topology = unsynced.fold(topology, |topology, (key, value)| topology.with(key, value));
-    let overrides = wanted.arguments.overrides.iter();
+    let overrides = options.arguments.overrides.iter();
     let topology = overrides.fold(topology, |topology, (key, value)| topology.with(key, value));
-    let eyes = secrets.as_ref().map_or(Eyes::Plain, |secrets| Eyes::Admin(secrets.admin()));
-    let mut cluster = Cluster::create_at(&binary, &place.dir, topology, ports).map_err(said)?;
-    cluster.start_all().map_err(said)?;
-    wait_ready(&mut cluster, &events, &eyes)?;
-    if let (Some(Secrets { is_new: true, .. }), Eyes::Admin(admin)) = (&secrets, &eyes) {
+    let observer = secrets.as_ref().map_or(Observer::Plain, |secrets| Observer::Admin(secrets.admin()));
+    let mut cluster = Cluster::create_at(&binary, &data_dir.dir, topology, ports).map_err(to_message)?;
+    cluster.start_all().map_err(to_message)?;
+    wait_ready(&mut cluster, &events, &observer)?;
+    if let (Some(Secrets { is_new: true, .. }), Observer::Admin(admin)) = (&secrets, &observer) {
         admin.prepare(ports[0])?;
     }
-    greet(&cluster, &place, (shape, secrets.as_ref()), wanted.started)?;
+    print_banner(&cluster, &data_dir, (layout, secrets.as_ref()), options.started)?;
     let bootstrap = cluster.bootstrap();
-    ready.tell(&orders::served(&cluster, &bootstrap))?;
-    on_lines(sender.clone(), wanted.arguments.until_eof);
-    match wanted.arguments.ready {
-        Format::Json => obey(&mut cluster, &events, &eyes, &ready)?,
+    ready.announce(&commands::cluster_state(&cluster, &bootstrap))?;
+    on_lines(sender.clone(), options.arguments.until_eof);
+    match options.arguments.ready {
+        Format::Json => run_commands(&mut cluster, &events, &observer, &ready)?,
         Format::Text => {
-            look_on(&cluster, eyes.clone(), sender.clone());
-            watch(&mut cluster, &events, (&sender, &eyes), &binary.display().to_string(), offset)?;
+            start_polling(&cluster, observer.clone(), sender.clone());
+            watch(&mut cluster, &events, (&sender, &observer), &binary.display().to_string(), offset)?;
         }
     }
-    say!("Stopping.");
+    outln!("Stopping.");
     // Temporary data is deleted anyway, so a controlled shutdown is not needed.
-    let stopped = if place.temporary.is_some() { cluster.kill_all() } else { cluster.stop_all(STOP) };
-    stopped.map_err(said)?;
-    say!("Stopped.");
+    let stopped =
+        if data_dir.temporary.is_some() { cluster.kill_all() } else { cluster.stop_all(STOP_TIMEOUT) };
+    stopped.map_err(to_message)?;
+    outln!("Stopped.");
     Ok(())
 }
 
-fn free(port: u16) -> Result<(), String> {
+fn check_port_free(port: u16) -> Result<(), String> {
     let address = (std::net::Ipv4Addr::LOCALHOST, port);
     match TcpListener::bind(address) {
         Ok(_) => Ok(()),
@@ -120,15 +121,17 @@ fn free(port: u16) -> Result<(), String> {
 }
 
 /// Waits until the nodes are ready, while still reacting to Ctrl-C.
-fn wait_ready(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes) -> Result<(), String> {
+fn wait_ready(cluster: &mut Cluster, events: &Receiver<Event>, observer: &Observer) -> Result<(), String> {
     let start = Instant::now();
     loop {
         if matches!(events.try_recv(), Ok(Event::Stop)) {
             return Err("interrupted before the cluster was ready".into());
         }
-        match do_serve(cluster, eyes) {
+        match check_ready(cluster, observer) {
             Ok(()) => return Ok(()),
-            Err(error) if start.elapsed() > READY || cluster.nodes().iter().any(|n| n.pid().is_none()) => {
+            Err(error)
+                if start.elapsed() > READY_TIMEOUT || cluster.nodes().iter().any(|n| n.pid().is_none()) =>
+            {
                 return Err(format!("{error:#}"));
             }
             Err(_) => {}
@@ -136,24 +139,24 @@ fn wait_ready(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes) -> R
     }
 }
 
-fn do_serve(cluster: &mut Cluster, eyes: &Eyes) -> anyhow::Result<()> {
+fn check_ready(cluster: &mut Cluster, observer: &Observer) -> anyhow::Result<()> {
     let step = Duration::from_millis(200);
-    match eyes {
-        Eyes::Plain => cluster.wait_ready(step),
-        Eyes::Admin(_) => see_all(cluster, eyes, step),
+    match observer {
+        Observer::Plain => cluster.wait_ready(step),
+        Observer::Admin(_) => check_brokers(cluster, observer, step),
     }
 }
 
 /// Checks once that every running broker lists all running brokers, like [`Cluster::wait_ready`] but with
 /// authentication.
-fn see_all(cluster: &mut Cluster, eyes: &Eyes, step: Duration) -> anyhow::Result<()> {
+fn check_brokers(cluster: &mut Cluster, observer: &Observer, step: Duration) -> anyhow::Result<()> {
     if let Some((id, status)) = cluster.exits()?.first() {
         anyhow::bail!("node {id} exited ({status})\n{}", cluster.node(*id).log_tail(15));
     }
     let brokers: Vec<&Node> =
         cluster.nodes().iter().filter(|node| node.port.is_some() && node.is_running()).collect();
     for node in &brokers {
-        let seen = node.port.and_then(|port| eyes.view(port)).unwrap_or_default().brokers;
+        let seen = node.port.and_then(|port| observer.view(port)).unwrap_or_default().brokers;
         if !brokers.iter().all(|other| seen.contains(&other.id)) {
             thread::sleep(step / 10);
             anyhow::bail!("node {} does not list all brokers\n{}", node.id, node.log_tail(15));
@@ -162,35 +165,35 @@ fn see_all(cluster: &mut Cluster, eyes: &Eyes, step: Duration) -> anyhow::Result
     Ok(())
 }
 
-fn greet(
+fn print_banner(
     cluster: &Cluster,
-    place: &DataDir,
-    (shape, secrets): (Shape, Option<&Secrets>),
+    data_dir: &DataDir,
+    (layout, secrets): (Layout, Option<&Secrets>),
     started: Instant,
 ) -> Result<(), String> {
     let bootstrap = cluster.bootstrap();
     let first = bootstrap.split(',').next().unwrap_or_default();
-    say!("Ottla is ready in {} ms: {}.\n", started.elapsed().as_millis(), shape.shown());
-    say!("  bootstrap    {bootstrap}");
+    outln!("Ottla is ready in {} ms: {}.\n", started.elapsed().as_millis(), layout.describe());
+    outln!("  bootstrap    {bootstrap}");
     if let Some(console) = cluster.nodes().first().and_then(console) {
-        say!("  console      {console}");
+        outln!("  console      {console}");
     }
-    say!("  data         {}", place.shown());
-    say!("  cluster id   {}\n", cluster.cluster_id());
+    outln!("  data         {}", data_dir.describe());
+    outln!("  cluster id   {}\n", cluster.cluster_id());
     for node in cluster.nodes() {
-        say!("  {}", shown(node));
+        outln!("  {}", describe(node));
     }
-    say!("");
+    outln!("");
     if let Some(secrets) = secrets {
-        secrets.greet(&bootstrap)?;
+        secrets.print_banner(&bootstrap)?;
     } else {
-        say!("Try, with any Kafka client:");
-        say!("  kcat -b {bootstrap} -L");
-        say!("  echo hello | kcat -b {first} -t greetings -P");
-        say!("  kcat -b {first} -t greetings -C -e\n");
+        outln!("Try, with any Kafka client:");
+        outln!("  kcat -b {bootstrap} -L");
+        outln!("  echo hello | kcat -b {first} -t greetings -P");
+        outln!("  kcat -b {first} -t greetings -C -e\n");
     }
-    say!("To see a failover, kill -9 a node: the changes are printed below. Enter starts it again.");
-    say!("Ctrl-C stops all nodes; {}.\n", place.left());
+    outln!("To see a failover, kill -9 a node: the changes are printed below. Enter starts it again.");
+    outln!("Ctrl-C stops all nodes; {}.\n", data_dir.after_shutdown());
     Ok(())
 }
 
@@ -199,7 +202,7 @@ fn console(node: &Node) -> Option<String> {
     node.ops_address().map(|at| format!("http://{at}/").replace("127.0.0.1", "localhost"))
 }
 
-fn shown(node: &Node) -> String {
+fn describe(node: &Node) -> String {
     let pid = node.pid().map_or_else(|| "-".to_owned(), |pid| pid.to_string());
     let port = node.port.or(node.controller_port).unwrap_or_default();
     let role = if node.role.is_broker() { "node" } else { "controller" };
@@ -207,25 +210,30 @@ fn shown(node: &Node) -> String {
 }
 
 /// Executes the commands on standard input until the cluster is told to stop.
-fn obey(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes, ready: &Ready) -> Result<(), String> {
+fn run_commands(
+    cluster: &mut Cluster,
+    events: &Receiver<Event>,
+    observer: &Observer,
+    ready: &Ready,
+) -> Result<(), String> {
     for event in events {
         let line = match event {
             Event::Stop => break,
             Event::Line(line) => line,
-            Event::Looked(_) | Event::Serves(_) => continue,
+            Event::Polled(_) | Event::Restarted(_) => continue,
         };
-        let done = orders::carry_out(cluster, &line).and_then(|is_awaited| {
+        let done = commands::execute(cluster, &line).and_then(|needs_wait| {
             let start = Instant::now();
-            while is_awaited && let Err(error) = do_serve(cluster, eyes) {
-                if start.elapsed() > READY {
+            while needs_wait && let Err(error) = check_ready(cluster, observer) {
+                if start.elapsed() > READY_TIMEOUT {
                     return Err(format!("{error:#}"));
                 }
             }
             Ok(())
         });
         match done {
-            Ok(()) => ready.tell(&orders::served(cluster, &cluster.bootstrap()))?,
-            Err(why) => ready::refuse(&why),
+            Ok(()) => ready.announce(&commands::cluster_state(cluster, &cluster.bootstrap()))?,
+            Err(why) => ready::report_error(&why),
         }
     }
     Ok(())
@@ -235,28 +243,28 @@ fn obey(cluster: &mut Cluster, events: &Receiver<Event>, eyes: &Eyes, ready: &Re
 fn watch(
     cluster: &mut Cluster,
     events: &Receiver<Event>,
-    (sender, eyes): (&Sender<Event>, &Eyes),
+    (sender, observer): (&Sender<Event>, &Observer),
     binary: &str,
     offset: UtcOffset,
 ) -> Result<(), String> {
-    let said = |error: anyhow::Error| format!("{error:#}");
-    let tell = |line: &str| say!("{} {line}", clock(offset));
-    let mut known = Look::default();
+    let to_message = |error: anyhow::Error| format!("{error:#}");
+    let print_event = |line: &str| outln!("{} {line}", clock(offset));
+    let mut known = Snapshot::default();
     // Metadata lists a dead broker until its session expires, so a node that has exited is polled directly.
     let mut ended_nodes: BTreeSet<i32> = BTreeSet::new();
     let mut pids: Vec<(i32, u32)> = cluster.nodes().iter().filter_map(|n| Some((n.id, n.pid()?))).collect();
     loop {
         let event = events.recv_timeout(Duration::from_millis(20));
-        for (id, status) in cluster.exits().map_err(said)? {
+        for (id, status) in cluster.exits().map_err(to_message)? {
             let pid = pids.iter().find(|(node, _)| *node == id).map_or(0, |(_, pid)| *pid);
             let file = cluster.node(id).properties();
-            tell(&format!(
+            print_event(&format!(
                 "node {id} (pid {pid}) {}. Enter starts it again, or: {binary} kafka-server-start {}",
                 ended(status),
                 file.display()
             ));
             if let Some(port) = cluster.node(id).port.filter(|_| ended_nodes.insert(id)) {
-                on_return(id, port, eyes.clone(), sender.clone());
+                watch_for_restart(id, port, observer.clone(), sender.clone());
             }
         }
         match event {
@@ -268,29 +276,32 @@ fn watch(
                 for id in dead {
                     // If a port is in use, the user may have restarted the node by hand.
                     let node = cluster.node(id);
-                    if let Some(port) =
-                        node.port.into_iter().chain(node.controller_port).find(|p| free(*p).is_err())
+                    if let Some(port) = node
+                        .port
+                        .into_iter()
+                        .chain(node.controller_port)
+                        .find(|p| check_port_free(*p).is_err())
                     {
-                        tell(&format!("cannot start node {id}: port {port} is taken"));
+                        print_event(&format!("cannot start node {id}: port {port} is taken"));
                         continue;
                     }
-                    cluster.start(id).map_err(said)?;
+                    cluster.start(id).map_err(to_message)?;
                     let pid = cluster.node(id).pid().unwrap_or_default();
                     pids.retain(|(node, _)| *node != id);
                     pids.push((id, pid));
-                    tell(&format!("node {id} starts again (pid {pid})"));
+                    print_event(&format!("node {id} starts again (pid {pid})"));
                 }
             }
-            Ok(Event::Serves(id)) => drop(ended_nodes.remove(&id)),
-            Ok(Event::Looked(mut look)) => {
-                for view in [&mut known.view, &mut look.view].into_iter().flatten() {
+            Ok(Event::Restarted(id)) => drop(ended_nodes.remove(&id)),
+            Ok(Event::Polled(mut snapshot)) => {
+                for view in [&mut known.view, &mut snapshot.view].into_iter().flatten() {
                     view.brokers.retain(|id| !ended_nodes.contains(id));
                 }
-                changes::lines(&known, &look).iter().for_each(|line| tell(line));
+                changes::lines(&known, &snapshot).iter().for_each(|line| print_event(line));
                 // Keep the previous value of anything that this poll could not fetch.
-                known = Look {
-                    view: look.view.or(known.view.take()),
-                    controller: look.controller.or(known.controller),
+                known = Snapshot {
+                    view: snapshot.view.or(known.view.take()),
+                    controller: snapshot.controller.or(known.controller),
                 };
             }
         }
@@ -352,38 +363,40 @@ fn on_lines(sender: Sender<Event>, until_eof: bool) {
 }
 
 /// Polls a node that has exited until it responds again, whether it was restarted by this process or by hand.
-fn on_return(id: i32, port: u16, eyes: Eyes, sender: Sender<Event>) {
+fn watch_for_restart(id: i32, port: u16, observer: Observer, sender: Sender<Event>) {
     thread::spawn(move || {
-        while eyes.view(port).is_none() {
-            thread::sleep(LOOK);
+        while observer.view(port).is_none() {
+            thread::sleep(POLL_INTERVAL);
         }
-        let _ = sender.send(Event::Serves(id));
+        let _ = sender.send(Event::Restarted(id));
     });
 }
 
 /// Starts a thread that polls the cluster. It keeps using the same broker and controller for as long as they
 /// respond.
-fn look_on(cluster: &Cluster, eyes: Eyes, sender: Sender<Event>) {
+fn start_polling(cluster: &Cluster, observer: Observer, sender: Sender<Event>) {
     let mut brokers: Vec<u16> = cluster.nodes().iter().filter_map(|n| n.port).collect();
     let mut controllers: Vec<u16> = cluster.nodes().iter().filter_map(|n| n.controller_port).collect();
     thread::spawn(move || {
         loop {
-            let seen: Option<View> = first(&mut brokers, |port| eyes.view(port));
-            let controller: Option<Leader> = match &eyes {
-                Eyes::Plain => first(&mut controllers, |port| quorum_leader(port, PATIENCE).ok().flatten()),
-                Eyes::Admin(admin) => first(&mut brokers, |port| admin.leader(port, PATIENCE)),
+            let seen: Option<View> = first(&mut brokers, |port| observer.view(port));
+            let controller: Option<Leader> = match &observer {
+                Observer::Plain => {
+                    first(&mut controllers, |port| quorum_leader(port, REQUEST_TIMEOUT).ok().flatten())
+                }
+                Observer::Admin(admin) => first(&mut brokers, |port| admin.leader(port, REQUEST_TIMEOUT)),
             };
-            if sender.send(Event::Looked(Look { view: seen, controller })).is_err() {
+            if sender.send(Event::Polled(Snapshot { view: seen, controller })).is_err() {
                 return;
             }
-            thread::sleep(LOOK);
+            thread::sleep(POLL_INTERVAL);
         }
     });
 }
 
 /// Returns the first response from `ports`, and moves the port that responded to the front.
-fn first<T>(ports: &mut [u16], ask: impl Fn(u16) -> Option<T>) -> Option<T> {
-    let (at, answer) = ports.iter().enumerate().find_map(|(at, port)| Some((at, ask(*port)?)))?;
+fn first<T>(ports: &mut [u16], query: impl Fn(u16) -> Option<T>) -> Option<T> {
+    let (at, response) = ports.iter().enumerate().find_map(|(at, port)| Some((at, query(*port)?)))?;
     ports[..=at].rotate_right(1);
-    Some(answer)
+    Some(response)
 }

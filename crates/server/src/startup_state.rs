@@ -15,7 +15,7 @@ const WRITTEN: [&str; 3] = [
 
 /// Estimates when the previous run ended, from file modification times. Returns `None` after a clean shutdown
 /// or on the first start.
-pub(crate) fn unclean_end(dirs: &[impl AsRef<Path>], metadata: &str) -> Option<String> {
+pub(crate) fn unclean_shutdown_time(dirs: &[impl AsRef<Path>], metadata: &str) -> Option<String> {
     let ran = Path::new(metadata).join("__cluster_metadata-0/quorum-state").exists();
     let clean = |dir: &Path| dir.join(".kafka_cleanshutdown").exists();
     if !ran || dirs.iter().all(|dir| clean(dir.as_ref())) {
@@ -27,11 +27,11 @@ pub(crate) fn unclean_end(dirs: &[impl AsRef<Path>], metadata: &str) -> Option<S
         WRITTEN.iter().map(|name| dir.as_ref().join(name)).chain(logs).collect::<Vec<_>>()
     });
     let last = times.filter_map(|file| fs::metadata(file).and_then(|meta| meta.modified()).ok()).max();
-    last.map(shown)
+    last.map(format_time)
 }
 
 /// Formats a time in the local time zone, as `2026-11-21 10:11:12`.
-fn shown(at: SystemTime) -> String {
+fn format_time(at: SystemTime) -> String {
     let at = OffsetDateTime::from(at).to_offset(UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC));
     let (date, clock) = (at.date(), at.time());
     format!(
@@ -88,16 +88,16 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path();
         let name = dir.display().to_string();
-        assert_eq!(unclean_end(&[dir], &name), None, "it never ran");
+        assert_eq!(unclean_shutdown_time(&[dir], &name), None, "it never ran");
         fs::create_dir(dir.join("__cluster_metadata-0")).unwrap();
         fs::write(dir.join("__cluster_metadata-0/quorum-state"), "{}").unwrap();
-        assert!(unclean_end(&[dir], &name).is_some_and(|when| when.len() == 19));
+        assert!(unclean_shutdown_time(&[dir], &name).is_some_and(|when| when.len() == 19));
         fs::write(dir.join(".kafka_cleanshutdown"), "").unwrap();
-        assert_eq!(unclean_end(&[dir], &name), None);
+        assert_eq!(unclean_shutdown_time(&[dir], &name), None);
     }
 
     #[test]
-    fn a_pid_file_goes_with_its_node() {
+    fn pid_file_is_deleted_on_drop() {
         let temp = tempfile::tempdir().unwrap();
         let file = PidFile::write(temp.path(), 7);
         let text = fs::read_to_string(temp.path().join("kafka-7.pid")).unwrap();

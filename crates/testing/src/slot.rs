@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::Error;
 
-pub(crate) struct Seat {
+pub(crate) struct NodeSlot {
     pub(crate) id: i32,
     pub(crate) port: u16,
     controller_port: u16,
@@ -20,14 +20,18 @@ pub(crate) struct Seat {
     is_cut: AtomicBool,
 }
 
-impl Seat {
+impl NodeSlot {
     /// Creates the slot for `node`, which is one of `all`.
-    pub(crate) fn new(topology: &Topology, all: &[local::Node], node: &local::Node) -> Result<Seat, Error> {
+    pub(crate) fn new(
+        topology: &Topology,
+        all: &[local::Node],
+        node: &local::Node,
+    ) -> Result<NodeSlot, Error> {
         let text = topology.configuration(all, node);
         let loaded = NodeConfig::load("ottla-testing", text.as_bytes(), &[]);
         let config = loaded.map_err(|problems| Error::Setup(problems.to_string()))?.config;
         let port = |port: Option<u16>| port.ok_or_else(|| Error::Setup("a node without a port".to_owned()));
-        Ok(Seat {
+        Ok(NodeSlot {
             id: node.id,
             port: port(node.port)?,
             controller_port: port(node.controller_port)?,
@@ -69,12 +73,12 @@ impl Seat {
     }
 
     /// Returns whether the node is running and neither paused nor isolated.
-    pub(crate) fn is_reached(&self) -> bool {
+    pub(crate) fn is_reachable(&self) -> bool {
         self.node().is_some_and(|node| !node.is_paused()) && !self.is_cut.load(Ordering::Relaxed)
     }
 
     /// Removes the node from the slot, so that the caller can stop or kill it.
-    pub(crate) fn leave(&self) -> Option<Arc<Node>> {
+    pub(crate) fn take_node(&self) -> Option<Arc<Node>> {
         self.node.lock().take()
     }
 }

@@ -10,42 +10,42 @@ use ottla_records::uuid_text;
 use ottla_tools::storage::{FormatPlan, Voters, format};
 use rustix::process::{Signal, getpid, kill_process};
 
-use super::ready::{self, Format, Served, ServedNode};
-use super::{DataDir, Wanted};
+use super::ready::{self, ClusterState, Format, NodeState};
+use super::{DataDir, DevOptions};
 use crate::signals::Signals;
 use crate::{logging, start};
 
 /// Runs a combined node until a signal arrives, with the broker on the first port and the controller on the
 /// second. Formats the directory if `fresh` is set.
-pub(super) fn serve(place: &DataDir, fresh: bool, wanted: &Wanted<'_>) -> Result<(), String> {
-    let dir = &place.dir;
-    let [port, controller_port] = wanted.ports.numbers[..] else {
+pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -> Result<(), String> {
+    let dir = &data_dir.dir;
+    let [port, controller_port] = options.ports.numbers[..] else {
         return Err("a single node needs two ports".into());
     };
-    let config = config(dir, port, controller_port, wanted)?;
+    let config = config(dir, port, controller_port, options)?;
     if fresh {
         prepare(dir, &config)?;
     }
     // Only a check: the node takes the lock itself.
-    drop(super::hold(dir)?);
-    let ready = wanted.ready()?;
+    drop(super::lock_data_dir(dir)?);
+    let ready = options.ready()?;
     logging::start(Some(&dir.join("server.log")), false).map_err(|e| e.to_string())?;
     let mut signals = Signals::listen();
     let Some(running) = start::start(config, &signals, "the configuration")? else { return Ok(()) };
-    say!("Ottla is ready in {} ms.\n", wanted.started.elapsed().as_millis());
-    say!("  address      localhost:{}", port);
+    outln!("Ottla is ready in {} ms.\n", options.started.elapsed().as_millis());
+    outln!("  address      localhost:{}", port);
     if let Some(ops) = &running.ops {
-        say!("  console      http://localhost:{}/", ops.address().port());
+        outln!("  console      http://localhost:{}/", ops.address().port());
     }
-    say!("  data         {}", place.shown());
-    say!("  cluster id   {}\n", running.node.cluster_id());
-    say!("Try, with any Kafka client:");
-    say!("  kcat -b localhost:{} -L", port);
-    say!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
-    say!("  kcat -b localhost:{} -t greetings -C -e\n", port);
-    say!("Ctrl-C stops it; {}.", place.left());
+    outln!("  data         {}", data_dir.describe());
+    outln!("  cluster id   {}\n", running.node.cluster_id());
+    outln!("Try, with any Kafka client:");
+    outln!("  kcat -b localhost:{} -L", port);
+    outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
+    outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
+    outln!("Ctrl-C stops it; {}.", data_dir.after_shutdown());
     let bootstrap = format!("localhost:{port}");
-    let own = ServedNode {
+    let own = NodeState {
         id: 1,
         state: "running",
         pid: Some(std::process::id()),
@@ -55,10 +55,10 @@ pub(super) fn serve(place: &DataDir, fresh: bool, wanted: &Wanted<'_>) -> Result
         dir,
     };
     let cluster_id = running.node.cluster_id();
-    ready.tell(&Served { bootstrap: &bootstrap, cluster_id, dir, nodes: vec![own] })?;
-    on_lines(wanted.arguments.ready, wanted.arguments.until_eof);
+    ready.announce(&ClusterState { bootstrap: &bootstrap, cluster_id, dir, nodes: vec![own] })?;
+    on_lines(options.arguments.ready, options.arguments.until_eof);
     running.wait_and_stop(&mut signals)?;
-    say!("Stopped.");
+    outln!("Stopped.");
     Ok(())
 }
 
@@ -68,7 +68,7 @@ fn on_lines(format: Format, until_eof: bool) {
     std::thread::spawn(move || {
         for _ in std::io::stdin().lock().lines().map_while(Result::ok) {
             if format == Format::Json {
-                ready::refuse(
+                ready::report_error(
                     "commands are not supported for a single node that runs inside ottla dev; use --ephemeral",
                 );
             }
@@ -79,7 +79,12 @@ fn on_lines(format: Format, until_eof: bool) {
     });
 }
 
-fn config(dir: &Path, port: u16, controller_port: u16, wanted: &Wanted<'_>) -> Result<NodeConfig, String> {
+fn config(
+    dir: &Path,
+    port: u16,
+    controller_port: u16,
+    options: &DevOptions<'_>,
+) -> Result<NodeConfig, String> {
     let dir = dir.to_str().ok_or("the data directory's name is not UTF-8")?;
     let escaped = dir.replace('\\', "\\\\");
     let text = format!(
@@ -98,9 +103,9 @@ fn config(dir: &Path, port: u16, controller_port: u16, wanted: &Wanted<'_>) -> R
          share.coordinator.state.topic.min.isr=1\n\
          group.initial.rebalance.delay.ms=0\n"
     );
-    let of_operations = wanted.ports.of_operations().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let ops_listener = options.ports.ops_listener().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let settings: Vec<(String, String)> =
-        of_operations.into_iter().chain(wanted.arguments.overrides.iter().cloned()).collect();
+        ops_listener.into_iter().chain(options.arguments.overrides.iter().cloned()).collect();
     NodeConfig::load("ottla dev", text.as_bytes(), &settings).map(|l| l.config).map_err(|p| p.to_string())
 }
 
