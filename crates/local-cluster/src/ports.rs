@@ -75,12 +75,12 @@ mod tests {
         assert_eq!(held.numbers().len(), 3);
         for port in held.numbers() {
             for _ in 0..2 {
-                assert!(TcpStream::connect(("127.0.0.1", *port)).is_err(), "nobody listens");
-                let server = TcpListener::bind(("127.0.0.1", *port)).expect("it is the server's");
-                TcpStream::connect(("127.0.0.1", *port)).expect("it listens");
+                assert!(TcpStream::connect(("127.0.0.1", *port)).is_err(), "no server is listening");
+                let server = TcpListener::bind(("127.0.0.1", *port)).expect("a server can bind the port");
+                TcpStream::connect(("127.0.0.1", *port)).expect("the server accepts connections");
                 // Closing is not enough: a child that another test has forked holds a copy of the socket
                 // until it calls exec.
-                rustix::net::shutdown(&server, rustix::net::Shutdown::Both).expect("it ends");
+                rustix::net::shutdown(&server, rustix::net::Shutdown::Both).expect("the operation completes");
             }
         }
         // Binding port 0 never yields a reserved port.

@@ -120,10 +120,10 @@ mod tests {
     fn paused_process_can_be_terminated() {
         let mut process = sleeper();
         assert!(process.exit().expect("a child").is_none());
-        process.pause().expect("it stands");
+        process.pause().expect("the process is paused");
         assert!(process.is_paused());
-        process.terminate().expect("it is asked");
-        let status = process.wait(TEST_TIMEOUT).expect("a child").expect("it ends");
+        process.terminate().expect("SIGTERM is sent");
+        let status = process.wait(TEST_TIMEOUT).expect("a child").expect("the operation completes");
         assert!(!status.success() && !process.is_paused());
         // A process that has reused the id must not be signalled.
         process.pause().expect("nothing happens");
@@ -134,7 +134,7 @@ mod tests {
     fn wait_times_out_and_kill_ends_the_process() {
         let mut process = sleeper();
         assert!(process.wait(Duration::from_millis(5)).expect("a child").is_none());
-        process.kill().expect("it is gone");
+        process.kill().expect("the process is killed");
         assert!(process.exit().expect("a child").is_some());
     }
 }

@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn metadata_response_is_parsed() {
-        let view = read_view(&metadata()).expect("a right answer");
+        let view = read_view(&metadata()).expect("a valid response");
         assert_eq!(view.brokers, [7]);
         let partition = view.partition("orders", 0).expect("orders-0");
         assert_eq!(

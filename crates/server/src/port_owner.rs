@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn a_port_in_time_wait_is_not_blamed_on_a_process() {
-        let message = describe(&PortUsage::TimeWait, 9092, "give another port in FILE");
+        let message = describe(&PortUsage::TimeWait, 9092, "choose another port in FILE");
         assert!(message.contains("TIME-WAIT") && !message.contains("process"), "{message}");
     }
 }

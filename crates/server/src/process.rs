@@ -40,9 +40,9 @@ mod tests {
         let mut samples = Vec::new();
         measure(&mut |figure| samples.push((figure.name, figure.value)));
         let value = |name: &str| samples.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
-        assert!(value("process_resident_memory_bytes").expect("told") > 1e5);
-        assert!(value("process_open_fds").expect("told") >= 3.0);
-        let started = value("process_start_time_seconds").expect("told");
+        assert!(value("process_resident_memory_bytes").expect("reported") > 1e5);
+        assert!(value("process_open_fds").expect("reported") >= 3.0);
+        let started = value("process_start_time_seconds").expect("reported");
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
         assert!((-2.0..3600.0).contains(&(now.as_secs_f64() - started)), "{started}");
         assert_eq!(value("ottla_build_info"), Some(1.0));

@@ -88,7 +88,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path();
         let name = dir.display().to_string();
-        assert_eq!(unclean_shutdown_time(&[dir], &name), None, "it never ran");
+        assert_eq!(unclean_shutdown_time(&[dir], &name), None, "there was no previous run");
         fs::create_dir(dir.join("__cluster_metadata-0")).unwrap();
         fs::write(dir.join("__cluster_metadata-0/quorum-state"), "{}").unwrap();
         assert!(unclean_shutdown_time(&[dir], &name).is_some_and(|when| when.len() == 19));

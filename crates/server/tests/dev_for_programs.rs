@@ -32,7 +32,7 @@ impl Dev {
     fn line(&mut self) -> Result<Value> {
         let mut line = String::new();
         self.output.read_line(&mut line)?;
-        serde_json::from_str(&line).with_context(|| format!("it said '{line}'"))
+        serde_json::from_str(&line).with_context(|| format!("unexpected output '{line}'"))
     }
 
     fn send(&mut self, command: &str) -> Result<Value> {
@@ -45,7 +45,7 @@ impl Dev {
         drop(self.input);
         let start = Instant::now();
         while self.process.try_wait()?.is_none() {
-            ensure!(start.elapsed() < LIMIT, "it is still there");
+            ensure!(start.elapsed() < LIMIT, "ottla dev is still running");
             std::thread::sleep(Duration::from_millis(5));
         }
         let mut rest = String::new();
@@ -82,13 +82,13 @@ fn commands_control_nodes_and_eof_stops_the_cluster() -> Result<()> {
 
     let killed = dev.send("kill 2")?;
     ensure!(killed["nodes"][1]["state"] == "ended" && killed["nodes"][1]["pid"].is_null(), "{killed}");
-    ensure!(!accepts_connections(&killed["nodes"][1]["port"]), "it still listens");
+    ensure!(!accepts_connections(&killed["nodes"][1]["port"]), "the port is still open");
     let back = dev.send("restart")?;
     ensure!(back["nodes"][1]["state"] == "running" && back["nodes"][1]["port"] == nodes[1]["port"], "{back}");
     ensure!(back["nodes"][0]["pid"] == nodes[0]["pid"], "the others went on: {back}");
     ensure!(dev.send("restart 3")?["nodes"][2]["pid"] != nodes[2]["pid"], "one that runs is stopped before");
-    ensure!(dev.send("pause 1")?["nodes"][0]["state"] == "paused", "it stands still");
-    ensure!(dev.send("resume 1")?["nodes"][0]["state"] == "running", "it goes on");
+    ensure!(dev.send("pause 1")?["nodes"][0]["state"] == "paused", "the node must be paused");
+    ensure!(dev.send("resume 1")?["nodes"][0]["state"] == "running", "the node must be resumed");
     for (wrong, why) in [("kill 7", "no node '7'"), ("dance 1", "'dance'")] {
         let refused = dev.send(wrong)?;
         ensure!(refused["error"].as_str().is_some_and(|error| error.contains(why)), "{refused}");

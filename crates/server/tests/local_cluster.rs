@@ -33,17 +33,17 @@ fn a_node_is_killed_paused_wiped_and_started_again() -> Result<()> {
         ensure!(view(port, Duration::from_millis(200)).is_err(), "a paused node answers");
         ensure!(exists(pid), "a paused node is there");
         cluster.resume(1)?;
-        ensure!(view(port, LIMIT)?.brokers == [1], "it goes on");
+        ensure!(view(port, LIMIT)?.brokers == [1], "the node must be resumed");
 
         cluster.kill(1)?;
-        ensure!(!exists(pid), "kill -9 left it there");
+        ensure!(!exists(pid), "the process survived kill -9");
         ensure!(view(port, Duration::from_millis(200)).is_err(), "a dead node answers");
         cluster.start(1)?;
         cluster.wait_ready(LIMIT)?;
         let again = cluster.controller().context("a controller")?;
         ensure!(again.epoch > leader.epoch, "a new life is a new epoch: {leader:?}, then {again:?}");
         cluster.stop(1, LIMIT)?;
-        ensure!(cluster.node(1).log().contains("stopped"), "its log");
+        ensure!(cluster.node(1).log().contains("stopped"), "the log must report the shutdown");
     }
     Ok(())
 }
@@ -91,6 +91,6 @@ fn orphan(dir: &Path) -> Result<()> {
     let output = command.env(ottla_local_cluster::OWNER, "1").output()?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.code() == Some(1) && said.contains("is gone"), "{}: {said}", output.status);
-    ensure!(start.elapsed() < LIMIT, "at once");
+    ensure!(start.elapsed() < LIMIT, "the node did not exit promptly");
     Ok(())
 }

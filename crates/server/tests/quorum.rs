@@ -49,14 +49,14 @@ fn survives_leader_loss(quorum: Quorum) -> Result<()> {
     let mut cluster = Cluster::ephemeral(OTTLA, topology)?;
     // A single voter waits and logs that it lacks a quorum. It can still be stopped.
     cluster.start(1)?;
-    wait_for("a line about who is missing", &mut cluster, |c| {
+    wait_for("a log line about the missing voters", &mut cluster, |c| {
         c.node(1).log().contains("Waiting for controller quorum: 1 of 3 reachable, need 2").then_some(())
     })?;
     std::thread::sleep(Duration::from_secs(2));
     let lines = cluster.node(1).log().lines().count();
     ensure!(lines < 40, "{lines} lines while it waits:\n{}", cluster.node(1).log());
     cluster.stop(1, LIMIT)?;
-    ensure!(cluster.node(1).log().contains("stopped"), "its log");
+    ensure!(cluster.node(1).log().contains("stopped"), "the log must report the shutdown");
 
     cluster.start_in_order(&[3, 1, 2], Duration::from_millis(300))?;
     let first: Leader = wait_for("a leader", &mut cluster, Cluster::controller)?;
@@ -77,7 +77,7 @@ fn survives_leader_loss(quorum: Quorum) -> Result<()> {
     cluster.start(first.id)?;
     wait_for("the old leader back", &mut cluster, |c| (started(c, first.id) > before).then_some(()))?;
     let now = cluster.controller().context("a leader")?;
-    ensure!(now == second, "whoever comes back disturbs nobody: {now:?}, before {second:?}");
+    ensure!(now == second, "a returning voter must not cause an election: {now:?}, before {second:?}");
     // The old leader catches up and keeps following.
     let end = metadata_bytes(&cluster, second.id) + 1;
     wait_for("the metadata on the node that came back", &mut cluster, |c| {

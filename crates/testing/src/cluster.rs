@@ -29,8 +29,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// * Methods block until they have taken effect. The nodes have their own threads, so the caller needs no
 ///   async runtime.
 /// * Methods that start or resume nodes wait until every reachable node lists all reachable nodes in its
-///   metadata. This needs a majority of the nodes, and fails with [`Error::NotReady`] after a timeout of 30
-///   s.
+///   metadata. This needs a majority of the nodes, and fails with [`Error::NotReady`] after 60 s.
 /// * [`kill`](Cluster::kill), [`pause`](Cluster::pause) and [`cut`](Cluster::cut) do not wait for the
 ///   failover. Clients must retry, as they would in production.
 /// * Nodes keep their ports and data across restarts. Data is not synced to disk by default.

@@ -70,7 +70,8 @@ fn until<T>(cluster: &Cluster, id: i32, description: &str, look: impl Fn(&View) 
         }
         std::thread::sleep(Duration::from_millis(10));
     }
-    Err(format!("never: {description}; node {id} says {:?}", metadata_of(cluster, id)).into())
+    Err(format!("timed out waiting until {description}; node {id} reports {:?}", metadata_of(cluster, id))
+        .into())
 }
 
 #[test]
@@ -164,7 +165,7 @@ fn full_disk_moves_leadership_to_another_node() -> Result<()> {
         |view: &View| view.partition(TOPIC, 0).map(|partition| partition.leader).filter(|id| *id > 0);
     let full = until(&cluster, 1, "a leader", leader)?;
     cluster.fill_disk(full)?;
-    until(&cluster, 1, "it hands over", |view| leader(view).filter(|id| *id != full))?;
+    until(&cluster, 1, "leadership moves", |view| leader(view).filter(|id| *id != full))?;
     run(send(&servers, "two"))?;
     cluster.free_disk(full)?;
     let (_, values) = run(read(&servers, "readers", 2))?;
@@ -235,12 +236,12 @@ fn isolated_node_is_fenced_and_rejoins() -> Result<()> {
     run(send(&servers, "one"))?;
     for id in [1, 2] {
         cluster.cut(id)?;
-        until(&cluster, 3, "it is missed", |view| (!view.brokers.contains(&id)).then_some(()))?;
+        until(&cluster, 3, "the node is fenced", |view| (!view.brokers.contains(&id)).then_some(()))?;
         assert_eq!(metadata_of(&cluster, id), None, "no client reaches it");
         run(send(&servers, "more"))?;
         cluster.heal(id)?;
         for queried in [3, id] {
-            until(&cluster, queried, "it is back", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
+            until(&cluster, queried, "the node rejoins", |view| (view.brokers == [1, 2, 3]).then_some(()))?;
         }
     }
     let (_, values) = run(read(&servers, "readers", 3))?;

@@ -22,7 +22,7 @@ pub(super) struct ClusterState<'a> {
     pub(super) bootstrap: &'a str,
     pub(super) cluster_id: &'a str,
     pub(super) nodes: Vec<NodeState<'a>>,
-    #[serde(serialize_with = "shown")]
+    #[serde(serialize_with = "serialize_path")]
     pub(super) dir: &'a Path,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct NodeState<'a> {
     pub(super) port: Option<u16>,
     pub(super) controller_port: Option<u16>,
     pub(super) operations_port: Option<u16>,
-    #[serde(serialize_with = "shown")]
+    #[serde(serialize_with = "serialize_path")]
     pub(super) dir: &'a Path,
 }
 

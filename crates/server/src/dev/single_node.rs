@@ -43,7 +43,7 @@ pub(super) fn serve(data_dir: &DataDir, fresh: bool, options: &DevOptions<'_>) -
     outln!("  kcat -b localhost:{} -L", port);
     outln!("  echo hello | kcat -b localhost:{} -t greetings -P", port);
     outln!("  kcat -b localhost:{} -t greetings -C -e\n", port);
-    outln!("Ctrl-C stops it; {}.", data_dir.after_shutdown());
+    outln!("Ctrl-C stops the node; {}.", data_dir.after_shutdown());
     let bootstrap = format!("localhost:{port}");
     let own = NodeState {
         id: 1,

@@ -209,7 +209,7 @@ fn describe(node: &Node) -> String {
     format!("{role} {}   pid {pid}   localhost:{port}   {}", node.id, node.dir.display())
 }
 
-/// Executes the commands on standard input until the cluster is told to stop.
+/// Executes the commands on standard input until shutdown.
 fn run_commands(
     cluster: &mut Cluster,
     events: &Receiver<Event>,
@@ -239,7 +239,7 @@ fn run_commands(
     Ok(())
 }
 
-/// Prints every change in the cluster until it is told to stop.
+/// Prints every change in the cluster until shutdown.
 fn watch(
     cluster: &mut Cluster,
     events: &Receiver<Event>,
