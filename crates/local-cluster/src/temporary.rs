@@ -81,7 +81,7 @@ mod tests {
         drop(make("ours-young", Duration::ZERO));
         drop(make("theirs", old));
         let held = make("ours-held", old);
-        flock(&held, FlockOperation::LockExclusive).expect("other users must have no access");
+        flock(&held, FlockOperation::LockExclusive).expect("the directory is not locked");
         remove_orphans(place.path(), "ours-");
         let mut left: Vec<String> = fs::read_dir(place.path())
             .expect("it is there")
