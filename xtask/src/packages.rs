@@ -7,15 +7,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ottla_system_tests::clients::python;
-use ottla_system_tests::machine::Need;
-use ottla_system_tests::process;
-use ottla_system_tests::tally::Tally;
+use ottla_harness::machine::Need;
+use ottla_harness::process;
+use ottla_harness::tally::Tally;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const EXAMPLES: [&str; 2] = ["embedded-log", "replicated-state"];
 /// What serves this project alone is neither given away nor documented for others.
-const OWN: [&str; 3] = ["ottla-sim", "ottla-system-tests", "xtask"];
+pub const UNPUBLISHED: [&str; 4] = ["ottla-harness", "ottla-sim", "ottla-system-tests", "xtask"];
 /// Crates whose READMEs' programs are only built: they want a configuration, a cluster, the program or input, or never end.
 const ONLY_BUILT: [&str; 5] = ["broker", "client", "local-cluster", "ops", "record-tools"];
 /// Crates that are taken from a git URL too: the files are the same, so a few will do.
@@ -36,13 +35,13 @@ const PATIENCE: Duration = Duration::from_secs(600);
 pub fn pack() -> Result<()> {
     let mut cargo = process::cargo();
     cargo.args(["package", "--quiet", "--workspace", "--no-verify", "--allow-dirty"]);
-    leave_out_own(&mut cargo);
+    exclude_unpublished(&mut cargo);
     process::stream(&mut cargo)
 }
 
 /// Leaves out what is not given away.
-pub fn leave_out_own(cargo: &mut Command) {
-    for own in OWN {
+pub fn exclude_unpublished(cargo: &mut Command) {
+    for own in UNPUBLISHED {
         cargo.args(["--exclude", own]);
     }
 }
@@ -63,7 +62,7 @@ pub fn run() -> Result<()> {
         place: place.join("from-packages"),
         source: String::new(),
         patches: patches(&crates)?,
-        libraries: libraries()?,
+        libraries: libraries(&process::root())?,
     };
     packaged.check("a package", &mut tally);
     packaged.check_each_alone(&mut tally);
@@ -82,9 +81,13 @@ pub fn run() -> Result<()> {
 
 /// With `replicated-state` as it was built last.
 fn in_python(crates: &Path) -> Result<()> {
-    let judge = process::root().join("crates/system-tests/judges/grpc");
+    let judge = process::root().join("crates/system-tests/programs/grpc");
     let python = Need::Python.find().with_context(|| Need::Python.how())?;
-    let python = python::environment("python-protoc", &python, &judge.join("requirements-protoc.txt"))?;
+    let python = ottla_harness::install::python_environment(
+        "python-protoc",
+        &python,
+        &judge.join("requirements-protoc.txt"),
+    )?;
     let mut command = Command::new(python);
     command
         .arg("-B")
@@ -107,12 +110,14 @@ fn unpack(to: &Path) -> Result<()> {
 }
 
 /// The libraries that are given away, by their directories.
-fn libraries() -> Result<Vec<String>> {
+pub fn libraries(tree: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(process::root().join("crates"))? {
+    for entry in fs::read_dir(tree.join("crates"))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if entry.path().join("src/lib.rs").exists() && !OWN.contains(&format!("ottla-{name}").as_str()) {
+        if entry.path().join("src/lib.rs").exists()
+            && !UNPUBLISHED.contains(&format!("ottla-{name}").as_str())
+        {
             names.push(name);
         }
     }

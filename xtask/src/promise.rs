@@ -12,68 +12,55 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use ottla_system_tests::tally::Tally;
-use ottla_system_tests::{machine, process};
+use ottla_harness::tally::Tally;
+use ottla_harness::{install, process};
 
-use kept::KEPT;
+use crate::packages;
+use kept::{KEPT, Kept};
 use names::Names;
 
-const RELEASED: &str = "3255317872583f083b90ef19c95e4de044e3ba4f";
-/// Crates of the release that nobody was given.
-const OWN: [&str; 1] = ["sim"];
-/// Crates that hold by now what others held; these name it still.
-const HEIRS: [&str; 3] = ["base", "coordinator", "record-tools"];
+/// The commits whose public API is promised, each with its accepted differences.
+const RELEASES: [(&str, &[Kept]); 2] =
+    [("3255317872583f083b90ef19c95e4de044e3ba4f", KEPT), ("14cc7824040ebd6192cffd5e020c0e1d021d11f4", &[])];
 /// What the tool asks rustdoc for.
 const DESCRIBE: &str = "-Z unstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 const PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn run() -> Result<()> {
-    ensure!(
-        machine::on_path("cargo-semver-checks").is_some(),
-        "lacking: cargo-semver-checks (cargo install --locked cargo-semver-checks)"
-    );
-    let place = process::target().join("promise");
-    let tree = place.join("released");
-    take_out(&tree)?;
-    let crates = libraries(&tree)?;
-    let mut tally = Tally::new("promise");
-    let (before, now) = (place.join("before"), place.join("now"));
-    let with_heirs: Vec<&str> = crates.iter().map(String::as_str).chain(HEIRS).collect();
-    let own: Vec<&str> = crates.iter().map(String::as_str).collect();
-    // The release does not change, and each compiler writes for itself.
+    let work = process::target().join("promise");
+    let current = work.join("current");
+    describe(&process::root(), &packages::libraries(&process::root())?, &current)?;
+    let names = Names::new(&current);
     let compiler =
         process::checked(Command::new("rustc").arg("--version").current_dir(process::root()), PATIENCE)?;
-    let written_by = before.join("written-by");
-    if fs::read_to_string(&written_by).ok().as_ref() != Some(&compiler) {
-        tally.check("the released crates are described", || {
-            describe(&tree, &own, &before)?;
-            Ok(fs::write(&written_by, &compiler)?)
-        });
-    }
-    tally
-        .check("the crates of this checkout are described", || describe(&process::root(), &with_heirs, &now));
-    if tally.failed().is_empty() {
-        let names = Names::new(&now);
-        for name in &own {
-            tally.check(&format!("what programs use of ottla-{name} is there"), || {
-                compare(name, &before, &now, &names)
+    let mut tally = Tally::new("promise");
+    for (commit, kept) in RELEASES {
+        let release = &commit[..7];
+        let (tree, baseline) = (work.join(format!("tree-{release}")), work.join(release));
+        check_out(commit, &tree)?;
+        let crates = packages::libraries(&tree)?;
+        ensure!(!crates.is_empty(), "commit {release} has no library crates");
+        // A release never changes, but the JSON format depends on the compiler.
+        install::once(&baseline, &compiler, || describe(&tree, &crates, &baseline))?;
+        for name in &crates {
+            tally.check(&format!("ottla-{name} keeps its API of {release}"), || {
+                compare(name, &baseline, &current, &names, kept)
             });
         }
     }
     tally.close()
 }
 
-/// Writes the released tree to `to`.
-fn take_out(to: &Path) -> Result<()> {
+/// Writes the files of a commit to the directory `to`.
+fn check_out(commit: &str, to: &Path) -> Result<()> {
     let git = |arguments: &[&str]| {
         let mut git = Command::new("git");
         git.args(arguments).current_dir(process::root());
         git
     };
-    let commit = format!("{RELEASED}^{{commit}}");
-    if !process::capture(&mut git(&["cat-file", "-e", &commit]), PATIENCE)?.status.success() {
+    if !process::capture(&mut git(&["cat-file", "-e", commit]), PATIENCE)?.status.success() {
         bail!(
-            "this checkout lacks the released commit {RELEASED}; next: git fetch --unshallow, or git fetch origin {RELEASED}"
+            "this checkout lacks the released commit {commit}; next: git fetch --unshallow, or git fetch origin {commit}"
         );
     }
     if to.exists() {
@@ -82,26 +69,11 @@ fn take_out(to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     let archive = to.with_extension("tar");
     let file = archive.to_str().context("a path that is text")?;
-    process::checked(&mut git(&["archive", "--output", file, RELEASED]), PATIENCE)?;
-    process::checked(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(to), PATIENCE)?;
+    process::checked(&mut git(&["archive", "--output", file, commit]), PATIENCE)?;
+    process::checked(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(to), PATIENCE)?;
     // The same versions of everybody else's crates: what differs is ours, and they are built once.
     fs::copy(process::root().join("Cargo.lock"), to.join("Cargo.lock"))?;
     Ok(())
-}
-
-/// The directories of the library crates that were given away.
-fn libraries(tree: &Path) -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(tree.join("crates"))? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if entry.path().join("src/lib.rs").exists() && !OWN.contains(&&*name) {
-            names.push(name);
-        }
-    }
-    names.sort();
-    ensure!(!names.is_empty(), "the released tree has no crates");
-    Ok(names)
 }
 
 /// The file about a crate.
@@ -110,7 +82,7 @@ fn description(of: &str, at: &Path) -> PathBuf {
 }
 
 /// Has rustdoc write a file about each crate of a tree.
-fn describe(tree: &Path, crates: &[&str], to: &Path) -> Result<()> {
+fn describe(tree: &Path, crates: &[String], to: &Path) -> Result<()> {
     fs::create_dir_all(to)?;
     let built = process::target().join("promise").join("build");
     let mut cargo = process::cargo();
@@ -127,7 +99,7 @@ fn describe(tree: &Path, crates: &[&str], to: &Path) -> Result<()> {
     Ok(())
 }
 
-fn compare(name: &str, before: &Path, now: &Path, names: &Names) -> Result<()> {
+fn compare(name: &str, before: &Path, now: &Path, names: &Names, kept: &[Kept]) -> Result<()> {
     let mut tool = Command::new("cargo-semver-checks");
     tool.args(["semver-checks", "--release-type", "minor", "--color", "never", "--package"]);
     tool.arg(format!("ottla-{name}")).arg("--baseline-rustdoc").arg(description(name, before));
@@ -143,11 +115,11 @@ fn compare(name: &str, before: &Path, now: &Path, names: &Names) -> Result<()> {
     let mut complaints = Vec::new();
     for it in &found {
         let is_elsewhere = it.missing().is_some_and(|path| names.lead_to(&path));
-        if !is_elsewhere && !KEPT.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.what)) {
+        if !is_elsewhere && !kept.iter().any(|kept| kept.of == name && kept.covers(&it.lint, &it.what)) {
             complaints.push(format!("{}: {}", it.lint, it.what));
         }
     }
-    for kept in KEPT.iter().filter(|kept| kept.of == name) {
+    for kept in kept.iter().filter(|kept| kept.of == name) {
         let is_there = |item: &&str| found.iter().any(|it| kept.is_about(item, &it.lint, &it.what));
         for item in kept.items.iter().filter(|item| !is_there(item)) {
             complaints.push(format!(

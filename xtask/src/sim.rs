@@ -1,17 +1,11 @@
-//! `cargo xtask sim`: builds the simulator and runs it. What it takes beyond its own options is `--mutants`, which needs
-//! a build that has them in.
+//! `cargo xtask sim` and the simulator's test stages.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-
-use ottla_system_tests::process;
-use ottla_system_tests::tally::Tally;
-
-/// Seeds of the stage that are run two times, and those behind them.
-const TWICE: u64 = 50;
-const ONCE: u64 = 350;
+use ottla_harness::process;
+use ottla_harness::tally::Tally;
 
 /// Runs the simulator with these options; see `cargo xtask sim --help`.
 pub fn run(words: &[&str]) -> Result<()> {
@@ -19,28 +13,42 @@ pub fn run(words: &[&str]) -> Result<()> {
     process::stream(Command::new(build(mutants)?).args(words))
 }
 
-/// The stage: a bounded number of seeds, some of them twice.
-pub fn stage() -> Result<()> {
-    let program = build(false)?;
-    let mut tally = Tally::new("sim");
-    tally.check("the same seed gives the same run", || range(&program, 0, TWICE, &["--twice"]));
-    tally.check("seeds", || range(&program, TWICE, ONCE, &[]));
+/// Runs the first seeds with the simulator of the workspace build, which has overflow checks.
+pub fn short() -> Result<()> {
+    seeds("sim", &process::target().join("debug/ottla-sim"), 10, 60)
+}
+
+/// Runs more seeds with a fully optimised simulator.
+pub fn long() -> Result<()> {
+    seeds("sim-long", &build(false)?, 50, 400)
+}
+
+/// Checks that the simulator finds every injected bug within its budget of seeds.
+pub fn mutants() -> Result<()> {
+    let mut tally = Tally::new("mutants");
+    tally.check("every mutant is found", || run(&["--mutants"]));
     tally.close()
 }
 
-/// So many seeds from one on, on all processors.
-fn range(program: &Path, first: u64, seeds: u64, flags: &[&str]) -> Result<()> {
-    let range = ["--first", &first.to_string(), "--seeds", &seeds.to_string()].map(str::to_owned);
-    process::stream(Command::new(program).args(flags).args(range))
+/// Runs the seeds below `end`, and those below `repeated` twice.
+fn seeds(stage: &'static str, program: &Path, repeated: u64, end: u64) -> Result<()> {
+    let range = |first: u64, end: u64, flags: &[&str]| {
+        let range = ["--first", &first.to_string(), "--seeds", &(end - first).to_string()].map(str::to_owned);
+        process::stream(Command::new(program).args(flags).args(range))
+    };
+    let mut tally = Tally::new(stage);
+    tally.check("the same seed gives the same run", || range(0, repeated, &["--twice"]));
+    tally.check("seeds", || range(repeated, end, &[]));
+    tally.close()
 }
 
-/// Builds it with the profile `sim`; where it is.
-fn build(mutants: bool) -> Result<std::path::PathBuf> {
+/// Builds the simulator in the `sim` profile and returns its path.
+fn build(mutants: bool) -> Result<PathBuf> {
     let mut cargo = process::cargo();
     cargo.args(["build", "--quiet", "--package", "ottla-sim", "--profile", "sim"]);
     if mutants {
         cargo.args(["--features", "mutants"]);
     }
-    process::stream(&mut cargo).context("the simulator cannot be built")?;
+    process::stream(&mut cargo).context("failed to build the simulator")?;
     Ok(process::target().join("sim").join("ottla-sim"))
 }

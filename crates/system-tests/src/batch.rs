@@ -141,7 +141,7 @@ pub fn produce_to(port: u16, topic: &str, partition: i32, records: &[u8]) -> Res
 }
 
 fn send(port: u16, topic: &str, request: &[u8]) -> Result<(i16, i64)> {
-    let mut stream = frame::connect(port, Duration::from_secs(20))?;
+    let mut stream = frame::connect(port, Duration::from_secs(60))?;
     let body = frame::ask(&mut stream, request, 21)?;
     // One topic: count, name, count of partitions, index, error code, base offset.
     let at = 4 + 2 + topic.len() + 4 + 4;
@@ -151,7 +151,7 @@ fn send(port: u16, topic: &str, request: &[u8]) -> Result<(i16, i64)> {
 
 /// Creates a topic and waits until its first partition takes records.
 pub fn create_topic(port: u16, name: &str, partitions: i32) -> Result<()> {
-    let mut stream = frame::connect(port, Duration::from_secs(20))?;
+    let mut stream = frame::connect(port, Duration::from_secs(60))?;
     // Version 2: topics (name, partitions, replication factor, assignments, configs), timeout, validate only.
     let body = Bytes::new().i32(1).string(name).i32(partitions).i16(1).i32(0).i32(0).i32(10_000).i8(0);
     let answer = frame::ask(&mut stream, &frame::request(CREATE_TOPICS, 2, 22, false, body), 22)?;
@@ -161,7 +161,7 @@ pub fn create_topic(port: u16, name: &str, partitions: i32) -> Result<()> {
     let start = std::time::Instant::now();
     // An empty set of records tells whether the partition is there without adding to it.
     while matches!(produce(port, name, &[])?.0, 3 | 5 | 6) {
-        ensure!(start.elapsed() < Duration::from_secs(10), "{name} has no leader after 10 s");
+        ensure!(start.elapsed() < Duration::from_secs(60), "{name} has no leader after 60 s");
         std::thread::sleep(Duration::from_millis(10));
     }
     Ok(())
@@ -174,7 +174,7 @@ pub fn end_offset(port: u16, topic: &str) -> Result<i64> {
 
 /// The same of any partition.
 pub fn end_offset_of(port: u16, topic: &str, partition: i32) -> Result<i64> {
-    let mut stream = frame::connect(port, Duration::from_secs(20))?;
+    let mut stream = frame::connect(port, Duration::from_secs(60))?;
     // ListOffsets version 1: replica, topics (name, partitions (index, timestamp)).
     let body = Bytes::new().i32(-1).i32(1).string(topic).i32(1).i32(partition).i64(-1);
     let answer = frame::ask(&mut stream, &frame::request(2, 1, 23, false, body), 23)?;

@@ -1,5 +1,5 @@
 #![doc = include_str!("../README.md")]
-// Only `cargo xtask` calls this: `pub` here means "for the rest of these commands".
+// Only `main.rs` calls this library.
 #![allow(unreachable_pub, missing_docs)]
 
 pub mod batch;
@@ -9,21 +9,17 @@ pub mod chaos;
 pub mod clients;
 pub mod cluster;
 pub mod compat;
-pub mod dist;
 pub mod docs;
-pub mod fixtures;
 pub mod frame;
+pub mod fuzz;
 pub mod issuer;
 pub mod it;
 pub mod librdkafka;
-pub mod machine;
-pub mod order;
 pub mod peers;
-pub mod process;
 pub mod programs;
 pub mod results;
-pub mod schema;
 pub mod server;
 pub mod share_members;
-pub mod tally;
 pub mod word_count;
+
+use ottla_harness::{build, dist, fixtures, install, machine, process, schema, tally};

@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(1800);
 
 /// Where it is built, and where the verdicts of its tests are kept.
 pub fn directory() -> PathBuf {
-    process::target().join("judges/librdkafka")
+    process::target().join("system-tests/librdkafka")
 }
 
 /// The test program, and where its sources are.
@@ -88,7 +88,7 @@ pub fn performance() -> Result<PathBuf> {
 
 /// The directory that holds librdkafka inside the fetched package, and its version.
 fn fetch() -> Result<(PathBuf, String)> {
-    let manifest = process::root().join("crates/system-tests/judges/librdkafka/Cargo.toml");
+    let manifest = process::root().join("crates/system-tests/programs/librdkafka/Cargo.toml");
     let mut cargo = process::cargo();
     cargo.args(["metadata", "--format-version", "1", "--manifest-path"]).arg(&manifest);
     let text = process::checked(&mut cargo, Duration::from_secs(600))

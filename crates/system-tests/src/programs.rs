@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::machine::Need;
 use crate::peers::{self, Jars};
-use crate::process;
+use crate::{install, process};
 
 /// How long a program may take to end after it was asked to.
 const END: Duration = Duration::from_secs(90);
@@ -52,21 +52,30 @@ impl Java {
         Java::of("mixed", "Mixed")
     }
 
-    /// `crates/system-tests/judges/DIR/CLASS.java`.
+    /// `crates/system-tests/programs/DIR/CLASS.java`.
     pub fn of(dir: &str, class: &'static str) -> Result<Java> {
         Java::with(peers::install()?, dir, class)
     }
 
     /// As [`Java::of`], with these jars.
     pub fn with(jars: Jars, dir: &str, class: &'static str) -> Result<Java> {
-        let sources = process::root().join("crates/system-tests/judges").join(dir);
-        let classes = process::target().join("peers").join(format!("judge-{dir}"));
-        fs::create_dir_all(&classes)?;
-        let mut javac = Command::new(jars.javac());
-        javac.args(["-nowarn", "-proc:none", "-d"]).arg(&classes);
-        javac.arg("-sourcepath").arg(&sources);
-        javac.arg("-cp").arg(jars.class_path()).arg(sources.join(format!("{class}.java")));
-        process::checked(&mut javac, Duration::from_secs(120))?;
+        let sources = process::root().join("crates/system-tests/programs").join(dir);
+        let release = jars.dir.file_name().unwrap_or_default().to_string_lossy();
+        let classes = process::target().join("peers/classes").join(format!("{dir}-{class}-{release}"));
+        let mut recipe = String::new();
+        for entry in fs::read_dir(&sources)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "java") {
+                recipe.push_str(&fs::read_to_string(path)?);
+            }
+        }
+        install::once(&classes, &recipe, || {
+            let mut javac = Command::new(jars.javac());
+            javac.args(["-nowarn", "-proc:none", "-d"]).arg(&classes);
+            javac.arg("-sourcepath").arg(&sources);
+            javac.arg("-cp").arg(jars.class_path()).arg(sources.join(format!("{class}.java")));
+            process::checked(&mut javac, TOOL).map(drop)
+        })?;
         Ok(Java { jars, classes, class })
     }
 
@@ -82,7 +91,7 @@ impl Java {
 
     pub fn command(&self, way: impl Into<Way>, words: &[&str]) -> Command {
         let way = way.into();
-        let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
+        let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
         let mut java = Command::new(self.jars.java());
         java.args(["-Xmx96M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dpeer.log.level=WARN"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", logging.display())).arg("-cp");

@@ -1,4 +1,4 @@
-//! The tables of `docs/RESULTS.md`: who measures something puts it into its row, and the other rows stay.
+//! The tables of `docs/results/tables.md`: who measures something puts it into its row, and the other rows stay.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use crate::process;
 
 /// Puts a row into the table between these marks, in the place of the one with the same first cell or at the end.
 pub fn write(marks: &str, cells: &[&str]) -> Result<()> {
-    let path = process::root().join("docs/RESULTS.md");
+    let path = process::root().join("docs/results/tables.md");
     let mut page = fs::read_to_string(&path)?;
     let (begin, end) = (format!("<!-- {marks}: begin -->\n"), format!("<!-- {marks}: end -->"));
     let lacks = || format!("{} lacks the marks '{marks}'", path.display());
@@ -26,7 +26,7 @@ pub fn update(marks: &str, cells: &[&str]) -> Result<()> {
 
 /// What a whole run of `cargo xtask COMMAND` has found, where `UPDATE_DOCS` asks for it.
 pub fn judged(command: &str, found: &str) -> Result<()> {
-    update("judges", &[&format!("`cargo xtask {command}`"), found])
+    update("compatibility", &[&format!("`cargo xtask {command}`"), found])
 }
 
 fn with_row(table: &str, cells: &[&str]) -> String {

@@ -13,7 +13,7 @@ use ottla_local_cluster::Process;
 
 use crate::frame;
 use crate::peers::{self, HEAP_OF_SERVER};
-use crate::process;
+use crate::{build, process};
 
 /// The cluster id of every judged cluster.
 pub const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
@@ -77,38 +77,14 @@ pub fn take_program(program: &str) -> Result<()> {
     OTHER.set(program).ok().context("only one program can be measured")
 }
 
-/// Our program, as Cargo leaves it.
+/// The path of the `ottla` binary under test.
 pub fn binary() -> PathBuf {
-    OTHER.get().cloned().unwrap_or_else(|| built(None))
+    OTHER.get().cloned().unwrap_or_else(|| build::path(None))
 }
 
-fn built(target: Option<&str>) -> PathBuf {
-    let profile = profile();
-    // Cargo's own profile for development has a directory of another name.
-    let directory = if profile == "dev" { "debug" } else { &profile };
-    process::target().join(target.unwrap_or_default()).join(directory).join("ottla")
-}
-
-/// Builds our program.
+/// Builds the `ottla` binary, unless [`take_program`] has named one.
 pub fn build() -> Result<()> {
-    if OTHER.get().is_some() { Ok(()) } else { build_for(None).map(drop) }
-}
-
-/// Builds our program for a target, or for this machine's usual one, and says where it is.
-pub fn build_for(target: Option<&str>) -> Result<PathBuf> {
-    let mut cargo = process::cargo();
-    cargo.args(["build", "--quiet", "--profile", &profile(), "--package", "ottla-server"]);
-    if let Some(target) = target {
-        cargo.args(["--target", target]);
-    }
-    process::stream(&mut cargo)?;
-    Ok(built(target))
-}
-
-/// The Cargo profile of our program. `OTTLA_PROFILE=quick` builds faster, for work on a system test. Benchmark results
-/// come only from the default, which is the profile of a release.
-pub fn profile() -> String {
-    std::env::var("OTTLA_PROFILE").unwrap_or_else(|_| "release-lto".to_owned())
+    if OTHER.get().is_some() { Ok(()) } else { build::binary(None).map(drop) }
 }
 
 /// A node's directory, its ports, and what its configuration has beside the usual.
@@ -127,7 +103,7 @@ pub struct Site {
 impl Site {
     /// An empty directory under `target/NAME` and two free ports.
     pub fn fresh(name: &str) -> Result<Site> {
-        let dir = process::target().join("judges").join(name);
+        let dir = process::target().join("system-tests").join(name);
         if dir.exists() {
             fs::remove_dir_all(&dir).with_context(|| dir.display().to_string())?;
         }
@@ -209,8 +185,8 @@ pub fn free_ports<const N: usize>() -> Result<[u16; N]> {
     let mut found = [0; N];
     let mut held = Vec::new();
     // Different judges at the same time begin at different places: their writers must never meet each other's nodes.
-    let mut port = match std::env::var("JUDGE_PORT_BASE") {
-        Ok(base) => base.parse().context("JUDGE_PORT_BASE")?,
+    let mut port = match std::env::var("OTTLA_TEST_PORT_BASE") {
+        Ok(base) => base.parse().context("OTTLA_TEST_PORT_BASE")?,
         Err(_) => 20_000 + (std::process::id() % 1_000) as u16 * 10,
     };
     for slot in &mut found {

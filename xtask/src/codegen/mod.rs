@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use ottla_system_tests::{process, schema};
+use ottla_harness::{process, schema};
 
 fn protocol() -> PathBuf {
     process::root().join("crates/protocol")

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use super::{copy, copy_dir, time_of_sources, tree, version};
-use ottla_system_tests::process;
+use ottla_harness::process;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// The node of the package keeps its data here; the unit's StateDirectory is above it.
@@ -18,7 +18,7 @@ const DATA: &str = "/var/lib/ottla/data";
 
 /// Packs what [`super::lay_out`] laid out.
 pub fn build() -> Result<PathBuf> {
-    let dist = process::target().join("dist");
+    let dist = ottla_harness::dist::directory();
     let (stage, architecture) = (dist.join("deb"), architecture()?);
     if stage.exists() {
         fs::remove_dir_all(&stage)?;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use ottla_system_tests::machine;
-use ottla_system_tests::process;
+use ottla_harness::machine;
+use ottla_harness::process;
 
 /// The target for it, once this machine can build for that.
 pub fn target() -> Result<String> {

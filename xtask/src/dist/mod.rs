@@ -4,6 +4,7 @@
 
 pub mod deb;
 mod linked;
+pub mod reproducible;
 mod signed;
 
 use std::fs;
@@ -14,28 +15,25 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use ottla_system_tests::dist::tree;
-use ottla_system_tests::docs::without_marks;
-use ottla_system_tests::{fixtures, machine, order, process, server};
+use ottla_harness::dist::{directory, tree, without_directives};
+use ottla_harness::{build, fixtures, machine, process};
 use signed::Signer;
 
 pub const USAGE: &str = "\
-usage: cargo xtask dist [--static] [--ordered] [--deb] [--fixtures] [--sign KEY] | --tree
+usage: cargo xtask dist [--static] [--deb] [--fixtures] [--sign KEY] | --tree
 
-  --static    a program without shared libraries (musl), for every Linux of this processor: what a release has
-  --ordered   with the functions that nodes run side by side, which saves each node 10 MiB: what a release has. It takes
-              Valgrind and a second link, and no two such programs are the same byte for byte
-  --deb       a Debian package too
-  --fixtures  packages for tests, with the program in them: a wheel for Python, one for npm, a jar
-  --sign KEY  an armored signature beside each file, by a key of gpg's
-  --tree      the release tree alone, nothing packed
+  --static    link statically with musl, so that the binary runs on any Linux of this architecture; releases do this
+  --deb       also build a Debian package
+  --fixtures  also build the test fixtures, which contain the binary: a wheel, an npm package and a jar
+  --sign KEY  write an ASCII-armored signature beside each file, with this GnuPG key
+  --tree      only lay out the release tree
+  --ordered   deprecated; accepted and ignored
 ";
 
 /// What is made beside the `.tgz`, and how.
 #[derive(Default)]
 struct Release {
     is_static: bool,
-    is_ordered: bool,
     debian: bool,
     fixtures: bool,
     signer: Option<Signer>,
@@ -49,11 +47,11 @@ impl Release {
         while let Some(word) = words.next() {
             match *word {
                 "--static" => release.is_static = true,
-                "--ordered" => release.is_ordered = true,
+                "--ordered" => eprintln!("warning: --ordered is deprecated and has no effect"),
                 "--deb" => release.debian = true,
                 "--fixtures" => release.fixtures = true,
                 "--sign" => release.signer = Some(Signer::of(words.next().context(USAGE)?)),
-                other => bail!("dist: '{other}'?\n\n{USAGE}"),
+                other => bail!("unknown option '{other}'\n\n{USAGE}"),
             }
         }
         Ok(release)
@@ -63,8 +61,7 @@ impl Release {
 /// Builds, lays out and packs.
 fn run(release: &Release) -> Result<()> {
     let target = release.is_static.then(linked::target).transpose()?;
-    let build = if release.is_ordered { order::build } else { server::build_for };
-    lay_out_with(&build(target.as_deref())?)?;
+    lay_out_with(&build::binary(target.as_deref())?)?;
     println!("{}", tree().display());
     clear()?;
     let mut packages = vec![pack()?];
@@ -79,13 +76,13 @@ fn run(release: &Release) -> Result<()> {
     }
     sums(&packages)?;
     let Some(signer) = &release.signer else { return Ok(()) };
-    packages.push(process::target().join("dist/SHA256SUMS"));
+    packages.push(directory().join("SHA256SUMS"));
     packages.iter().try_for_each(|file| signer.sign(file))
 }
 
 /// The packages for tests in other languages, with the program of the tree in them.
 fn fixtures_for(is_static: bool) -> Result<[PathBuf; 3]> {
-    let (program, dist) = (tree().join("bin/ottla"), process::target().join("dist"));
+    let (program, dist) = (tree().join("bin/ottla"), directory());
     let machine = std::env::consts::ARCH;
     // Without shared libraries it runs beside every C library there is.
     let platforms = match is_static {
@@ -101,7 +98,7 @@ fn fixtures_for(is_static: bool) -> Result<[PathBuf; 3]> {
 
 /// Takes away what was packed before: a signature or a sum of then would lie beside a package of now.
 fn clear() -> Result<()> {
-    for entry in fs::read_dir(process::target().join("dist"))?.flatten() {
+    for entry in fs::read_dir(directory())?.flatten() {
         if entry.file_type()?.is_file() {
             fs::remove_file(entry.path())?;
         }
@@ -111,10 +108,10 @@ fn clear() -> Result<()> {
 
 /// `NAME.sha512` beside each package, and `SHA256SUMS` of all.
 pub fn sums(packages: &[PathBuf]) -> Result<()> {
-    let dist = process::target().join("dist");
+    let dist = directory();
     let sum = |program: &str, files: &[PathBuf]| {
         let names = files.iter().filter_map(|file| file.file_name());
-        process::checked(Command::new(program).args(names).current_dir(&dist), Duration::from_secs(60))
+        process::checked(Command::new(program).args(names).current_dir(&dist), Duration::from_secs(600))
     };
     for package in packages {
         let text =
@@ -127,7 +124,7 @@ pub fn sums(packages: &[PathBuf]) -> Result<()> {
 /// The command, with the words after `dist`.
 pub fn command(words: &[&str]) -> Result<()> {
     match words {
-        ["--tree"] => lay_out_with(&server::build_for(None)?),
+        ["--tree"] => lay_out_with(&build::binary(None)?),
         words => run(&Release::parse(words)?),
     }
 }
@@ -152,13 +149,13 @@ fn lay_out_with(program: &Path) -> Result<()> {
     }
     for (from, to) in [("README.md", "README"), ("README.ko.md", "README.ko")] {
         let page = fs::read_to_string(root.join("packaging").join(from))?;
-        fs::write(tree.join(to), without_marks(&page))?;
+        fs::write(tree.join(to), without_directives(&page))?;
     }
     let binary = tree.join("bin/ottla");
     copy(program, &binary, 0o755)?;
     match machine::on_path("strip") {
         Some(strip) => {
-            process::checked(Command::new(strip).arg(&binary), Duration::from_secs(60))?;
+            process::checked(Command::new(strip).arg(&binary), Duration::from_secs(600))?;
         }
         None => eprintln!("dist: the program keeps its symbols (lacking: strip, in binutils)"),
     }
@@ -167,7 +164,7 @@ fn lay_out_with(program: &Path) -> Result<()> {
 
 /// Words for shells and manual pages, as the program itself gives them, where shells and man look below `share`.
 fn handbook(binary: &Path, share: &Path) -> Result<()> {
-    let limit = Duration::from_secs(60);
+    let limit = Duration::from_secs(600);
     for (shell, file) in [
         ("bash", "bash-completion/completions/ottla"),
         ("zsh", "zsh/vendor-completions/_ottla"),
@@ -196,7 +193,7 @@ fn link_without_suffix(bin: &Path) -> Result<()> {
 /// The `.tgz` of the tree.
 pub fn pack() -> Result<PathBuf> {
     let version = version()?;
-    let dist = process::target().join("dist");
+    let dist = directory();
     let name = format!("ottla-{version}");
     let (tar, archive) = (dist.join(format!("{name}.tar")), dist.join(format!("{name}.tgz")));
     let mut command = Command::new("tar");
@@ -209,8 +206,8 @@ pub fn pack() -> Result<PathBuf> {
     ]);
     command.arg(format!("--mtime=@{}", time_of_sources()?)).arg(format!("--transform=s,^ottla,{name},"));
     command.args(["--mode=u+rw,go+r-w", "-cf"]).arg(&tar).arg("ottla");
-    process::checked(&mut command, Duration::from_secs(60)).context("packing takes GNU tar")?;
-    process::checked(Command::new("gzip").args(["-9", "-n", "-f"]).arg(&tar), Duration::from_secs(120))?;
+    process::checked(&mut command, Duration::from_secs(600)).context("packing takes GNU tar")?;
+    process::checked(Command::new("gzip").args(["-9", "-n", "-f"]).arg(&tar), Duration::from_secs(600))?;
     fs::rename(dist.join(format!("{name}.tar.gz")), &archive)?;
     Ok(archive)
 }

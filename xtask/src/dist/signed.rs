@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use ottla_system_tests::process;
+use ottla_harness::process;
 
 const LIMIT: Duration = Duration::from_secs(120);
 

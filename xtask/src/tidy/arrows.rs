@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::{Finding, Source};
-use ottla_system_tests::process;
+use ottla_harness::process;
 
 /// A crate of the workspace: its floor, and the crates on lower floors that it may use (`None`: all of them).
 struct Room {
@@ -83,7 +83,10 @@ const ROOMS: &[Room] = &[
 ];
 
 /// Packages beside the floors: nothing on the floors depends on them.
-const BESIDE: &[&str] = &["xtask", "ottla-sim", SYSTEM_TESTS, LOCAL_CLUSTER];
+const BESIDE: &[&str] = &["xtask", "ottla-sim", HARNESS, SYSTEM_TESTS, LOCAL_CLUSTER];
+
+/// Code shared by `xtask` and the system tests.
+const HARNESS: &str = "ottla-harness";
 
 /// What judges the program as a user meets it: `cargo xtask` calls it, and it knows no crate of the floors.
 const SYSTEM_TESTS: &str = "ottla-system-tests";
@@ -105,7 +108,7 @@ const KEPT_TO: &[(&str, &[&str])] = &[
             "ottla-server",
         ],
     ),
-    ("anyhow", &["ottla-server", "ottla-sim", LOCAL_CLUSTER, SYSTEM_TESTS, "xtask"]),
+    ("anyhow", &["ottla-server", "ottla-sim", LOCAL_CLUSTER, HARNESS, SYSTEM_TESTS, "xtask"]),
     ("memmap2", &["ottla-log"]),
     ("clap", &["ottla-tools", "ottla-server", "ottla-sim"]),
     ("tracing-subscriber", &["ottla-server"]),
@@ -166,7 +169,7 @@ fn inside(from: &str, to: &str, kind: &str, example: bool) -> Option<String> {
     if from == "ottla-sim" && ROOMS.iter().any(|room| room.name == to && room.floor <= 3) {
         return None;
     }
-    if matches!((from, to), ("xtask", SYSTEM_TESTS) | (SYSTEM_TESTS, LOCAL_CLUSTER)) {
+    if matches!((from, to), ("xtask" | SYSTEM_TESTS, HARNESS) | (SYSTEM_TESTS, LOCAL_CLUSTER)) {
         return None;
     }
     if BESIDE.contains(&from) {

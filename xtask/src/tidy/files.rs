@@ -22,6 +22,7 @@ const FILES: &[&str] = &[
     "record-tools",
     "server",
     "local-cluster",
+    "harness",
     "system-tests",
     "testing",
 ];

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-use ottla_system_tests::process;
+use ottla_harness::process;
 
 /// One thing that is not as it should be.
 struct Finding {

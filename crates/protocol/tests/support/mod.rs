@@ -7,7 +7,7 @@
 
 #[path = "../../../system-tests/src/compat/wire/generate.rs"]
 pub mod generate;
-#[path = "../../../system-tests/src/schema/text.rs"]
+#[path = "../../../harness/src/schema/text.rs"]
 pub mod schema;
 
 use std::collections::HashMap;

@@ -24,7 +24,7 @@ pub struct PageCache {
 
 impl PageCache {
     pub fn new() -> Result<PageCache> {
-        let path = process::target().join("judges/page-cache");
+        let path = process::target().join("system-tests/page-cache");
         fs::create_dir_all(path.parent().expect("it has one"))?;
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
         file.set_len(1 << 42).context("a sparse file of 4 TiB")?;

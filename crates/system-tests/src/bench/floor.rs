@@ -49,7 +49,7 @@ fn one(size: usize, records: u64) -> Result<(f64, f64)> {
     let per_batch = (BATCH - HEAD_OF_BATCH) / (size + FRAME_OF_RECORD);
     let requests = records.div_ceil(per_batch as u64);
     let payload = HEAD_OF_BATCH + per_batch * (size + FRAME_OF_RECORD) + AROUND;
-    let dir = process::target().join("judges/bench-floor");
+    let dir = process::target().join("system-tests/bench-floor");
     fs::create_dir_all(&dir)?;
     let (port_file, data) = (dir.join("port"), dir.join("data"));
     let _ = fs::remove_file(&port_file);

@@ -33,7 +33,7 @@ usage: cargo xtask bench [--quick] [--only start|load|floor|partitions|cluster|c
   --quick      a tenth of the records and partitions: shows that it runs, not what is true
   --only PART  one part of it; group-joins and group-kills are the halves of groups
   --program    another build of ours in place of the checkout's: the one before a change, for a paired run
-  --write      puts the figures into the tables of docs/RESULTS.md
+  --write      puts the figures into the tables of docs/results/tables.md
 ";
 
 const PARTS: [&str; 11] = [
@@ -71,7 +71,7 @@ const QUICK: Scale = Scale { warm: 300_000, records: 300_000, latency: 500, part
 /// Runs the benchmark.
 pub fn run(words: &[&str]) -> Result<()> {
     let (mut scale, mut only, mut systems) = (FULL, None, vec![System::Apache, System::Ottla]);
-    let (mut quick, mut write, mut is_given) = (false, false, false);
+    let (mut quick, mut write) = (false, false);
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match *word {
@@ -79,7 +79,6 @@ pub fn run(words: &[&str]) -> Result<()> {
             "--write" => write = true,
             "--program" => {
                 server::take_program(words.next().context(USAGE)?)?;
-                is_given = true;
             }
             "--only" => only = Some(*words.next().context(USAGE)?),
             "--against" => systems = vec![System::parse(words.next().context(USAGE)?)?],
@@ -97,10 +96,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     let wanted = |part: &str| only.is_none_or(|only| only == part);
     // Share groups are read by members of ours on either side.
     if systems.contains(&System::Ottla) || wanted("share") {
-        match quick || is_given {
-            true => server::build()?,
-            false => server::take_program(&crate::order::build(None)?.display().to_string())?,
-        }
+        server::build()?;
     }
     let load = Load::new(jars, scale)?;
     let mut report = Report::default();

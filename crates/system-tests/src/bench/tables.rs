@@ -1,4 +1,4 @@
-//! A run's figures as rows of `docs/RESULTS.md`.
+//! A run's figures as rows of `docs/results/tables.md`.
 
 use anyhow::Result;
 
@@ -28,7 +28,7 @@ pub fn write(report: &Report) -> Result<()> {
         let cells = [&*figure, &side(row.apache), &side(row.ottla), &side(ratio)];
         results::write(&format!("bench {}", table(&row.name)), &cells)?;
     }
-    println!("docs/RESULTS.md has these figures now");
+    println!("docs/results/tables.md has these figures now");
     Ok(())
 }
 

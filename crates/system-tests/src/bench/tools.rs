@@ -85,7 +85,7 @@ fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut
     let mut command = tool(system, load, "kafka-consumer-perf-test")?;
     command.args(["--bootstrap-server", &target.bootstrap, "--topic", topic]);
     command.args(["--num-records", &count, "--timeout", "60000"]);
-    let path = process::target().join("judges/bench-tools/perf");
+    let path = process::target().join("system-tests/bench-tools/perf");
     let (_, cpu, _) = run(&mut command, File::create(&path)?.into())?;
     let text = fs::read_to_string(&path)?;
     let row: Vec<&str> = text.lines().last().context("no row")?.split(',').map(str::trim).collect();
@@ -98,7 +98,7 @@ fn perf(system: System, load: &Load, target: &Target, topic: &str, figures: &mut
 
 /// How long it took, its processor time, and its standard error.
 fn run(command: &mut Command, stdout: Stdio) -> Result<(Duration, f64, String)> {
-    let path = process::target().join("judges/bench-tools/said");
+    let path = process::target().join("system-tests/bench-tools/said");
     command.stdin(Stdio::null()).stdout(stdout).stderr(File::create(&path)?);
     let before = children_cpu_seconds()?;
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! The connection to the Go program in `judges/chaos`, which runs the workloads and sends admin requests.
+//! The connection to the Go program in `programs/chaos`, which runs the workloads and sends admin requests.
 
 use std::collections::BTreeMap;
 use std::fs::File;

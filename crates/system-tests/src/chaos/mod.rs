@@ -32,7 +32,7 @@ pub const NEEDS: &[Need] =
 const USAGE: &str = "usage: cargo xtask chaos [--seed N] [--minutes M] [--faults N] [--program FILE] \
                      [--acks 1] [--unclean] [--self-test]";
 
-const CLIENT_SOURCES: &str = "crates/system-tests/judges/chaos";
+const CLIENT_SOURCES: &str = "crates/system-tests/programs/chaos";
 /// Faults in a round. Short rounds keep the logs of a failure small.
 const ROUND_FAULTS: usize = 50;
 /// A run stops after this many failed rounds, each of which keeps its files.
@@ -117,6 +117,9 @@ pub fn run(words: &[&str]) -> Result<()> {
 
 /// The CI stage: one short round.
 pub fn stage() -> Result<()> {
+    if machine::skip_unless("chaos", NEEDS) {
+        return Ok(());
+    }
     let mut tally = Tally::new("chaos");
     tally.check("go vet of the workloads", || {
         let mut vet = go::go(&process::root().join(CLIENT_SOURCES))?;

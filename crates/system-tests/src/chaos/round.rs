@@ -297,7 +297,7 @@ impl<'a> Cluster<'a> {
     /// Copies the round's files out of the sandbox and returns their directory.
     fn save(&self, dir: &Path, report: &Report) -> Result<PathBuf> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();
-        let to = process::target().join("judges/chaos").join(format!("{}-{now}", report.seed));
+        let to = process::target().join("system-tests/chaos").join(format!("{}-{now}", report.seed));
         fs::create_dir_all(&to)?;
         fs::write(to.join("findings.txt"), report.findings.join("\n") + "\n")?;
         for node in &self.nodes {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::{Client, is_made, lines_of, made, sources};
+use super::{Client, lines_of, sources};
 use crate::peers::{self, Jars};
 use crate::process;
 
@@ -94,16 +94,11 @@ fn compile(version: &str, jars: &Jars, classes: &[&str]) -> Result<PathBuf> {
         recipe.push_str(&fs::read_to_string(file)?);
     }
     let dir = process::target().join("peers").join(format!("judge-{version}"));
-    if is_made(&dir, &recipe)? {
-        return Ok(dir);
-    }
-    let mut javac = Command::new(jars.javac());
-    javac
-        .args(["-nowarn", "-proc:none", "--release", "17", "-d"])
-        .arg(&dir)
-        .arg("-cp")
-        .arg(jars.class_path());
-    process::checked(javac.args(&files), Duration::from_secs(120))?;
-    made(&dir, &recipe)?;
+    crate::install::once(&dir, &recipe, || {
+        let mut javac = Command::new(jars.javac());
+        javac.args(["-nowarn", "-proc:none", "--release", "17", "-d"]).arg(&dir);
+        process::checked(javac.arg("-cp").arg(jars.class_path()).args(&files), Duration::from_secs(240))
+            .map(drop)
+    })?;
     Ok(dir)
 }

@@ -83,7 +83,7 @@ fn value(i: usize) -> String {
 
 impl Kcat {
     fn scratch(&self) -> PathBuf {
-        process::target().join("judges/kcat")
+        process::target().join("system-tests/kcat")
     }
 
     fn topic(&self, name: &str) -> String {

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use crate::process;
 
@@ -47,21 +47,5 @@ fn lines_of(command: &mut Command) -> Result<String> {
 
 /// The directory of the judges' sources in this repository.
 fn sources(name: &str) -> std::path::PathBuf {
-    process::root().join("crates/system-tests/judges/clients").join(name)
-}
-
-/// True when `dir` was made from `recipe`; else the directory is emptied, to be made anew and then [`made`].
-fn is_made(dir: &std::path::Path, recipe: &str) -> Result<bool> {
-    if std::fs::read_to_string(dir.join(".recipe")).ok().as_deref() == Some(recipe) {
-        return Ok(true);
-    }
-    if dir.exists() {
-        std::fs::remove_dir_all(dir).with_context(|| dir.display().to_string())?;
-    }
-    std::fs::create_dir_all(dir)?;
-    Ok(false)
-}
-
-fn made(dir: &std::path::Path, recipe: &str) -> Result<()> {
-    Ok(std::fs::write(dir.join(".recipe"), recipe)?)
+    process::root().join("crates/system-tests/programs/clients").join(name)
 }

@@ -1,15 +1,13 @@
 //! kafkajs, the newest, with the codecs that it leaves to others.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::{Client, is_made, lines_of, made, sources};
-use crate::machine;
-use crate::process;
+use super::{Client, lines_of, sources};
+use crate::install;
 
 /// kafkajs on this Node.js.
 pub fn client(node: PathBuf) -> Result<Client> {
@@ -48,27 +46,7 @@ pub fn client(node: PathBuf) -> Result<Client> {
 
 /// The packages under `target/`, and the judge beside them, where Node.js looks for what it requires.
 pub fn install() -> Result<PathBuf> {
-    let dir = install_list("node", &sources("node").join("package.json"))?;
+    let dir = install::npm_packages("node", &sources("node").join("package.json"))?;
     fs::copy(sources("node").join("judge.js"), dir.join("judge.js"))?;
     Ok(dir)
-}
-
-/// A directory under `target/` with the packages of a `package.json`.
-pub fn install_list(name: &str, list: &Path) -> Result<PathBuf> {
-    let text = fs::read_to_string(list).with_context(|| list.display().to_string())?;
-    let dir = process::target().join("peers").join(name);
-    if !is_made(&dir, &text)? {
-        eprintln!("installing {} with npm", list.display());
-        fs::write(dir.join("package.json"), &text)?;
-        npm(&dir)?;
-        made(&dir, &text)?;
-    }
-    Ok(dir)
-}
-
-fn npm(dir: &Path) -> Result<()> {
-    let npm = machine::on_path("npm").context("npm is not on the path")?;
-    let mut command = Command::new(npm);
-    command.args(["install", "--no-audit", "--no-fund", "--no-package-lock"]).current_dir(dir);
-    process::checked(&mut command, Duration::from_secs(600)).map(drop)
 }

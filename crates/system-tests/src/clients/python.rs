@@ -1,26 +1,25 @@
 //! The Python clients: kafka-python 2.0.2 on a Python that it still imports on, the newest confluent-kafka (librdkafka)
 //! and aiokafka; each in a virtual environment of its own under `target/`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::{Client, is_made, lines_of, made, sources};
-use crate::process;
+use super::{Client, lines_of, sources};
+use crate::{install, process};
 
 const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// A Python that imports kafka-python 2.0.2.
 pub fn older_environment(python: &Path) -> Result<PathBuf> {
-    environment("python-older", python, &sources("python").join("requirements-older.txt"))
+    install::python_environment("python-older", python, &sources("python").join("requirements-older.txt"))
 }
 
 /// A Python that imports the newest confluent-kafka and aiokafka.
 pub fn newest_environment(python: &Path) -> Result<PathBuf> {
-    environment("python-newest", python, &sources("python").join("requirements.txt"))
+    install::python_environment("python-newest", python, &sources("python").join("requirements.txt"))
 }
 
 /// kafka-python 2.0.2.
@@ -64,23 +63,6 @@ fn client(name: String, checks: Vec<&'static str>, python: PathBuf, script: &'st
         lines_of(&mut command)
     };
     Client { name, checks, run: Box::new(run) }
-}
-
-/// A virtual environment with what the file `list` lists; returns its Python.
-pub fn environment(name: &str, python: &Path, list: &Path) -> Result<PathBuf> {
-    let recipe = format!("{}\n{}", python.display(), fs::read_to_string(list)?);
-    let dir = process::target().join("peers").join(name);
-    let inside = dir.join("bin/python");
-    if is_made(&dir, &recipe)? {
-        return Ok(inside);
-    }
-    eprintln!("installing {} with pip", list.display());
-    process::checked(Command::new(python).args(["-m", "venv"]).arg(&dir), Duration::from_secs(120))?;
-    let mut pip = Command::new(&inside);
-    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]).arg(list);
-    process::checked(&mut pip, Duration::from_secs(600))?;
-    made(&dir, &recipe)?;
-    Ok(inside)
 }
 
 fn version(python: &Path, package: &str) -> Result<String> {

@@ -104,7 +104,7 @@ impl Node {
 }
 
 impl Nodes {
-    /// A formatted cluster of one kind under `target/judges/NAME`; nothing runs yet.
+    /// A formatted cluster of one kind under `target/system-tests/NAME`; nothing runs yet.
     pub fn make(system: System, name: &str, shape: Shape, voters: Voters) -> Result<Nodes> {
         Nodes::of_kinds(&[system], HEAP_OF_SERVER, name, shape, voters, &[])
     }

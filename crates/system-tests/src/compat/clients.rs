@@ -17,9 +17,6 @@ use crate::peers::HEAP_OF_SERVER;
 use crate::server::{self, Server, Site, System};
 use crate::tally::Tally;
 
-/// What the judge needs of the machine, beyond what cargo brings.
-pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat, Need::OlderPython, Need::Python, Need::Node];
-
 /// The checks of the first run, in the columns of the table; then those after the restart.
 const FIRST: &[&str] = &[
     "create",
@@ -143,7 +140,7 @@ pub fn run(choice: &Choice) -> Result<()> {
         println!("{}", servers.logs());
     }
     for need in &lacking {
-        println!("lacking: {}", need.how());
+        println!("{}{}", machine::MISSING, need.how());
     }
     if choice.against == System::Ottla && choice.only.is_none() {
         let found = format!(

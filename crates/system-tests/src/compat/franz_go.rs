@@ -96,7 +96,7 @@ pub fn run(choice: &Choice) -> Result<()> {
 }
 
 fn build() -> Result<Built> {
-    let module = process::root().join("crates/system-tests/judges/franz-go");
+    let module = process::root().join("crates/system-tests/programs/franz-go");
     let program = process::target().join("peers/franz-go-tests");
     let mut compile = go(&module)?;
     compile.args(["test", "-vet=off", "-c", "-o"]).arg(&program).arg(format!("{MODULE}/pkg/kgo"));

@@ -33,7 +33,7 @@ const SHOWN: usize = 40;
 /// Runs the judge.
 pub fn run() -> Result<()> {
     let jars = peers::install_release(RELEASE)?;
-    let out = process::target().join("judges/wire");
+    let out = process::target().join("system-tests/wire");
     if out.exists() {
         fs::remove_dir_all(&out)?;
     }
@@ -98,7 +98,7 @@ fn write_vectors(path: &Path, messages: &[&Message]) -> Result<(usize, usize)> {
 }
 
 fn java(jars: &Jars, vectors: &Path, out: &Path) -> Result<Child> {
-    let source = process::root().join("crates/system-tests/judges/wire/WireJudge.java");
+    let source = process::root().join("crates/system-tests/programs/wire/WireJudge.java");
     Command::new(jars.java())
         .args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", &jars.class_path()])
         .args([&source, vectors, out, &jars.dir])
@@ -107,10 +107,13 @@ fn java(jars: &Jars, vectors: &Path, out: &Path) -> Result<Child> {
 }
 
 fn rust(vectors: &Path, out: &Path) -> Result<()> {
-    let mut cargo = process::cargo();
-    cargo.args(["run", "--quiet", "-p", "ottla-protocol", "--example", "recode", "--"]);
-    cargo.args([vectors, &out.join("apis-ours.txt")]);
-    process::stream(&mut cargo)
+    let prebuilt = process::target().join("debug/examples/recode");
+    let mut recode = Command::new(prebuilt);
+    if !crate::build::is_prebuilt() {
+        recode = process::cargo();
+        recode.args(["run", "--quiet", "-p", "ottla-protocol", "--example", "recode", "--"]);
+    }
+    process::stream(recode.args([vectors, &out.join("apis-ours.txt")]))
 }
 
 /// Line by line: the table that the jars' classes tell and the one of the protocol crate.

@@ -5,7 +5,7 @@
 //! | Mark | Means |
 //! | --- | --- |
 //! | `docs: not run: REASON` | the next block is not run |
-//! | `docs: stands in: python` | the next block installs; what the judges have installed already is put in its place |
+//! | `docs: preinstalled: python` | the next block installs; what the judges have installed already is put in its place |
 //! | `docs: needs java, node` | the next block is not run where one of these is lacking |
 //! | `docs: background until TEXT` | it goes on beside the others, once it has said TEXT |
 //! | `docs: fails` | it must end with an error |
@@ -79,21 +79,6 @@ pub fn fences(text: &str) -> Result<Vec<(usize, String, String)>> {
     Ok(found)
 }
 
-/// A page without its marks, for those who read it as text.
-pub fn without_marks(text: &str) -> String {
-    let mut out = String::new();
-    let mut lines = text.lines();
-    while let Some(line) = lines.next() {
-        if !line.trim_start().starts_with("<!-- docs: ") {
-            out.push_str(line);
-            out.push('\n');
-        } else if !line.trim_end().ends_with("-->") {
-            lines.by_ref().take_while(|line| line.trim() != "-->").for_each(drop);
-        }
-    }
-    out
-}
-
 /// The steps of a guide.
 pub fn steps(text: &str) -> Result<Vec<Step>> {
     let fences = fences(text)?;
@@ -136,6 +121,27 @@ pub fn steps(text: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
+/// Returns the steps of a page whose directives are in a separate `script`.
+///
+/// The script has one fence for each fence of the page, in the same order. It quotes the first line of the page's block.
+pub fn steps_with_script(page: &str, script: &str) -> Result<Vec<Step>> {
+    let mut blocks = steps(page)?.into_iter();
+    let mut steps = steps(script)?;
+    for step in &mut steps {
+        let Step::Block(quoted) = step else { continue };
+        let first_line = quoted.text.trim_end();
+        let Some(Step::Block(block)) = blocks.next() else { bail!("the page has no block `{first_line}`") };
+        ensure!(
+            block.text.starts_with(first_line),
+            "line {}: the test script expects `{first_line}`",
+            block.line
+        );
+        *quoted = Block { marks: quoted.marks.clone(), ..block };
+    }
+    ensure!(blocks.next().is_none(), "the page has a block or a directive that its test script lacks");
+    Ok(steps)
+}
+
 /// What the last block prints.
 fn shown(steps: &mut [Step], line: usize, text: String) -> Result<()> {
     let last = steps.iter_mut().rev().find_map(|step| match step {
@@ -154,7 +160,7 @@ fn take(line: usize, mark: &str, marks: &mut Marks, steps: &mut Vec<Step>) -> Re
     };
     if let Some(reason) = mark.strip_prefix("not run:") {
         marks.not_run = Some(reason.trim().to_owned());
-    } else if let Some(what) = mark.strip_prefix("stands in:") {
+    } else if let Some(what) = mark.strip_prefix("preinstalled:") {
         marks.stands_in = Some(what.trim().to_owned());
     } else if let Some(needs) = mark.strip_prefix("needs ") {
         marks.needs = words(needs);
@@ -270,10 +276,21 @@ sleep 1
 
     #[test]
     fn readers_of_text_see_no_marks() {
-        let text = without_marks(GUIDE);
+        let text = crate::dist::without_directives(GUIDE);
         assert!(!text.contains("docs:") && !text.contains("sleep") && !text.contains("-->"), "{text}");
         assert_eq!(fences(&text).unwrap().len(), fences(GUIDE).unwrap().len());
         assert!(text.contains("```\n1. In a list:\n"), "{text}");
+    }
+
+    #[test]
+    fn a_script_supplies_directives_and_must_quote_every_block() {
+        let page = "# Title\n```sh\nfalse\ntrue\n```\n";
+        let steps = steps_with_script(page, "<!-- docs: fails -->\n```sh\nfalse\n```\n").unwrap();
+        let [Step::Block(block)] = &steps[..] else { panic!("{steps:?}") };
+        assert_eq!((block.line, block.text.as_str(), block.marks.fails), (2, "false\ntrue\n", true));
+        assert!(steps_with_script(page, "```sh\nls\n```\n").is_err());
+        assert!(steps_with_script(page, "").is_err());
+        assert!(steps_with_script("", "```sh\nls\n```\n").is_err());
     }
 
     #[test]

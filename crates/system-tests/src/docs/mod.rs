@@ -20,7 +20,6 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use crate::machine::Need;
 use crate::tally::Tally;
 use crate::{dist, machine, process};
-pub use markdown::without_marks;
 use markdown::{Block, Step};
 use session::{How, Lan, Session};
 
@@ -32,6 +31,8 @@ usage: cargo xtask docs --check [GUIDE] [--as-it-lies]
 
   --as-it-lies  with the release tree that lies in target/dist/ottla, which is not built anew
 ";
+/// The test directives of the README, which is kept free of them.
+const README_SCRIPT: &str = include_str!("readme-script.md");
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Checks all pages, or runs the one guide whose path has this word.
@@ -47,6 +48,7 @@ pub fn run(words: &[&str]) -> Result<()> {
     if as_root_of_a_namespace(words, &lay_out)? {
         return Ok(());
     }
+    machine::skip_unless("blocks of the guides", NEEDS);
     let mut tally = Tally::new("docs");
     let guides = read(&mut tally, only)?;
     ensure!(!guides.is_empty(), "no guide '{}'", only.unwrap_or_default());
@@ -93,8 +95,10 @@ impl Guide {
 fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
     let root = process::root();
     let mut guides = Vec::new();
-    let mut pages = vec!["README.md".to_owned(), "README.ko.md".to_owned()];
-    for dir in ["docs", "docs/guides", "docs/formats", "packaging"] {
+    let mut pages = ["README.md", "README.ko.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"]
+        .map(str::to_owned)
+        .to_vec();
+    for dir in ["docs", "docs/guides", "docs/formats", "docs/results", "packaging"] {
         for entry in fs::read_dir(root.join(dir))? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             pages.extend(name.ends_with(".md").then(|| format!("{dir}/{name}")));
@@ -122,7 +126,11 @@ fn read(tally: &mut Tally, only: Option<&str>) -> Result<Vec<Guide>> {
             &format!("{path}: it is there in Korean"),
             korean.exists().then_some(()).context("there is no .ko.md"),
         );
-        let steps = markdown::steps(&text).with_context(|| path.clone())?;
+        let steps = match path.as_str() {
+            "README.md" => markdown::steps_with_script(&text, README_SCRIPT),
+            _ => markdown::steps(&text),
+        };
+        let steps = steps.with_context(|| path.clone())?;
         if only.is_none_or(|only| path.contains(only)) {
             guides.push(Guide { path, steps });
         }
@@ -331,7 +339,7 @@ impl<'a> Walk<'a> {
     /// Lays out the directories and opens a shell on every host.
     fn open(&mut self) -> Result<()> {
         let stem = self.guide.path.trim_end_matches(".md").replace('/', "-").to_lowercase();
-        let everyone = process::target().join("judges/docs").join(format!("{stem}-{}", self.act));
+        let everyone = process::target().join("system-tests/docs").join(format!("{stem}-{}", self.act));
         if everyone.exists() {
             fs::remove_dir_all(&everyone)?;
         }

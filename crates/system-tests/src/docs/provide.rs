@@ -130,7 +130,7 @@ fn librdkafka() -> Option<Librdkafka> {
     if Path::new("/usr/include/librdkafka/rdkafka.h").exists() {
         return Some(Librdkafka::Installed);
     }
-    let built = fs::read_dir(process::target().join("judges/librdkafka")).ok()?.flatten();
+    let built = fs::read_dir(process::target().join("system-tests/librdkafka")).ok()?.flatten();
     let mut sources = built.map(|entry| entry.path().join("src"));
     let found = sources.find(|src| src.join("librdkafka.so.1").exists() && src.join("rdkafka.h").exists())?;
     Some(Librdkafka::Built(found.canonicalize().ok()?))

@@ -31,7 +31,7 @@ pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {
         refused(port, 7, &Batch::of(record(0, &vec![b'x'; 8_100_000]), 1).bytes(), &[MESSAGE_TOO_LARGE])
     });
     tally.check("batch: acks of 2", || {
-        let mut stream = crate::frame::connect(port, std::time::Duration::from_secs(10))?;
+        let mut stream = crate::frame::connect(port, std::time::Duration::from_secs(60))?;
         let request = batch::produce_request(7, TOPIC, 2, &Batch::plain(1).bytes());
         let answer = crate::frame::ask(&mut stream, &request, 21)?;
         let at = 4 + 2 + TOPIC.len() + 4 + 4;

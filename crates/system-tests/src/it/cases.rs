@@ -1,4 +1,4 @@
-//! Apache Kafka's own cases for rights, logins and quotas (`judges/security`): its clients meet the same at the judged node as at
+//! Apache Kafka's own cases for rights, logins and quotas (`programs/security`): its clients meet the same at the judged node as at
 //! Apache Kafka's, case by case.
 
 use std::fs;

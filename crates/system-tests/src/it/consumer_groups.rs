@@ -191,7 +191,7 @@ fn kills(system: System) -> Result<()> {
     }
     let book = dir.join("librdkafka.book");
     let mut command = Command::new(&python);
-    command.arg("-B").arg(process::root().join("crates/system-tests/judges/failover/new.py"));
+    command.arg("-B").arg(process::root().join("crates/system-tests/programs/failover/new.py"));
     command.args([&bootstrap, "consume", TOPIC, GROUP]).arg(&book).arg("consumer");
     let program = Program::start(&dir, "librdkafka", command)?;
     members.push(Member { name: "librdkafka", program: Some(program), book });

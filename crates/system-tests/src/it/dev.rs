@@ -85,7 +85,7 @@ fn ephemeral() -> Result<()> {
     command.current_dir(&dir).env("TMPDIR", &temporary);
     let mut node = Background::spawn(&mut command, dir.join("out"))?;
     node.until("Ctrl-C")?;
-    ensure!(frame::brokers(port, Duration::from_secs(5))? == 1, "it serves");
+    ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "it serves");
     node.end("INT")?;
     let said = fs::read_to_string(dir.join("out"))?;
     ensure!(said.contains("the data go away") && !said.contains("the same data"), "{said}");
@@ -107,7 +107,7 @@ fn counted() -> Result<()> {
         let mut command = Command::new(binary());
         command.args(["consume", "-b", &format!("localhost:{port}"), "-t", "five", "-G", "g", "-q"]);
         // Where there are no more it would wait for ever.
-        process::checked(command.args(["-c", count, "-f", "%o "]), Duration::from_secs(20))
+        process::checked(command.args(["-c", count, "-f", "%o "]), Duration::from_secs(60))
     };
     let (first, second) = (read("3")?, read("2")?);
     ensure!(first == "0 1 2 " && second == "3 4 ", "'{first}', then '{second}'");

@@ -31,7 +31,9 @@ pub fn run(tally: &mut Tally) -> Result<()> {
             tally.check("a flush that fails: not acknowledged, only its directory goes", || flush(&cc));
             tally.check("directories that cannot be read at the start: EIO", || unreadable(&cc));
         }
-        None => println!("left out: a flush that fails, a directory with EIO; lacking: a C compiler"),
+        None => {
+            println!("skipped: a failed flush, a directory with EIO\n{}a C compiler", crate::machine::MISSING)
+        }
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use crate::frame::{self, API_VERSIONS, Bytes, METADATA, PRODUCE, framed, request
 use crate::server::{Server, System, peak_mib, resident_mib};
 use crate::tally::Tally;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const PATIENCE: Duration = Duration::from_secs(60);
 const UNSUPPORTED_VERSION: i16 = 35;
 
 pub fn run(tally: &mut Tally, server: &mut Server) -> Result<()> {

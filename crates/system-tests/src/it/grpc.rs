@@ -6,15 +6,14 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use super::Background;
-use crate::clients::python;
 use crate::machine::Need;
 use crate::{batch, process};
 
 /// Begins to watch the cluster, with these options of `watch.py`. `name` tells one who watches from others.
 fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
-    let judge = process::root().join("crates/system-tests/judges/grpc");
+    let judge = process::root().join("crates/system-tests/programs/grpc");
     let python = Need::Python.find().context("a Python")?;
-    let python = python::environment("python-grpc", &python, &judge.join("requirements.txt"))?;
+    let python = crate::install::python_environment("python-grpc", &python, &judge.join("requirements.txt"))?;
     let mut command = Command::new(python);
     command.arg("-B").arg(judge.join("watch.py")).arg(format!("localhost:{port}")).args(options);
     Background::spawn(&mut command, process::scratch(&format!("grpc-{name}"))?.join("out"))
@@ -23,7 +22,7 @@ fn watch(port: u16, name: &str, options: &[&str]) -> Result<Background> {
 /// On a node where nobody logs in: health, what there is, and the cluster as it changes.
 pub(super) fn open(at: u16, port: u16) -> Result<()> {
     if Need::Python.find().is_none() {
-        println!("      (lacking: {}; gRPC is not asked)", Need::Python.how());
+        println!("skipped: the gRPC client\n{}{}", crate::machine::MISSING, Need::Python.how());
         return Ok(());
     }
     let mut sees = watch(port, "open", &[])?;

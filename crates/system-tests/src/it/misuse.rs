@@ -13,7 +13,7 @@ use crate::tally::Tally;
 
 const O: System = System::Ottla;
 const OTHER: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(60);
 
 pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("a node of another cluster ends and says so; the others go on", other_cluster);

@@ -50,10 +50,6 @@ pub use seeds::relay;
 /// How long one of our commands may take, or what follows from it, on a machine that builds something beside.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What single checks need beside cargo; the rest of the judge does without.
-pub const NEEDS: &[Need] =
-    &[Need::Mount, Need::Kcat, Need::Jdk, Need::NewerJdk, Need::Maven, Need::Python, Need::Node, Need::Go];
-
 type Group = fn(&mut Tally) -> Result<()>;
 const GROUPS: &[(&str, Group)] = &[
     ("storage", storage::run),
@@ -67,115 +63,175 @@ const GROUPS: &[(&str, Group)] = &[
     ("ops", ops::run),
     ("frames", |tally| on_a_node(tally, System::Ottla, "frames", frames::run)),
     ("batches", |tally| on_a_node(tally, System::Ottla, "batches", batches::run)),
+    ("cluster-dev", |tally| {
+        cluster::dev(tally);
+        Ok(())
+    }),
 ];
 
-/// A group that judges Apache Kafka as well; most are of several nodes.
-struct OfNodes {
+/// A group that can run against Apache Kafka too. Most of them start several nodes.
+struct ClusterGroup {
     name: &'static str,
     run: fn(&mut Tally, System),
-    /// It runs when no group is named; the others take minutes, and are named.
-    always: bool,
     needs: &'static [Need],
 }
 
-const fn always(name: &'static str, run: fn(&mut Tally, System)) -> OfNodes {
-    OfNodes { name, run, always: true, needs: &[Need::Kcat] }
+const fn group(name: &'static str, run: fn(&mut Tally, System), needs: &'static [Need]) -> ClusterGroup {
+    ClusterGroup { name, run, needs }
 }
 
-const fn on_demand(name: &'static str, run: fn(&mut Tally, System), needs: &'static [Need]) -> OfNodes {
-    OfNodes { name, run, always: false, needs }
-}
+const KCAT: &[Need] = &[Need::Kcat];
 
-const CLUSTERS: &[OfNodes] = &[
-    always("compaction", compaction::run),
-    OfNodes {
-        name: "compaction-clients",
-        run: compacted::clients,
-        always: true,
-        needs: compacted::CLIENTS_NEED,
-    },
-    OfNodes {
-        name: "compaction-programs",
-        run: compacted::programs,
-        always: true,
-        needs: compacted::PROGRAMS_NEED,
-    },
-    OfNodes { name: "security", run: security::run, always: true, needs: security::NEEDS },
-    OfNodes { name: "quotas", run: quotas::run, always: true, needs: quotas::NEEDS },
-    OfNodes { name: "logins", run: logins::run, always: true, needs: logins::NEEDS },
-    OfNodes {
-        name: "consumer-groups",
-        run: consumer_groups::run,
-        always: true,
-        needs: consumer_groups::NEEDS,
-    },
-    OfNodes { name: "share-groups", run: share_groups::run, always: true, needs: share_groups::NEEDS },
-    OfNodes { name: "fixtures", run: fixtures::run, always: true, needs: fixtures::NEEDS },
-    OfNodes { name: "streams-groups", run: streams_groups::run, always: true, needs: streams_groups::NEEDS },
-    OfNodes { name: "telemetry", run: telemetry::run, always: true, needs: telemetry::NEEDS },
-    always("cluster-topologies", cluster::topologies),
-    always("cluster-kills", cluster::kills),
-    always("cluster-outages", cluster::outages),
-    always("cluster-pause", cluster::pause),
-    always("cluster-rolling", cluster::rolling),
-    always("cluster-wipe", cluster::wipe),
-    always("cluster-strangers", cluster::strangers::run),
-    OfNodes {
-        name: "cluster-full-disk",
-        run: cluster::full_disk::run,
-        always: true,
-        needs: cluster::full_disk::NEEDS,
-    },
-    OfNodes { name: "cluster-disks", run: cluster::disks::run, always: true, needs: cluster::disks::NEEDS },
-    OfNodes {
-        name: "cluster-transactions",
-        run: cluster::transactions::run,
-        always: true,
-        needs: cluster::transactions::NEEDS,
-    },
-    on_demand("browser", logins::browser::run, logins::browser::NEEDS),
-    on_demand("cases", cases::run, cases::NEEDS),
-    on_demand("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
-    on_demand("cluster-history", cluster::history::run, &[]),
-    on_demand("cluster-networks", cluster::networks::run, cluster::networks::NEEDS),
-    on_demand("cluster-standalone", cluster::standalone::run, cluster::standalone::NEEDS),
-    on_demand("cluster-coordinator", cluster::coordinator::run, cluster::coordinator::NEEDS),
-    on_demand("cluster-tools", cluster::tools::run, cluster::tools::NEEDS),
-    on_demand("seeds", seeds::run, seeds::NEEDS),
+const CLUSTERS: &[ClusterGroup] = &[
+    group("compaction", compaction::run, KCAT),
+    group("compaction-clients", compacted::clients, compacted::CLIENTS_NEED),
+    group("compaction-programs", compacted::programs, compacted::PROGRAMS_NEED),
+    group("security", security::run, security::NEEDS),
+    group("quotas", quotas::run, quotas::NEEDS),
+    group("logins", logins::run, logins::NEEDS),
+    group("consumer-groups", consumer_groups::run, consumer_groups::NEEDS),
+    group("share-groups", share_groups::run, share_groups::NEEDS),
+    group("fixtures", fixtures::run, fixtures::NEEDS),
+    group("streams-groups", streams_groups::run, streams_groups::NEEDS),
+    group("telemetry", telemetry::run, telemetry::NEEDS),
+    group("cluster-topologies", cluster::topologies, KCAT),
+    group("cluster-kills", cluster::kills, KCAT),
+    group("cluster-outages", cluster::outages, KCAT),
+    group("cluster-pause", cluster::pause, KCAT),
+    group("cluster-rolling", cluster::rolling, KCAT),
+    group("cluster-wipe", cluster::wipe, KCAT),
+    group("cluster-strangers", cluster::strangers::run, KCAT),
+    group("cluster-full-disk", cluster::full_disk::run, cluster::full_disk::NEEDS),
+    group("cluster-disks", cluster::disks::run, cluster::disks::NEEDS),
+    group("cluster-transactions", cluster::transactions::run, cluster::transactions::NEEDS),
+    group("browser", logins::browser::run, logins::browser::NEEDS),
+    group("cases", cases::run, cases::NEEDS),
+    group("compaction-registry", compacted::registry, compacted::REGISTRY_NEEDS),
+    group("cluster-history", cluster::history::run, &[]),
+    group("cluster-networks", cluster::networks::run, cluster::networks::NEEDS),
+    group("cluster-standalone", cluster::standalone::run, cluster::standalone::NEEDS),
+    group("cluster-coordinator", cluster::coordinator::run, cluster::coordinator::NEEDS),
+    group("cluster-tools", cluster::tools::run, cluster::tools::NEEDS),
+    group("seeds", seeds::run, seeds::NEEDS),
 ];
 
-/// Runs every group, or the one that is named, or of that the checks with `word` in their names.
-pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
+/// The groups of each test stage. Every group is in exactly one set.
+const SETS: &[(&str, &[&str])] = &[
+    (
+        "basic",
+        &[
+            "storage",
+            "start",
+            "scripts",
+            "dev",
+            "recovery",
+            "directories",
+            "misuse",
+            "ops",
+            "frames",
+            "batches",
+            "compaction",
+            "cluster-kills",
+            "cluster-rolling",
+            "cluster-dev",
+        ],
+    ),
+    (
+        "features",
+        &[
+            "packages",
+            "compaction-clients",
+            "compaction-programs",
+            "security",
+            "quotas",
+            "logins",
+            "consumer-groups",
+            "share-groups",
+            "fixtures",
+            "streams-groups",
+            "telemetry",
+        ],
+    ),
+    (
+        "clusters",
+        &[
+            "cluster-topologies",
+            "cluster-outages",
+            "cluster-pause",
+            "cluster-wipe",
+            "cluster-strangers",
+            "cluster-full-disk",
+            "cluster-disks",
+            "cluster-transactions",
+        ],
+    ),
+    (
+        "long",
+        &[
+            "browser",
+            "cases",
+            "compaction-registry",
+            "cluster-history",
+            "cluster-networks",
+            "cluster-standalone",
+            "cluster-coordinator",
+            "cluster-tools",
+        ],
+    ),
+    ("tutorials", &["seeds"]),
+];
+
+/// Runs the groups of these sets. A group whose prerequisites are missing is reported and skipped.
+pub fn run_sets(sets: &[&str]) -> Result<()> {
+    dist::lay_out()?;
+    let mut tally = Tally::new("it");
+    for set in sets {
+        let names: Vec<&str> = SETS.iter().map(|(name, _)| *name).collect();
+        let (_, groups) = SETS
+            .iter()
+            .find(|(name, _)| name == set)
+            .with_context(|| format!("unknown set '{set}'; choose one of {}", names.join(", ")))?;
+        for group in groups.iter().filter(|group| !machine::skip_unless(group, needs_of(group))) {
+            run_into(&mut tally, group);
+        }
+    }
+    tally.close()
+}
+
+/// Runs one group, or only its checks with `word` in their names.
+pub fn run_group(name: &str, word: Option<&str>) -> Result<()> {
+    let names = group_names();
+    ensure!(names.contains(&name), "unknown group '{name}'; choose one of {}", names.join(", "));
+    if let Some(need) = machine::lacking(needs_of(name)).first() {
+        bail!("the group {name} needs {}", need.how());
+    }
     dist::lay_out()?;
     let mut tally = Tally::new("it").only(word);
-    let mut found = false;
-    for (name, group) in GROUPS.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)) {
-        println!("-- {name}");
-        found = true;
-        if let Err(error) = group(&mut tally) {
-            tally.note(&format!("{name}: all of it"), Err(error));
-        }
-    }
-    for group in CLUSTERS.iter().filter(|g| only.map_or(g.always, |only| only == g.name)) {
-        found = true;
-        let lacking = machine::lacking(group.needs);
-        if let Some(need) = lacking.first() {
-            ensure!(only.is_none(), "{} lacks {}", group.name, need.how());
-            println!("left out: {}; lacking: {}", group.name, need.how());
-            continue;
-        }
-        println!("-- {}", group.name);
-        (group.run)(&mut tally, System::Ottla);
-    }
-    if Need::Kcat.find().is_some() && only.is_none_or(|only| only == "cluster-dev") {
-        println!("-- cluster-dev");
-        found = true;
-        cluster::dev(&mut tally);
-    }
-    let names = GROUPS.iter().map(|(name, _)| *name).chain(CLUSTERS.iter().map(|group| group.name));
-    let names: Vec<&str> = names.chain(["cluster-dev"]).collect();
-    ensure!(found, "no group '{}': {}", only.unwrap_or_default(), names.join(", "));
+    run_into(&mut tally, name);
     tally.close()
+}
+
+fn group_names() -> Vec<&'static str> {
+    GROUPS.iter().map(|(name, _)| *name).chain(CLUSTERS.iter().map(|group| group.name)).collect()
+}
+
+fn needs_of(name: &str) -> &'static [Need] {
+    match CLUSTERS.iter().find(|group| group.name == name) {
+        Some(group) => group.needs,
+        None if name == "cluster-dev" => KCAT,
+        None => &[],
+    }
+}
+
+fn run_into(tally: &mut Tally, name: &str) {
+    println!("-- {name}");
+    if let Some(group) = CLUSTERS.iter().find(|group| group.name == name) {
+        (group.run)(tally, System::Ottla);
+    } else if let Some((_, run)) = GROUPS.iter().find(|(group, _)| *group == name)
+        && let Err(error) = run(tally)
+    {
+        tally.note(&format!("{name}: the group as a whole"), Err(error));
+    }
 }
 
 /// The network's bad input, or one group of clusters, against Apache Kafka: proves that what these groups expect is
@@ -339,4 +395,18 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_group_is_in_exactly_one_set() {
+        let mut listed: Vec<&str> = SETS.iter().flat_map(|(_, groups)| groups.iter().copied()).collect();
+        let mut defined = group_names();
+        listed.sort_unstable();
+        defined.sort_unstable();
+        assert_eq!(listed, defined);
+    }
 }

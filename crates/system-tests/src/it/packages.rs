@@ -33,7 +33,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
 }
 
 fn dist_dir() -> PathBuf {
-    process::target().join("dist")
+    dist::directory()
 }
 
 fn sums() -> Result<()> {
@@ -171,7 +171,7 @@ fn notifies() -> Result<()> {
     let node = Background::spawn(&mut command, dir.join("out"))?;
     let outcome = (|| {
         ensure!(heard()? == "READY=1", "READY=1 first");
-        ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "it serves when it says so");
+        ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves when it says so");
         node.end("TERM")?;
         ensure!(heard()? == "STOPPING=1", "STOPPING=1 then");
         Ok(())
@@ -250,7 +250,7 @@ fn variables() -> Result<()> {
     ];
     for _ in 0..2 {
         let node = image.start(&mut image.run(&given))?;
-        ensure!(frame::brokers(clients, Duration::from_secs(5))? == 1, "it serves");
+        ensure!(frame::brokers(clients, Duration::from_secs(60))? == 1, "it serves");
         node.end("TERM")?;
     }
     let lines = image.lines()?;
@@ -267,7 +267,7 @@ fn mounted() -> Result<()> {
     own_config(&image.dir.join("mounted"), 3, ports)?;
     let mut command = image.run(&[("KAFKA_NUM_PARTITIONS", "5"), ("KAFKA_LOG_RETENTION_HOURS", "5")]);
     let node = image.start(command.arg("KAFKA_LOG_RETENTION_HOURS=6"))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
     node.end("TERM")?;
     let lines = image.lines()?;
     let got =
@@ -283,7 +283,7 @@ fn nothing_said() -> Result<()> {
     let ports = free_ports()?;
     let stock = own_config(&image.dir.join("kafka/config/kraft"), 1, ports)?;
     let node = image.start(&mut image.run(&[]))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
     node.end("TERM")?;
     let (ours, stock) = (fs::read(image.dir.join("kafka/config/server.properties"))?, fs::read(stock)?);
     ensure!(ours == stock, "the stock file as it is");
@@ -393,7 +393,7 @@ fn advertised_alone() -> Result<()> {
     own_config(&image.dir.join("kafka/config/kraft"), 1, ports)?;
     let advertised = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
     let node = image.start(&mut image.run(&[("KAFKA_ADVERTISED_LISTENERS", &advertised)]))?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "it serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
     node.end("TERM")?;
     let lines = image.lines()?;
     ensure!(
@@ -406,7 +406,7 @@ fn advertised_alone() -> Result<()> {
     let map = "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT";
     let given = [("KAFKA_ADVERTISED_LISTENERS", &*advertised), ("KAFKA_LISTENER_SECURITY_PROTOCOL_MAP", map)];
     let node = image.start(&mut image.run(&given))?;
-    ensure!(frame::brokers(outside, Duration::from_secs(5))? == 1, "it serves the host, too");
+    ensure!(frame::brokers(outside, Duration::from_secs(60))? == 1, "it serves the host, too");
     node.end("TERM")?;
     Ok(())
 }

@@ -22,7 +22,7 @@ pub fn run(tally: &mut Tally) -> Result<()> {
     tally.check("a metadata log that nobody can read: file and position, exit 1, untouched", metadata);
     match Need::Mount.find() {
         Some(_) => tally.check("a full disk: one clear line, and what was acknowledged is kept", full),
-        None => println!("left out: a full disk; lacking: {}", Need::Mount.how()),
+        None => println!("skipped: a full disk\n{}{}", crate::machine::MISSING, Need::Mount.how()),
     }
     Ok(())
 }

@@ -54,7 +54,7 @@ fn foreground() -> Result<()> {
     for signal in ["TERM", "INT"] {
         let mut node = Background::spawn(script("kafka-server-start.sh").arg(&file), dir.join("out"))?;
         node.until("Kafka Server started")?;
-        ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "it serves");
+        ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "it serves");
         // The script's process is the server: its pid and its signals.
         node.end(signal)?;
         ensure!(
@@ -74,7 +74,7 @@ fn overrides() -> Result<()> {
     command.arg(&file).args(["--override", &listeners, "--override", &advertised]);
     let mut node = Background::spawn(&mut command, dir.join("out"))?;
     node.until("Kafka Server started")?;
-    ensure!(frame::brokers(port, Duration::from_secs(5))? == 1, "it serves on the other port");
+    ensure!(frame::brokers(port, Duration::from_secs(60))? == 1, "it serves on the other port");
     node.end("TERM")?;
     refused(
         script("kafka-server-start.sh").arg(&file).args(["--override", "no-equals-sign"]),
@@ -166,7 +166,7 @@ fn same_directory() -> Result<()> {
         script("kafka-server-start.sh").arg(&file).args(["--override", &listeners, "--override", &voters]),
         &[&data, &pid],
     )?;
-    ensure!(frame::brokers(ports[0], Duration::from_secs(5))? == 1, "the first still serves");
+    ensure!(frame::brokers(ports[0], Duration::from_secs(60))? == 1, "the first still serves");
     node.end("TERM").map(drop)
 }
 

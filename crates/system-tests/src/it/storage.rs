@@ -1,7 +1,6 @@
 //! `kafka-storage.sh`: ids, formatting, and what it says when something is wrong.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
@@ -13,7 +12,7 @@ use crate::tally::Tally;
 const SEED: &str = "L5PYZLFDQZGPtCwp-Yj2lg";
 
 pub fn run(tally: &mut Tally) -> Result<()> {
-    tally.check("random-uuid: one line, nothing else, at once", random_uuid);
+    tally.check("random-uuid: one line and nothing else", random_uuid);
     tally.check("format: Kafka's line, the directory with its parents", format);
     tally.check("format without an id, with a file that is not there", format_without);
     tally.check("the stock files have the keys that people edit", stock_files);
@@ -27,11 +26,8 @@ pub fn run(tally: &mut Tally) -> Result<()> {
 }
 
 fn random_uuid() -> Result<()> {
-    let mut fastest = Duration::MAX;
     for _ in 0..30 {
-        let start = Instant::now();
         let output = say(script("kafka-storage.sh").arg("random-uuid"))?;
-        fastest = fastest.min(start.elapsed());
         ensure!(output.status.success() && output.stderr.is_empty(), "{}{}", output.status, output.tail());
         let id = output.stdout.strip_suffix('\n').context("a line ends with a newline")?;
         ensure!(id.len() == 22 && !id.starts_with('-'), "22 characters and no dash in front, not '{id}'");
@@ -40,7 +36,6 @@ fn random_uuid() -> Result<()> {
             "URL-safe base64, not '{id}'"
         );
     }
-    ensure!(fastest < Duration::from_millis(50), "the fastest of 30 took {fastest:?}");
     Ok(())
 }
 

@@ -18,7 +18,7 @@ use crate::{batch, peers, process};
 
 pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Python];
 
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 const SCRIPT: Script = Script {
     class: "Telemetry",
     jars: peers::install,
@@ -46,7 +46,7 @@ fn clients() -> Result<()> {
     let command = java.command(&site.bootstrap(), &["produce", "orders", "orders-java"]);
     let mut producer = Program::start(&site.dir, "producer", command)?;
     let mut command = Command::new(python::newest_environment(&Need::Python.find().context("a Python")?)?);
-    command.arg("-B").arg(process::root().join("crates/system-tests/judges/failover/new.py"));
+    command.arg("-B").arg(process::root().join("crates/system-tests/programs/failover/new.py"));
     command.args([&site.bootstrap(), "produce", "orders", "p"]).arg(site.dir.join("book"));
     let mut librdkafka = Program::start(&site.dir, "librdkafka", command)?;
     let sent = "ottla_client_metric_total{client_id=\"orders-java\"";

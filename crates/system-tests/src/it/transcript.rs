@@ -20,7 +20,7 @@ const OF_ALL_MEMBERS: [&str; 3] = ["7", "13", "21"];
 
 /// A script, where it is said, and what it leaves.
 pub struct Script {
-    /// `judges/groups/CLASS.java`, which takes the word `script`.
+    /// `programs/groups/CLASS.java`, which takes the word `script`.
     pub class: &'static str,
     pub jars: fn() -> Result<Jars>,
     pub settings: &'static [(&'static str, &'static str)],

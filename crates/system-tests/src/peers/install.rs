@@ -118,9 +118,10 @@ const UNPACK: &str = "dependency:unpack-dependencies";
 
 fn fetch_with(jdk: PathBuf, goal: &str, pom: &str, name: &str, settings: &[String]) -> Result<Jars> {
     let dir = process::target().join("peers").join(name);
+    let _lock = crate::install::lock(&dir)?;
     let jars = Jars { dir, jdk };
     let complete = jars.dir.join(".complete");
-    let pom = process::root().join("crates/system-tests/judges").join(pom);
+    let pom = process::root().join("crates/system-tests/programs").join(pom);
     // Fetched anew when the list of artefacts changed.
     let wanted = fs::read_to_string(&pom).with_context(|| pom.display().to_string())?;
     if fs::read_to_string(&complete).ok().as_deref() == Some(&wanted) {

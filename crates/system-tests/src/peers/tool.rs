@@ -104,7 +104,7 @@ pub fn java(jars: &Jars, heap: &[&str], level: &str) -> Command {
 }
 
 fn java_with(flags: &[&str], jars: &Jars, heap: &[&str], level: &str) -> Command {
-    let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
+    let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
     let mut command = Command::new(jars.java());
     command
         .args(heap)

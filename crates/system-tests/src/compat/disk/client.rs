@@ -21,7 +21,7 @@ impl Client {
     /// Compiles it against the jars of the release.
     pub fn new() -> Result<Client> {
         let jars = peers::install()?;
-        let source = process::root().join("crates/system-tests/judges/disk/Disk.java");
+        let source = process::root().join("crates/system-tests/programs/disk/Disk.java");
         let classes = process::target().join("peers/judge-disk");
         fs::create_dir_all(&classes)?;
         let mut javac = Command::new(jars.javac());
@@ -37,7 +37,7 @@ impl Client {
 
     /// Does `steps` with the node.
     pub fn steps(&self, server: &Server, steps: &[&str]) -> Result<()> {
-        let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
+        let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
         let mut java = Command::new(self.jars.java());
         java.args(["-Xmx256M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dpeer.log.level=ERROR"]);
         java.arg(format!("-Dlog4j2.configurationFile={}", logging.display())).arg("-cp");

@@ -10,13 +10,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::machine::Need;
 use crate::server::{self, Server, Site, System};
 use crate::tally::Tally;
 use client::Client;
-
-/// What the judge needs of the machine, beyond what cargo brings.
-pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven];
 
 /// How a node ends its turn.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -26,13 +26,9 @@ mod voters;
 use anyhow::{Result, ensure};
 
 use crate::cluster::nodes::{Nodes, Shape, Voters};
-use crate::machine::Need;
 use crate::programs;
 use crate::server::{self, System};
 use crate::tally::Tally;
-
-/// What the judge needs of the machine, beyond what cargo brings.
-pub const NEEDS: &[Need] = &[Need::Jdk, Need::Maven, Need::Kcat];
 
 const A: System = System::Apache;
 const O: System = System::Ottla;
@@ -75,7 +71,7 @@ pub fn run(only: Option<&str>, word: Option<&str>) -> Result<()> {
         let release =
             crate::peers::newer().map(|newer| format!(" with Apache Kafka {newer}")).unwrap_or_default();
         crate::results::update(
-            "judges",
+            "compatibility",
             &[&format!("`cargo xtask compat mixed`{release}"), &tally.summary()],
         )?;
     }

@@ -89,7 +89,7 @@ pub(super) fn swap(nodes: &mut Nodes, id: i32, to: System, how: How) -> Result<(
     if to == O {
         let mut doctor = O.program("doctor")?;
         let file = nodes.node(id).file();
-        let text = process::checked(doctor.arg("--before-move").arg(file), Duration::from_secs(20))?;
+        let text = process::checked(doctor.arg("--before-move").arg(file), Duration::from_secs(60))?;
         ensure!(text.contains("ready to move"), "doctor: {text}");
         ensure!(text.contains("stopped cleanly") == clean, "doctor: {text}");
     }

@@ -18,7 +18,7 @@ use crate::process::{self, Output};
 use crate::server::{Server, Site, System};
 use crate::tally::Tally;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const LIMIT: Duration = Duration::from_secs(60);
 
 /// Where a newer release may have written what we do not know.
 #[derive(Clone, Copy, PartialEq)]

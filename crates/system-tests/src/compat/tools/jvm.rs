@@ -28,8 +28,8 @@ pub struct Jvm {
 impl Jvm {
     /// Compiles the driver and starts it; what the tools log goes to `log`.
     pub fn start(jars: &Jars, class_path: &str, log: &Path) -> Result<Jvm> {
-        let source = process::root().join("crates/system-tests/judges/tools/Tools.java");
-        let logging = process::root().join("crates/system-tests/judges/peers/log4j2.properties");
+        let source = process::root().join("crates/system-tests/programs/tools/Tools.java");
+        let logging = process::root().join("crates/system-tests/programs/peers/log4j2.properties");
         let mut child = Command::new(jars.java())
             .args(["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"])
             // The driver keeps a tool's System.exit from ending everything.

@@ -113,7 +113,7 @@ pub fn run(choice: &Choice) -> Result<()> {
         .collect();
     ensure!(!chosen.is_empty(), "no invocation has that word");
     server::build()?;
-    let place = process::target().join("judges/compat-tools");
+    let place = process::target().join("system-tests/compat-tools");
     if place.exists() {
         fs::remove_dir_all(&place)?;
     }

@@ -60,7 +60,7 @@ impl Makers {
             _ => (&self.new, "new.py"),
         };
         let mut command = Command::new(python);
-        command.arg("-B").arg(process::root().join("crates/system-tests/judges/failover").join(script));
+        command.arg("-B").arg(process::root().join("crates/system-tests/programs/failover").join(script));
         command.arg(bootstrap).args(words);
         command
     }

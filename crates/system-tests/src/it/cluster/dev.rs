@@ -16,7 +16,7 @@ use crate::process;
 use crate::server::{binary, free_ports};
 use crate::tally::Tally;
 
-const LIMIT: Duration = Duration::from_secs(40);
+const LIMIT: Duration = Duration::from_secs(60);
 const TOPIC: &str = "greetings";
 
 /// `cluster-dev`.

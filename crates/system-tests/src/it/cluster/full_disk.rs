@@ -53,7 +53,7 @@ impl Clients {
         let (dir, bootstrap) = (nodes.dir(), nodes.bootstrap());
         let java = match machine::lacking(&[Need::Jdk, Need::Maven]).first() {
             Some(need) => {
-                println!("      left out: Apache Kafka's producer; lacking: {}", need.how());
+                println!("skipped: Apache Kafka's producer\n{}{}", crate::machine::MISSING, need.how());
                 None
             }
             None => {

@@ -33,7 +33,7 @@ const THREE: Shape = Shape::Combined(3);
 const TOPIC: &str = "ledger";
 const PARTITIONS: i32 = 3;
 /// A group's topic is made, and led, within this time.
-const FIRST_GROUP: Duration = Duration::from_secs(20);
+const FIRST_GROUP: Duration = Duration::from_secs(60);
 /// Records between two events.
 const SOME: usize = 300;
 /// How long a leader is looked for.

@@ -14,7 +14,7 @@ use crate::tally::Tally;
 
 const TOPIC: &str = "ledger";
 const SOME: usize = 200;
-const LIMIT: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(60);
 /// So many leaders are asked at most.
 const ELECTIONS: usize = 5;
 

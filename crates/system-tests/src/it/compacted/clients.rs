@@ -145,7 +145,7 @@ fn same(read: &str, expected: &str) -> Result<()> {
 // ---- the programs
 
 fn source(name: &str) -> PathBuf {
-    process::root().join("crates/system-tests/judges/compacted").join(name)
+    process::root().join("crates/system-tests/programs/compacted").join(name)
 }
 
 fn in_python(python: PathBuf, script: &str) -> Command {

@@ -51,7 +51,8 @@ fn counted(site: &Site, records: u64) -> Result<(BTreeMap<String, u64>, u64)> {
     let jars = peers::program_jars()?;
     let mut java = Command::new(jars.java());
     java.args(["-Xmx512M", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &jars.class_path()]);
-    java.arg(process::root().join("crates/system-tests/judges/compacted/Counts.java")).arg(site.bootstrap());
+    java.arg(process::root().join("crates/system-tests/programs/compacted/Counts.java"))
+        .arg(site.bootstrap());
     java.arg(site.dir.join("state")).args([INPUT, &records.to_string()]);
     let said = process::checked(&mut java, PATIENCE)?;
     let (mut counts, mut restored) = (BTreeMap::new(), None);

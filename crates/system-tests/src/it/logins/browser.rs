@@ -6,7 +6,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::{LIMIT, console, dev};
-use crate::clients::node;
 use crate::machine::Need;
 use crate::process::{self, scratch};
 use crate::server::{System, free_ports};
@@ -25,8 +24,8 @@ fn visits(tally: &mut Tally) -> Result<()> {
     let console = console::prepare(&cluster.text(), &dir.join("data"), port)?;
     let users = fs::read_to_string(dir.join("data/secrets/users.properties"))?;
     let password = users.lines().find_map(|line| line.strip_prefix("alice=")).context("no alice")?;
-    let sources = process::root().join("crates/system-tests/judges/security/browser");
-    let packages = node::install_list("browser", &sources.join("package.json"))?;
+    let sources = process::root().join("crates/system-tests/programs/security/browser");
+    let packages = crate::install::npm_packages("browser", &sources.join("package.json"))?;
     for scheme in ["http", "https"] {
         tally.check(
             &format!("{scheme}: alice logs in and out, and a page from elsewhere gets nothing"),

@@ -45,7 +45,7 @@ pub(super) fn run(screen: &str, dir: &Path, (port, bob): (u16, &str)) -> Result<
     command.arg(&script).env("NODE_PATH", packages.join("node_modules"));
     process::checked(command.env("KAFKAJS_NO_PARTITIONER_WARNING", "1"), LIMIT).context("Node")?;
 
-    let module = process::root().join("crates/system-tests/judges/transactions/franz");
+    let module = process::root().join("crates/system-tests/programs/transactions/franz");
     let sources = dir.join("go");
     fs::create_dir_all(&sources)?;
     for file in ["go.mod", "go.sum"] {

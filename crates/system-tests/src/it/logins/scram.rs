@@ -24,7 +24,7 @@ pub(super) fn run(data: &Path, port: u16) -> Result<()> {
         process::checked(tool.args(words), LIMIT)
     };
     done("kafka-topics", &["--create", "--topic", TOPIC, "--partitions", "1"])?;
-    let sources = process::root().join("crates/system-tests/judges/security");
+    let sources = process::root().join("crates/system-tests/programs/security");
     let packages = node::install()?;
     let python = python::older_environment(&Need::OlderPython.find().context("a Python")?)?;
     let go = go::program(&sources.join("scram"), "scram")?;

@@ -133,7 +133,7 @@ impl Book {
         }
     }
 
-    /// Prints the table, writes it to `target/judges/seeds/table.md`, and gives every row to the tally: a row of P0 or
+    /// Prints the table, writes it to `target/system-tests/seeds/table.md`, and gives every row to the tally: a row of P0 or
     /// P1 that differs is a failure.
     pub fn close(&self, tally: &mut Tally) -> Result<PathBuf> {
         let mut lines = vec![
@@ -161,7 +161,7 @@ impl Book {
                 println!("                   {}", cell(&why, 300));
             }
             match outcome {
-                Outcome::Holds => tally.count(1, 0),
+                Outcome::Holds => tally.count(1),
                 Outcome::Differs if matches!(weight, Weight::P0 | Weight::P1) => {
                     tally.note(&format!("{id} {what}"), Err(anyhow!("{why}")));
                 }
@@ -190,7 +190,7 @@ impl Book {
             );
             crate::results::judged("it seeds", &found)?;
         }
-        let file = process::target().join("judges/seeds/table.md");
+        let file = process::target().join("system-tests/seeds/table.md");
         fs::create_dir_all(file.parent().expect("it has one"))?;
         fs::write(&file, lines.join("\n") + "\n")?;
         println!("the table: {}", file.display());

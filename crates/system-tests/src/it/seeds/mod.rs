@@ -80,10 +80,10 @@ pub struct Release {
 
 impl Release {
     fn pack() -> Result<Release> {
-        let keys = process::target().join("judges/keys");
+        let keys = process::target().join("system-tests/keys");
         make_key(&keys)?;
         dist::run_signed(&["--static"], KEY, &keys)?;
-        let mut archives: Vec<PathBuf> = fs::read_dir(process::target().join("dist"))?
+        let mut archives: Vec<PathBuf> = fs::read_dir(dist::directory())?
             .flatten()
             .map(|entry| entry.path())
             .filter(|path| path.extension().is_some_and(|e| e == "tgz"))

@@ -44,7 +44,7 @@ pub static LIBRARIES: [Library; 3] = [
 ];
 
 fn sources() -> PathBuf {
-    process::root().join("crates/system-tests/judges/transactions")
+    process::root().join("crates/system-tests/programs/transactions")
 }
 
 fn java() -> Result<Maker> {

@@ -1,24 +1,12 @@
 //! What passed and what failed, printed as it happens and counted at the end.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-static PASSED: AtomicUsize = AtomicUsize::new(0);
-static FAILED: AtomicUsize = AtomicUsize::new(0);
-
-/// What all judges of this process counted: passed, failed.
-pub fn totals() -> (usize, usize) {
-    (PASSED.load(Ordering::Relaxed), FAILED.load(Ordering::Relaxed))
-}
-
-/// Adds what a judge in a process of its own counted, by its closing lines.
-pub fn add(said: &str) {
-    for (passed, failed) in said.lines().filter_map(closing) {
-        PASSED.fetch_add(passed, Ordering::Relaxed);
-        FAILED.fetch_add(failed, Ordering::Relaxed);
-    }
+/// Adds up the closing lines in the output of a test stage, and returns the passed and failed checks.
+pub fn totals(output: &str) -> (usize, usize) {
+    output.lines().filter_map(closing).fold((0, 0), |sum, line| (sum.0 + line.0, sum.1 + line.1))
 }
 
 /// The figures of a line that [`Tally::close`] printed.
@@ -30,7 +18,7 @@ fn closing(line: &str) -> Option<(usize, usize)> {
 
 /// The checks of one judge.
 pub struct Tally {
-    judge: &'static str,
+    suite: &'static str,
     start: Instant,
     passed: usize,
     failed: Vec<String>,
@@ -39,8 +27,8 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn new(judge: &'static str) -> Tally {
-        Tally { judge, start: Instant::now(), passed: 0, failed: Vec::new(), only: None }
+    pub fn new(suite: &'static str) -> Tally {
+        Tally { suite, start: Instant::now(), passed: 0, failed: Vec::new(), only: None }
     }
 
     /// Leaves out every check of [`Tally::check`] that has not this word in its name.
@@ -75,21 +63,17 @@ impl Tally {
             Ok(()) => {
                 println!("ok    {name}{took}");
                 self.passed += 1;
-                PASSED.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
                 println!("FAIL  {name}{took}\n      {}", format!("{error:#}").replace('\n', "\n      "));
                 self.failed.push(name.to_owned());
-                FAILED.fetch_add(1, Ordering::Relaxed);
             }
         }
     }
 
     /// Counts what another program checked and printed.
-    pub fn count(&mut self, passed: usize, failed: usize) {
+    pub fn count(&mut self, passed: usize) {
         self.passed += passed;
-        PASSED.fetch_add(passed, Ordering::Relaxed);
-        FAILED.fetch_add(failed, Ordering::Relaxed);
     }
 
     /// `22 of 23 checks pass`.
@@ -108,7 +92,7 @@ impl Tally {
         }
         println!(
             "{}: {} passed, {} failed ({:.0} s)",
-            self.judge,
+            self.suite,
             self.passed,
             self.failed.len(),
             self.start.elapsed().as_secs_f64()
@@ -116,13 +100,13 @@ impl Tally {
         if !self.failed.is_empty() {
             bail!(
                 "{}: {} of {} checks failed",
-                self.judge,
+                self.suite,
                 self.failed.len(),
                 self.passed + self.failed.len()
             );
         }
         if self.passed == 0 {
-            bail!("{}: nothing was checked", self.judge);
+            bail!("{}: nothing was checked", self.suite);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::clients::{node, python};
+use crate::install;
 use crate::machine::{self, Need};
 use crate::process;
 
@@ -22,7 +22,7 @@ pub fn sources(language: &str) -> PathBuf {
 pub fn python_with_wheel(program: &Path) -> Result<PathBuf> {
     let found = Need::Python.find().with_context(|| format!("lacking: {}", Need::Python.how()))?;
     let list = sources("python").join("requirements.txt");
-    let python = python::environment("python-fixtures", &found, &list)?;
+    let python = install::python_environment("python-fixtures", &found, &list)?;
     let wheel = wheel(program, &format!("linux_{}", std::env::consts::ARCH), &process::scratch("wheel")?)?;
     let mut pip = Command::new(&python);
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-index", "--no-deps"]);
@@ -41,7 +41,7 @@ pub fn wheel(program: &Path, tag: &str, to: &Path) -> Result<PathBuf> {
 /// A directory with npm's package, compiled, with our program and what judges it.
 pub fn npm_directory(program: &Path) -> Result<PathBuf> {
     let from = sources("node");
-    let dir = node::install_list("node-fixtures", &from.join("package.json"))?;
+    let dir = install::npm_packages("node-fixtures", &from.join("package.json"))?;
     for part in ["src", "test", "lib", "bin"] {
         let _ = fs::remove_dir_all(dir.join(part));
         fs::create_dir_all(dir.join(part))?;

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use ottla_system_tests::compat::wire::generate;
-use ottla_system_tests::machine::Need;
-use ottla_system_tests::process;
-use ottla_system_tests::schema;
-use ottla_system_tests::tally::Tally;
+use crate::compat::wire::generate;
+use crate::machine::Need;
+use crate::process;
+use crate::schema;
+use crate::tally::Tally;
 
 /// The targets and the longest input of each, in bytes.
 const TARGETS: [(&str, usize); 5] =

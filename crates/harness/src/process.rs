@@ -23,9 +23,9 @@ pub fn target() -> PathBuf {
     }
 }
 
-/// An empty directory of a judge's own under `target/judges`.
+/// An empty directory of a judge's own under `target/system-tests`.
 pub fn scratch(name: &str) -> Result<PathBuf> {
-    let dir = target().join("judges").join(format!("it-{name}"));
+    let dir = target().join("system-tests").join(format!("it-{name}"));
     if dir.exists() {
         std::fs::remove_dir_all(&dir)?;
     }

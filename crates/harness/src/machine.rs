@@ -26,7 +26,6 @@ pub enum Need {
     /// Go of 1.26 or newer, for the newest franz-go.
     NewerGo,
     Kcat,
-    Valgrind,
     /// Chromium or Chrome.
     Chromium,
     /// A C and C++ compiler with make, for librdkafka's own programs.
@@ -41,6 +40,8 @@ pub enum Need {
     Xfs,
     Nftables,
     Strace,
+    SemverChecks,
+    CargoDeny,
 }
 
 impl Need {
@@ -64,8 +65,9 @@ impl Need {
             Need::Xfs => "xfsprogs (apt-get install xfsprogs) and a kernel with XFS (modprobe xfs)",
             Need::Nftables => "nft (apt-get install nftables)",
             Need::Strace => "strace (apt-get install strace)",
+            Need::SemverChecks => "cargo-semver-checks (cargo install --locked cargo-semver-checks)",
+            Need::CargoDeny => "cargo-deny (cargo install --locked cargo-deny)",
             Need::Kcat => "kcat (apt-get install kcat)",
-            Need::Valgrind => "Valgrind (apt-get install valgrind)",
             Need::Chromium => "Chromium or Chrome (apt-get install chromium)",
             Need::Compiler => "a C and C++ compiler and make (apt-get install build-essential)",
             Need::Namespaces => {
@@ -93,8 +95,9 @@ impl Need {
             }
             Need::Nftables => on_path("nft").or_else(|| install_from("nftables", "nft")),
             Need::Strace => on_path("strace").or_else(|| install("strace")),
+            Need::SemverChecks => on_path("cargo-semver-checks"),
+            Need::CargoDeny => on_path("cargo-deny"),
             Need::Kcat => on_path("kcat").or_else(|| on_path("kafkacat")).or_else(|| install("kcat")),
-            Need::Valgrind => on_path("valgrind").or_else(|| install("valgrind")),
             Need::Chromium => ["chromium", "google-chrome", "chromium-browser"].into_iter().find_map(on_path),
             Need::Mount => mounts_tmpfs(),
             Need::Namespaces => makes_namespaces(),
@@ -106,6 +109,18 @@ impl Need {
 /// Those of `needs` that this machine lacks.
 pub fn lacking(needs: &[Need]) -> BTreeSet<Need> {
     needs.iter().copied().filter(|need| need.find().is_none()).collect()
+}
+
+/// Starts the line that [`skip_unless`] prints for each missing prerequisite. `cargo xtask test` collects these lines.
+pub const MISSING: &str = "missing prerequisite: ";
+
+/// Returns true, and prints what to install, if the tests `name` must be skipped because a prerequisite is missing.
+pub fn skip_unless(name: &str, needs: &[Need]) -> bool {
+    let missing = lacking(needs);
+    for need in &missing {
+        println!("skipped: {name}\n{MISSING}{}", need.how());
+    }
+    !missing.is_empty()
 }
 
 /// The home of a JDK of 17 or newer: `JAVA_HOME`, then the one on the path, then the usual places.
@@ -239,7 +254,9 @@ fn install_from(package: &str, name: &str) -> Option<PathBuf> {
     let apt = on_path("apt-get")?;
     let install = || {
         let mut command = Command::new(&apt);
-        command.args(["install", "-y", "-q", package]).env("DEBIAN_FRONTEND", "noninteractive");
+        command
+            .args(["install", "-y", "-q", "-o", "DPkg::Lock::Timeout=240", package])
+            .env("DEBIAN_FRONTEND", "noninteractive");
         process::checked(&mut command, Duration::from_secs(300))
     };
     eprintln!("installing {package}");
@@ -256,4 +273,4 @@ pub fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
 
-const SHORT: Duration = Duration::from_secs(20);
+const SHORT: Duration = Duration::from_secs(120);

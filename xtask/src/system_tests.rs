@@ -1,0 +1,31 @@
+//! Starts the system tests, which are a separate program so that `tidy` and `dist` do not wait for them to compile.
+
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use ottla_harness::{build, dist, process};
+
+pub const PACKAGE: &str = "ottla-system-tests";
+
+/// Builds the program if necessary, and returns a command without arguments.
+pub fn command() -> Result<Command> {
+    if !build::is_prebuilt() {
+        process::stream(process::cargo().args(["build", "--quiet", "--package", PACKAGE]))?;
+    }
+    let mut command = Command::new(process::target().join("debug").join(PACKAGE));
+    command.env(dist::XTASK, crate::own_path());
+    Ok(command)
+}
+
+/// Replaces this process with the system tests, so that they receive its signals and set its exit status.
+pub fn exec(words: &[&str]) -> Result<()> {
+    Err(command()?.args(words).exec()).context("failed to start the system tests")
+}
+
+/// Runs a command line. `KEY=VALUE` words at its start set environment variables.
+pub fn run_line(line: &str) -> Result<()> {
+    let words = line.split(' ');
+    let variables = words.clone().map_while(|word| word.split_once('='));
+    process::stream(command()?.envs(variables).args(words.skip_while(|word| word.contains('='))))
+}
