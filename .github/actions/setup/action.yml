@@ -1,0 +1,45 @@
+name: setup
+description: Installs the programs that the test stages need beside Rust.
+inputs:
+  stage:
+    description: The stage that the job runs.
+    required: true
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: |
+          21
+          17
+    - uses: actions/setup-python@v5
+      with:
+        python-version: |
+          3.11
+          3.13
+    - uses: actions/setup-node@v4
+      with:
+        node-version: "20"
+    - uses: actions/setup-go@v5
+      with:
+        go-version-file: crates/system-tests/programs/chaos/go.mod
+        cache: false
+    - uses: actions/cache@v4
+      with:
+        path: |
+          ~/.cargo/registry
+          ~/.m2/repository
+        key: ${{ inputs.stage }}-${{ hashFiles('Cargo.lock', 'crates/system-tests/programs/**/pom.xml') }}
+    - shell: bash
+      run: |
+        sudo apt-get update -q
+        sudo apt-get install -y -q kcat musl-tools librdkafka-dev libssl-dev libcurl4-openssl-dev libzstd-dev
+    - uses: taiki-e/install-action@v2
+      if: inputs.stage == 'deny'
+      with:
+        tool: cargo-deny
+    - uses: taiki-e/install-action@v2
+      if: inputs.stage == 'promise'
+      with:
+        tool: cargo-semver-checks
