@@ -1,4 +1,4 @@
-//! The log that a shard's records go to, and how they become batches.
+//! The [`Journal`] trait, a shard's view of its partition log, and the encoding of appends as record batches.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::control::end_transaction_batch;
@@ -7,10 +7,12 @@ use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::{Append, Marker};
 
-/// The partition that a [`Keeper`](crate::Keeper) works on.
+/// The partition log that a [`Keeper`](crate::Keeper) writes to (Kafka's `PartitionWriter`).
 pub trait Journal {
-    /// Appends a batch if the partition is led here in `leader_epoch`: its first offset and the one behind it, which is the
-    /// high watermark that commits it. `check` is for batches of transactions.
+    /// Appends a batch if this node leads the partition in `leader_epoch`.
+    ///
+    /// Returns the batch's base offset and end offset (exclusive). The batch is committed once the high
+    /// watermark reaches the end offset. `check` applies to transactional batches.
     fn append(
         &mut self,
         batch: &[u8],
@@ -19,21 +21,21 @@ pub trait Journal {
         check: TransactionCheck,
     ) -> Result<(Offset, Offset), ErrorCode>;
 
-    /// The offset below which everything is committed; `None` when the partition is not led here in `leader_epoch`
-    /// (any more), and what was appended in that epoch may have been replaced.
+    /// Returns the high watermark, or `None` if this node does not lead the partition in `leader_epoch`. In
+    /// that case records appended in that epoch may have been overwritten.
     fn high_watermark(&self, leader_epoch: i32) -> Option<Offset>;
 }
 
-/// What a log has to know to check a batch of a transaction.
+/// The data that the log needs to validate a transactional batch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TransactionCheck {
-    /// [`InTransaction::guard`](crate::InTransaction::guard).
+    /// The verification guard; see [`InTransaction::guard`](crate::InTransaction::guard).
     pub guard: Option<u64>,
     /// The transaction version of a marker.
     pub version: i16,
 }
 
-/// Appends what a shard wants appended, as one batch. `sequence` is that of batches without a producer.
+/// Writes `append` as one batch. `sequence` is the base sequence for batches without a producer id.
 pub(crate) fn write(
     journal: &mut dyn Journal,
     append: &Append,
@@ -54,7 +56,7 @@ pub(crate) fn write(
                 return journal.append(&marker, leader_epoch, wall_ms, check);
             }
             check.guard = transaction.guard;
-            // Nobody counts the batches of coordinators.
+            // Sequence numbers are not checked for coordinator writes.
             batch = batch.producer(producer.0, producer.1, 0).transactional(true);
         }
     }

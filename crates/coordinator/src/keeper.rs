@@ -1,5 +1,5 @@
-//! A shard on the log of its partition: reads the log when it takes over, appends what the shard wants appended, and
-//! tells it what the high watermark has passed.
+//! [`Keeper`], which runs a shard on its partition log: it loads the log, writes the shard's appends and
+//! reports them once they are committed.
 
 use std::collections::VecDeque;
 
@@ -11,32 +11,42 @@ use ottla_records::{Decompressor, mutant};
 use crate::journal::{self, Journal};
 use crate::{CoordinatorShard, Effect, Logged, Said};
 
-/// An append on its way to being committed.
+/// An append that is in the log but above the high watermark.
 #[derive(Debug, Clone, Copy)]
 struct Uncommitted {
     id: AppendId,
     base_offset: Offset,
-    /// The high watermark that commits it.
+    /// The append is committed once the high watermark reaches this offset.
     end_offset: Offset,
 }
 
-/// A shard and what it has on its way to the log.
+/// Runs a [`CoordinatorShard`] on its partition log (the per-partition part of Kafka's `CoordinatorRuntime`).
+///
+/// # Order of calls
+///
+/// 1. Create it with [`Keeper::new`] when this node becomes the partition leader.
+/// 2. Pass the whole log to [`Keeper::read`], then call [`Keeper::loaded`].
+/// 3. Send requests through [`Keeper::shard_mut`], and call [`Keeper::tick`] at [`Keeper::next_deadline`].
+/// 4. Call [`Keeper::unload`] when leadership is lost.
+///
+/// Call [`Keeper::settle`] after each of these changes, and whenever the high watermark advances. It is the
+/// only method that uses the [`Journal`], and it blocks only as long as the journal does.
 #[derive(Debug)]
 pub struct Keeper<S> {
     shard: S,
     leader_epoch: i32,
-    /// Appends that are in the log but not yet below the high watermark, in the order of the log.
+    /// Appends that the high watermark has not reached yet, in log order.
     uncommitted: VecDeque<Uncommitted>,
-    /// How far the log has been read.
+    /// The end offset of the last batch replayed.
     read_to: Offset,
-    /// Whether the log has been read to its end, and the high watermark is not there yet.
+    /// Whether loading has finished but the high watermark is still below `read_to`.
     awaits_tail: bool,
-    /// Records without a key that were passed over.
+    /// The number of records skipped because they have no key.
     keyless: usize,
 }
 
 impl<S: CoordinatorShard> Keeper<S> {
-    /// A shard that is still to be loaded, of a partition that is led here in `leader_epoch`.
+    /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
     pub fn new(config: S::Config, leader_epoch: i32) -> Keeper<S> {
         Keeper {
             shard: S::build(config, leader_epoch),
@@ -48,60 +58,60 @@ impl<S: CoordinatorShard> Keeper<S> {
         }
     }
 
-    /// The shard, to be looked at.
+    /// Returns the shard.
     pub fn shard(&self) -> &S {
         &self.shard
     }
 
-    /// The shard, for requests and news that only it understands; [`Keeper::settle`] comes next.
+    /// Returns the shard, for passing it requests and events. Call [`Keeper::settle`] afterwards.
     pub fn shard_mut(&mut self) -> &mut S {
         &mut self.shard
     }
 
-    /// The epoch in which the partition is led here.
+    /// Returns the leader epoch in which this node leads the partition.
     pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }
 
-    /// The partition is led here in another epoch from now on, with the same log: what the shard knows stays true (Kafka:
-    /// an active coordinator stays active).
+    /// Sets a new leader epoch after this node has remained the leader. The log is unchanged, so the shard
+    /// keeps its state, as an active coordinator does in Kafka.
     pub fn lead_on(&mut self, leader_epoch: i32) {
         self.leader_epoch = leader_epoch;
         self.shard.on_leader_epoch(leader_epoch);
     }
 
-    /// Whether something in the log waits for the high watermark.
+    /// Returns whether loading or an append is waiting for the high watermark to advance.
     pub fn waits(&self) -> bool {
         self.awaits_tail || !self.uncommitted.is_empty()
     }
 
-    /// When [`Keeper::tick`] has something to do, on the running clock.
+    /// Returns when [`Keeper::tick`] must next be called, on the monotonic clock.
     pub fn next_deadline(&self) -> Option<i64> {
         self.shard.next_deadline()
     }
 
-    /// Records without a key that were passed over while the log was read.
+    /// Returns the number of records that were skipped during loading because they have no key.
     pub fn keyless(&self) -> usize {
         self.keyless
     }
 
-    /// Lets go off what is due; [`Keeper::settle`] comes next.
+    /// Fires the expired timers. Call [`Keeper::settle`] afterwards to process their effects.
     pub fn tick(&mut self, now: Moment) {
         self.shard.on_timer(now);
     }
 
-    /// The partition is given up: everyone who waits is told so by the [`Keeper::settle`] that comes next.
+    /// Unloads the shard after leadership is lost. The next [`Keeper::settle`] fails all pending requests.
     pub fn unload(&mut self, now: Moment) {
         self.uncommitted.clear();
         self.awaits_tail = false;
         self.shard.on_unloaded(now);
     }
 
-    /// Takes in what stands in the log from `offset` on, as far as whole batches are in `bytes`. Gives how many records
-    /// there were, and the offset to go on from.
+    /// Replays the complete batches in `bytes`, which holds the log from `offset` on. Returns the number of
+    /// records replayed and the next offset to read.
     ///
     /// # Errors
-    /// The log cannot be read. Then the shard must not be served.
+    /// Fails if a batch or record is invalid. The shard must not serve requests after that.
     pub fn read(
         &mut self,
         decompressor: &mut Decompressor,
@@ -122,7 +132,8 @@ impl<S: CoordinatorShard> Keeper<S> {
                     Ok(())
                 }
             })?;
-            // The end of a transaction, too: what counts by it is not shown before it is certain.
+            // Transaction markers count too: offsets that a marker commits must stay hidden until the marker
+            // itself is below the high watermark.
             if !(header.is_control() && mutant::is("marker-counts-at-once")) {
                 *read_to = header.next_offset();
             }
@@ -131,22 +142,26 @@ impl<S: CoordinatorShard> Keeper<S> {
         Ok((records, next))
     }
 
-    /// The log has been read to its end. [`Keeper::settle`] comes next.
+    /// Marks the log as fully read. Call [`Keeper::settle`] afterwards.
     ///
-    /// The shard serves once everything that was found in the log is committed here. What was above the watermark may have
-    /// been acknowledged by the leader before, whose watermark was further: without it an older state would come back. Or it
-    /// may be lost with this leader, and nobody must have been told of it then. (Kafka serves at once.)
+    /// The shard becomes active only when the high watermark covers every replayed record. Records above it
+    /// cannot be skipped, because the previous leader, with a higher watermark, may have acknowledged them.
+    /// They cannot be exposed either, because they may still be lost with this leader. (Kafka activates the
+    /// shard immediately.)
     pub fn loaded(&mut self) {
         self.awaits_tail = true;
     }
 
-    /// Whether the log has been read and is not committed to where it ended then.
+    /// Returns whether the log is fully read but the high watermark has not reached the end of it yet.
     pub fn awaits_tail(&self) -> bool {
         self.awaits_tail
     }
 
-    /// Does what the shard wants done, in its order. Comes after every other call, and whenever the high watermark has
-    /// moved while something [`waits`](Keeper::waits). Without a journal every append is refused.
+    /// Processes the shard's effects in order: writes appends to `journal`, completes the committed ones, and
+    /// passes everything else to the callback.
+    ///
+    /// Call it after every other mutating call, and whenever the high watermark advances while
+    /// [`Keeper::waits`] is true. Without a journal, every append fails with NOT_COORDINATOR.
     pub fn settle(
         &mut self,
         mut journal: Option<&mut dyn Journal>,
@@ -181,10 +196,10 @@ impl<S: CoordinatorShard> Keeper<S> {
         }
     }
 
-    /// Tells the shard what the high watermark has passed.
+    /// Completes the load and the appends that the high watermark has reached.
     fn commit(&mut self, journal: Option<&dyn Journal>, now: Moment) {
         let Some(journal) = journal.filter(|_| self.waits()) else { return };
-        // Once another epoch has begun the high watermark may count records that others wrote in the place of ours.
+        // In a different leader epoch, the high watermark may cover records that overwrote ours.
         let Some(high_watermark) = journal.high_watermark(self.leader_epoch) else { return };
         if self.awaits_tail && (self.read_to <= high_watermark || mutant::is("tail-not-awaited")) {
             self.awaits_tail = false;

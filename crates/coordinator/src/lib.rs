@@ -1,26 +1,28 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Design
 //!
-//! A machine implements [`CoordinatorShard`]: it takes in requests by methods of its own, and says what it wants appended,
-//! answered and done elsewhere. A [`Keeper`] does for any machine what Kafka's `CoordinatorRuntime` does: it reads the log
-//! when the partition is taken over, appends in the machine's order, tells it what the high watermark has passed, and ends it
-//! when the lead is lost. The log is the caller's ([`Journal`]), and so are clock, locks and threads.
+//! A coordinator implements [`CoordinatorShard`]. It receives requests through its own methods and emits
+//! [`Effect`]s: appends, responses, background tasks and log messages. A [`Keeper`] runs any shard, like
+//! Kafka's `CoordinatorRuntime`: it loads the log when the node becomes leader, writes appends in order,
+//! reports them as the high watermark advances, and unloads the shard when leadership is lost. The caller
+//! supplies the log ([`Journal`]), the clock, locks and threads.
 //!
 //! ```text
-//! read ... loaded           the partition's log, from its start
-//! shard_mut                 a request, or other news, by the machine's own methods
-//! tick, next_deadline       its timers
-//! lead_on, unload           the partition's leader changes
-//! settle                    after each of these, and when the high watermark moves: what the machine wants done
+//! read ... loaded             load the partition log from its start
+//! shard_mut                   pass a request or an event to the shard
+//! tick, next_deadline         run the timers
+//! set_leader_epoch, unload    handle a leadership change
+//! process_effects             call after each of these, and when the high watermark advances
 //! ```
 //!
-//! **What holds for every machine:**
+//! **Guarantees for every shard:**
 //!
-//! 1. It is served once everything found in its log is committed here.
-//! 2. An append has one outcome, and outcomes come in the order of the appends: committed, or refused and never in the log.
-//! 3. What was appended in a leader epoch is committed by the high watermark of that epoch, or of a later one in which this
-//!    node went on leading.
+//! 1. It becomes active only after every record it loaded is committed on this node.
+//! 2. Each append has exactly one outcome, reported in append order: committed, or rejected and never
+//!    written.
+//! 3. An append is committed only by the high watermark of its own leader epoch, or of a later epoch if this
+//!    node remained the leader throughout.
 
 mod journal;
 mod keeper;

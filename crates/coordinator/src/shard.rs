@@ -1,4 +1,4 @@
-//! What a state machine has to offer to be a coordinator's shard, and what it may want.
+//! The [`CoordinatorShard`] trait and the effects that a shard emits.
 
 use std::fmt::{Debug, Display};
 
@@ -6,72 +6,77 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_records::coordinator::{AppendId, Moment, Record, Token};
 use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 
-/// The state machine of one partition of a coordinator's topic.
+/// The state machine for one partition of a coordinator's internal topic (Kafka's `CoordinatorShard`).
 ///
-/// Its clients reach it by methods of its own, with a [`Token`] that the answer carries. After [`on_unloaded`] it answers
-/// everything with NOT_COORDINATOR, before [`on_loaded`] with COORDINATOR_LOAD_IN_PROGRESS.
+/// Requests arrive through the implementor's own methods, each with a [`Token`] that the response carries
+/// back. Before [`on_loaded`] the shard rejects requests with COORDINATOR_LOAD_IN_PROGRESS; after
+/// [`on_unloaded`], with NOT_COORDINATOR.
 ///
 /// [`on_loaded`]: CoordinatorShard::on_loaded
 /// [`on_unloaded`]: CoordinatorShard::on_unloaded
 pub trait CoordinatorShard: Sized + Send + 'static {
-    /// The settings of a shard.
+    /// The shard's configuration.
     type Config: Clone + Send + Sync;
-    /// The answer to a request.
+    /// The response to a request.
     type Response: Send;
-    /// What it wants done elsewhere than in its log.
+    /// A background task: work that the shard asks its caller to run.
     type Errand: Send;
-    /// Something worth a log line.
+    /// An event to log.
     type Notice: Display;
-    /// Why a record of the log cannot be taken in.
+    /// The error for a record that cannot be replayed.
     type ReplayError: Debug + Display;
 
     /// The coordinator's name, as in Kafka's log lines.
     const NAME: &str;
-    /// The topic whose partitions have the shards' logs.
+    /// The internal topic that stores the shards' records.
     const TOPIC: &str;
     /// The base sequence of batches without a producer. Kafka's `CoordinatorRuntime` writes 0.
     const BASE_SEQUENCE: i32 = 0;
 
-    /// A shard that is still to be loaded, of a partition that is led here in `leader_epoch`.
+    /// Creates an unloaded shard for a partition that this node leads in `leader_epoch`.
     fn build(config: Self::Config, leader_epoch: i32) -> Self;
 
-    /// The partition is led here in another epoch from now on, with the same log: what the shard knows stays true.
+    /// Called when the leader epoch changes but this node remains the leader. The shard's state stays valid.
     fn on_leader_epoch(&mut self, _leader_epoch: i32) {}
 
-    /// Takes in a record of the log. What the shard appends itself comes back as [`CoordinatorShard::on_appended`] only.
+    /// Applies a record during loading. The shard's own appends are not replayed; they are reported through
+    /// [`CoordinatorShard::on_appended`].
     fn replay(&mut self, record: Logged<'_>) -> Result<(), Self::ReplayError>;
 
-    /// The transaction of `producer_id` ends here in the log.
+    /// Applies the commit or abort marker of `producer_id` during loading.
     fn replay_end_transaction_marker(&mut self, _producer_id: ProducerId, _commit: bool) {}
 
-    /// All of the log has been taken in, and is committed: the shard serves.
+    /// Activates the shard. Called once the whole log is replayed and committed.
     fn on_loaded(&mut self, now: Moment);
 
-    /// The partition is given up: everybody who waits is told so.
+    /// Called when leadership is lost. The shard must fail all pending requests.
     fn on_unloaded(&mut self, now: Moment);
 
-    /// Append `id` has an outcome: it is committed and begins at this offset, or it was refused for this reason.
+    /// Reports the outcome of append `id`: its base offset once it is committed, or the error that rejected
+    /// it.
     fn on_appended(&mut self, now: Moment, id: AppendId, outcome: Result<Offset, ErrorCode>);
 
-    /// When [`CoordinatorShard::on_timer`] has something to do, on the running clock; a moment that has passed means now.
+    /// Returns when [`CoordinatorShard::on_timer`] must next be called, on the monotonic clock. A past
+    /// deadline means immediately.
     fn next_deadline(&self) -> Option<i64>;
 
-    /// Lets go off what is due.
+    /// Fires the expired timers.
     fn on_timer(&mut self, now: Moment);
 
-    /// The next thing to do; `None` when everything is done that can be done now.
+    /// Returns the next effect, or `None` if there is none at the moment.
     fn next_effect(&mut self) -> Option<Effect<Self>>;
 
-    /// What it holds, in words: `3 groups, 7 offsets`.
+    /// Returns a summary of the shard's state for log messages, such as `3 groups, 7 offsets`.
     fn holds(&self) -> String;
 }
 
-/// A record of the log.
+/// A record read from the log during loading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Logged<'a> {
-    /// Its position.
+    /// The record's offset.
     pub offset: Offset,
-    /// The producer of its batch; -1 for none. A producer means a transaction: the record counts when that is committed.
+    /// The producer id of its batch, or -1. A record with a producer id is transactional and takes effect
+    /// only when the transaction commits.
     pub producer_id: ProducerId,
     /// Record type and key message.
     pub key: &'a [u8],
@@ -79,62 +84,62 @@ pub struct Logged<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// What a shard wants done, in the order the effects come.
+/// An action that a shard asks its driver to perform. Effects must be processed in order.
 pub enum Effect<S: CoordinatorShard> {
     /// Append these records, and report with [`CoordinatorShard::on_appended`].
     Append(Append),
-    /// What is not for the log.
+    /// Pass this output to the driver's caller.
     Say(Said<S>),
 }
 
-/// What comes out of a shard for others than its log.
+/// A shard's output other than appends: a response, a background task or a log event.
 #[derive(Debug)]
 pub enum Said<S: CoordinatorShard> {
-    /// Answers the request of this token. Every request gets exactly one reply.
+    /// The response to a request. Every request gets exactly one.
     Reply {
         /// The request's token.
         token: Token,
-        /// The answer.
+        /// The response.
         response: S::Response,
     },
-    /// Something to do elsewhere; the shard has a method of its own to hear what came of it.
+    /// A background task to run. The caller reports the result through a method of the shard.
     Errand(S::Errand),
-    /// Something worth a log line; never something to act on.
+    /// An event to log. It never requires action.
     Notice(S::Notice),
 }
 
-/// Records to append to the shard's partition: in one batch, all or none. Several appends may share a batch,
-/// in the order they came out.
+/// Records to append atomically, in one batch, to the shard's partition. Consecutive appends may share a
+/// batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// To be handed back with the outcome, once the records are committed (below the high watermark) or lost.
+    /// Identifies the append when its outcome is reported: committed (below the high watermark) or failed.
     pub id: AppendId,
-    /// Never empty, but for a marker.
+    /// The records. Empty only for a transaction marker.
     pub records: Vec<Record>,
-    /// For what belongs to a transaction.
+    /// Set for transactional records and markers.
     pub transaction: Option<InTransaction>,
 }
 
-/// What makes a batch part of a producer's transaction, or its end.
+/// The transaction that a batch belongs to or ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InTransaction {
     /// The producer's id.
     pub producer_id: ProducerId,
-    /// Its epoch.
+    /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
-    /// What the partition's log gave out when the transaction coordinator was asked about the transaction (KIP-890), and
-    /// gets back with the append.
+    /// The verification guard (KIP-890) that the log issued before the transaction was verified with the
+    /// transaction coordinator. The log checks it on append.
     pub guard: Option<u64>,
     /// Set for a marker, which has no records.
     pub marker: Option<Marker>,
 }
 
-/// The end of a transaction.
+/// A transaction marker: the commit or abort control record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// Commit or abort.
+    /// True for commit, false for abort.
     pub commit: bool,
-    /// The epoch of the transaction coordinator that says so.
+    /// The epoch of the transaction coordinator that sent the marker.
     pub coordinator_epoch: i32,
     /// The transaction version by which the log checks the producer's epoch (KIP-1228).
     pub transaction_version: i16,

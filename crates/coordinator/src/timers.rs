@@ -1,9 +1,10 @@
-//! Deadlines by name: setting one again moves it, and those of the same moment go off in the order they were set.
+//! Keyed timers. Setting a key again reschedules it; timers with equal deadlines fire in the order they were
+//! set.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// All deadlines of a shard; `T` names what goes off.
+/// A shard's timers, keyed by `T` (Kafka's `CoordinatorTimer`).
 #[derive(Debug)]
 pub struct Timers<T> {
     queue: BTreeMap<(i64, u64), T>,
@@ -18,7 +19,7 @@ impl<T> Default for Timers<T> {
 }
 
 impl<T: Clone + Eq + Hash> Timers<T> {
-    /// Sets `timer` to go off at `deadline_ms`; replaces the earlier setting.
+    /// Schedules `timer` for `deadline_ms`, replacing any earlier deadline.
     pub fn set(&mut self, timer: T, deadline_ms: i64) {
         self.set += 1;
         let place = (deadline_ms, self.set);
@@ -28,7 +29,7 @@ impl<T: Clone + Eq + Hash> Timers<T> {
         self.queue.insert(place, timer);
     }
 
-    /// Takes `timer` back; nothing happens if it is not set.
+    /// Cancels `timer` if it is set.
     pub fn cancel(&mut self, timer: &T) {
         if let Some(place) = self.places.remove(timer) {
             self.queue.remove(&place);
@@ -40,7 +41,7 @@ impl<T: Clone + Eq + Hash> Timers<T> {
         self.places.contains_key(timer)
     }
 
-    /// When `timer` goes off, if it is set.
+    /// Returns the deadline of `timer`, if it is set.
     pub fn deadline(&self, timer: &T) -> Option<i64> {
         self.places.get(timer).map(|(deadline, _)| *deadline)
     }
@@ -50,7 +51,7 @@ impl<T: Clone + Eq + Hash> Timers<T> {
         self.queue.keys().next().map(|(deadline, _)| *deadline)
     }
 
-    /// The earliest timer if it is due at `now_ms`; it is no longer set then.
+    /// Removes and returns the earliest timer if it has expired at `now_ms`.
     pub fn pop(&mut self, now_ms: i64) -> Option<T> {
         let entry = self.queue.first_entry()?;
         if entry.key().0 > now_ms {
@@ -61,7 +62,7 @@ impl<T: Clone + Eq + Hash> Timers<T> {
         Some(timer)
     }
 
-    /// Forgets everything.
+    /// Cancels all timers.
     pub fn clear(&mut self) {
         self.queue.clear();
         self.places.clear();

@@ -1,6 +1,6 @@
-//! What 1,000 members cost that share 10,000 partitions: `cargo bench -p ottla-groups`.
+//! Benchmarks a group of 1,000 members and 10,000 partitions: `cargo bench -p ottla-groups`.
 
-// A benchmark stops at the first thing that is wrong.
+// A benchmark panics on the first error.
 #![allow(missing_docs)]
 
 use std::cell::RefCell;
@@ -28,16 +28,16 @@ fn topics() -> BTreeMap<Uuid, i32> {
     (1..=TOPICS).map(|at| (Uuid::from_u128(at as u128), PARTITIONS)).collect()
 }
 
-/// How the members' subscriptions are.
+/// The subscription pattern of the members.
 #[derive(Debug, Clone, Copy)]
 enum Wish {
-    /// Everybody reads every topic.
+    /// Every member subscribes to every topic.
     Alike,
-    /// Each member leaves one topic out.
+    /// Each member omits one topic.
     Mixed,
 }
 
-/// The assignor alone, when one member more has come to those that have their partitions.
+/// Measures the assignor alone, after one member has joined a fully assigned group.
 #[divan::bench(args = [
     (Assignor::Uniform, Wish::Alike),
     (Assignor::Uniform, Wish::Mixed),
@@ -73,7 +73,7 @@ fn assign(bencher: Bencher<'_, '_>, (assignor, wish): (Assignor, Wish)) {
     }
 }
 
-/// The topics by their names. Each is hashed once, as by a broker.
+/// Topics by name. Each is hashed once, as in the broker.
 #[derive(Debug)]
 struct Image(BTreeMap<String, Topic>);
 
@@ -120,12 +120,12 @@ struct Stage {
     shard: Shard,
     now_ms: i64,
     log_end: i64,
-    /// The assignment that is out.
+    /// The offloaded assignment in progress.
     assign: Option<Assign>,
 }
 
 impl Stage {
-    /// All members but the last have their targets.
+    /// Creates a group in which all members but the last have a target assignment.
     fn new() -> RefCell<Stage> {
         let mut shard = Shard::with(Settings { image: Arc::new(Image::new()), ..Settings::default() });
         shard.loaded(0);
@@ -137,7 +137,7 @@ impl Stage {
         RefCell::new(stage)
     }
 
-    /// The last member leaves, and it is time for the next assignment.
+    /// Removes the last member and advances the clock until the next assignment is due.
     fn begin_anew(&mut self) {
         self.finish();
         self.beat("last", -1);
@@ -151,7 +151,7 @@ impl Stage {
         }
     }
 
-    /// The assignment that the last member sets off.
+    /// Returns the assignment task that the last member's join triggers.
     fn next_assignment(&mut self) -> Assign {
         self.begin_anew();
         self.beat("last", 0);
@@ -195,7 +195,7 @@ impl Stage {
     }
 }
 
-/// The heartbeat with which the last of them joins. Other groups of the shard wait for it.
+/// Measures the last member's joining heartbeat, which blocks the shard's other groups.
 #[divan::bench(sample_size = 1)]
 fn the_last_member_joins(bencher: Bencher<'_, '_>) {
     let stage = Stage::new();
@@ -204,14 +204,14 @@ fn the_last_member_joins(bencher: Bencher<'_, '_>) {
         .bench_local_values(|()| stage.borrow_mut().beat("last", 0));
 }
 
-/// The assignment that follows. Nobody else waits for it.
+/// Measures the offloaded assignment, which blocks no other group.
 #[divan::bench(sample_size = 1)]
 fn all_are_assigned(bencher: Bencher<'_, '_>) {
     let stage = Stage::new();
     bencher.with_inputs(|| stage.borrow_mut().next_assignment()).bench_local_refs(|assign| assign.run());
 }
 
-/// The targets that came of it are noted. Other groups of the shard wait for that.
+/// Measures storing the new target assignment, which blocks the shard's other groups.
 #[divan::bench(sample_size = 1)]
 fn the_targets_come_back(bencher: Bencher<'_, '_>) {
     let stage = Stage::new();

@@ -1,4 +1,4 @@
-//! How answers look: what a client of an old version gets, and what each request is refused with.
+//! Builds error responses for each request type, and adapts responses to old API versions.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
@@ -25,40 +25,40 @@ use crate::api::{GroupResponse, Request, Response};
 use crate::member::Parked;
 use crate::offset_fetch;
 
-/// A JoinGroup answer in the shape of its version: up to version 6 the protocol name cannot be null and "none"
-/// is empty, from 7 on it is null.
+/// Adapts a JoinGroup response to its version: a missing protocol name is empty up to version 6 and null from
+/// version 7.
 pub(crate) fn join(parked: Parked, mut response: JoinGroupResponse) -> Response {
     let name = response.protocol_name.take().filter(|name| !name.is_empty());
     response.protocol_name = if parked.api_version < 7 { Some(name.unwrap_or_default()) } else { name };
     Response::JoinGroup(response)
 }
 
-/// A JoinGroup answer that is an error.
+/// Builds a JoinGroup error response.
 pub(crate) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse {
     JoinGroupResponse { member_id: member_id.to_owned(), error_code: error.code(), ..Default::default() }
 }
 
-/// A SyncGroup answer that is an error.
+/// Builds a SyncGroup error response.
 pub(crate) fn sync_error(error: ErrorCode) -> Response {
     Response::SyncGroup(SyncGroupResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// A Heartbeat answer.
+/// Builds a Heartbeat response.
 pub(crate) fn heartbeat(error: ErrorCode) -> Response {
     Response::Heartbeat(HeartbeatResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// A LeaveGroup answer that is an error as a whole.
+/// Builds a LeaveGroup response with a top-level error.
 pub(crate) fn leave_error(error: ErrorCode) -> Response {
     Response::LeaveGroup(LeaveGroupResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// An OffsetDelete answer that is an error as a whole.
+/// Builds an OffsetDelete response with a top-level error.
 pub(crate) fn offset_delete_error(error: ErrorCode) -> Response {
     Response::OffsetDelete(OffsetDeleteResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// An OffsetCommit answer that gives every partition the same error; the protocol has no other place for it.
+/// Builds an OffsetCommit response with `error` on every partition, because it has no top-level error field.
 pub(crate) fn commit_error(request: &OffsetCommitRequest, error: ErrorCode) -> Response {
     let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
         name: topic.name.clone(),
@@ -75,7 +75,7 @@ pub(crate) fn commit_error(request: &OffsetCommitRequest, error: ErrorCode) -> R
     Response::OffsetCommit(OffsetCommitResponse { topics: topics.collect(), ..Default::default() })
 }
 
-/// A TxnOffsetCommit answer that gives every partition the same error.
+/// Builds a TxnOffsetCommit response with `error` on every partition.
 pub(crate) fn txn_commit_error(request: &TxnOffsetCommitRequest, error: ErrorCode) -> Response {
     let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
@@ -92,7 +92,7 @@ pub(crate) fn txn_commit_error(request: &TxnOffsetCommitRequest, error: ErrorCod
     Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() })
 }
 
-/// A ConsumerGroupHeartbeat answer that is an error.
+/// Builds a ConsumerGroupHeartbeat error response.
 pub(crate) fn consumer_heartbeat_error(error: ErrorCode, message: Option<String>) -> GroupResponse {
     GroupResponse::ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse {
         error_code: error.code(),
@@ -101,14 +101,14 @@ pub(crate) fn consumer_heartbeat_error(error: ErrorCode, message: Option<String>
     })
 }
 
-/// A StreamsGroupHeartbeat answer that is an error.
+/// Builds a StreamsGroupHeartbeat error response.
 pub(crate) fn streams_heartbeat_error(error: ErrorCode, error_message: Option<String>) -> GroupResponse {
     let error_code = error.code();
     let response = StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() };
     GroupResponse::StreamsGroupHeartbeat(response, Vec::new())
 }
 
-/// A group of ConsumerGroupDescribe that is not described.
+/// Builds the ConsumerGroupDescribe entry for a group that cannot be described.
 pub(crate) fn undescribed(
     group_id: String,
     error: ErrorCode,
@@ -122,7 +122,7 @@ pub(crate) fn undescribed(
     }
 }
 
-/// The answer to a request that is refused as a whole.
+/// Builds the response that rejects the whole request with `error`.
 pub(crate) fn refusal(request: &Request, api_version: i16, error: ErrorCode) -> Response {
     match request {
         Request::JoinGroup { .. } => join(Parked { token: 0, api_version }, join_error("", error)),
@@ -162,7 +162,7 @@ pub(crate) fn refusal(request: &Request, api_version: i16, error: ErrorCode) -> 
     }
 }
 
-/// What becomes of an answer whose records could not be stored.
+/// Turns a response into an error response after its records failed to be written.
 pub(crate) fn spoiled(response: GroupResponse, error: ErrorCode) -> GroupResponse {
     match response {
         GroupResponse::Classic(response) => spoiled_classic(response, error).into(),
@@ -198,7 +198,7 @@ fn spoiled_classic(response: Response, error: ErrorCode) -> Response {
         }
         Response::Heartbeat(_) => heartbeat(error),
         Response::SyncGroup(_) => sync_error(error),
-        // Older versions have no null there.
+        // The protocol name is not nullable in older versions.
         Response::JoinGroup(answer) => Response::JoinGroup(JoinGroupResponse {
             protocol_name: Some(String::new()),
             ..join_error(&answer.member_id, error)
@@ -207,8 +207,8 @@ fn spoiled_classic(response: Response, error: ErrorCode) -> Response {
     }
 }
 
-/// What a client is told when the log refuses records with `error`: errors of the partition become errors of
-/// the coordinator, which clients know how to retry.
+/// Maps a log append error to a coordinator error that clients know how to retry (Kafka's
+/// `CoordinatorOperationExceptionHelper`).
 pub(crate) fn of_write(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {

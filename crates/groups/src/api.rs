@@ -1,4 +1,4 @@
-//! What goes into a shard and what comes out: requests, replies, records to append, notices.
+//! A shard's inputs and outputs: requests, responses, appends and log events.
 
 use std::fmt;
 use std::sync::Arc;
@@ -37,26 +37,26 @@ use crate::consumer::Resolve;
 use crate::shard::Assign;
 use crate::share::ShareResponse;
 
-/// Who asks.
+/// The client that sent a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Client<'a> {
-    /// `client_id` of the request header, empty when it is null. It starts the ids of dynamic members.
+    /// The `client_id` of the request header, empty if null. It is the prefix of dynamic member ids.
     pub id: &'a str,
     /// The peer's address as Java prints it: `/127.0.0.1`.
     pub host: &'a str,
-    /// The version of the request; several answers depend on it.
+    /// The request's API version, which affects several responses.
     pub api_version: i16,
 }
 
 /// A request for the shard that owns its group (see [`partition_for`](crate::partition_for)).
 ///
-/// The caller has authorized it already and has taken out what it answers itself: topics a client may not
-/// see, and, for commits and offset deletions, topics and partitions that do not exist.
+/// The caller has already authorized the request and removed the entries that it answers itself: unauthorized
+/// topics and, for offset commits and deletions, unknown topics and partitions.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     /// JoinGroup. `fresh` becomes part of the member id if this join creates one.
     JoinGroup {
-        /// The request as it came.
+        /// The request, unchanged.
         request: JoinGroupRequest,
         /// A random uuid, drawn by the caller for this request.
         fresh: Uuid,
@@ -65,90 +65,90 @@ pub enum Request {
     SyncGroup(SyncGroupRequest),
     /// Heartbeat.
     Heartbeat(HeartbeatRequest),
-    /// LeaveGroup, of any version: the single member of versions 0-2 is read from where it stands there.
+    /// LeaveGroup of any version. For versions 0 to 2 the single top-level member id is used.
     LeaveGroup(LeaveGroupRequest),
-    /// OffsetCommit. Every topic has its name; `topic_id` is stored with the offset (nil when unknown). For
-    /// version 10 the caller has filled in the names; a topic whose name is still empty is answered with
-    /// UNKNOWN_TOPIC_ID.
+    /// OffsetCommit. `topic_id` is stored with the offset (nil if unknown). For version 10 the caller
+    /// resolves topic ids to names first; a topic whose name is still empty gets UNKNOWN_TOPIC_ID.
     OffsetCommit(OffsetCommitRequest),
-    /// TxnOffsetCommit: the offsets count when the producer's transaction commits. `guard` is what the partition's log gave
-    /// out when the transaction coordinator was asked about it (KIP-890), and gets back with the append.
+    /// TxnOffsetCommit. The offsets become visible when the producer's transaction commits.
     TxnOffsetCommit {
-        /// The request as it came; topics that do not exist are taken out.
+        /// The request, without unknown topics.
         request: TxnOffsetCommitRequest,
-        /// Opaque here.
+        /// The log's verification guard (KIP-890). The shard only passes it back with the append.
         guard: Option<u64>,
     },
-    /// A transaction has ended: its marker is to be written to this shard's partition.
+    /// Writes a transaction marker to this shard's partition (WriteTxnMarkers).
     EndTransaction {
         /// The producer and its epoch in the marker.
         producer: (ProducerId, ProducerEpoch),
-        /// How it ended, and who says so.
+        /// The transaction result and the coordinator epoch.
         marker: Marker,
     },
-    /// One group of an OffsetFetch; [`offset_fetch::groups`](crate::offset_fetch::groups) splits a request
-    /// into these, [`offset_fetch::response`](crate::offset_fetch::response) puts the answers together.
-    /// Topics as in `OffsetCommit`; `topics: None` asks for all, and then `topic_id` of the answer is nil:
-    /// for version 10 the caller fills it in by name and drops the topics it does not know.
+    /// One group of an OffsetFetch. [`offset_fetch::groups`](crate::offset_fetch::groups) splits a request
+    /// and [`offset_fetch::response`](crate::offset_fetch::response) merges the results.
+    ///
+    /// Topics are named as in `OffsetCommit`. `topics: None` fetches all offsets, with a nil `topic_id` in
+    /// the result: for version 10 the caller looks up the ids by name and drops unknown topics.
     OffsetFetch {
-        /// The group and what to fetch of it.
+        /// The group and the partitions to fetch.
         group: OffsetFetchRequestGroup,
-        /// Wait for pending commits, and refuse partitions with an open transaction.
+        /// Wait for in-flight commits, and return an error for partitions with an open transaction.
         require_stable: bool,
     },
     /// OffsetDelete.
     OffsetDelete(OffsetDeleteRequest),
-    /// DescribeGroups, as far as the groups live on this shard.
+    /// DescribeGroups, for the groups that belong to this shard.
     DescribeGroups(Vec<String>),
-    /// ListGroups: the groups of this shard. The caller asks every shard and joins the lists.
+    /// ListGroups. The caller queries every shard and merges the lists.
     ListGroups(ListGroupsRequest),
-    /// DeleteGroups, as far as the groups live on this shard.
+    /// DeleteGroups, for the groups that belong to this shard.
     DeleteGroups(Vec<String>),
 }
 
-/// The answer to the [`Request`] of the same name, ready to be encoded in the client's version.
+/// The response to the [`Request`] of the same name, ready to be encoded in the client's version.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
-    /// To JoinGroup.
+    /// The JoinGroup response.
     JoinGroup(JoinGroupResponse),
-    /// To SyncGroup.
+    /// The SyncGroup response.
     SyncGroup(SyncGroupResponse),
-    /// To Heartbeat.
+    /// The Heartbeat response.
     Heartbeat(HeartbeatResponse),
-    /// To LeaveGroup.
+    /// The LeaveGroup response.
     LeaveGroup(LeaveGroupResponse),
-    /// To OffsetCommit.
+    /// The OffsetCommit response.
     OffsetCommit(OffsetCommitResponse),
-    /// To TxnOffsetCommit.
+    /// The TxnOffsetCommit response.
     TxnOffsetCommit(TxnOffsetCommitResponse),
-    /// To EndTransaction: NONE when the marker is committed.
+    /// The result of writing a transaction marker: NONE once it is committed.
     EndTransaction(ErrorCode),
-    /// To one group of an OffsetFetch.
+    /// The OffsetFetch result for one group.
     OffsetFetch(OffsetFetchResponseGroup),
-    /// To OffsetDelete.
+    /// The OffsetDelete response.
     OffsetDelete(OffsetDeleteResponse),
-    /// To DescribeGroups.
+    /// The DescribeGroups results.
     DescribeGroups(Vec<DescribedGroup>),
-    /// To ListGroups.
+    /// The ListGroups response.
     ListGroups(ListGroupsResponse),
-    /// To DeleteGroups.
+    /// The DeleteGroups results.
     DeleteGroups(Vec<DeletableGroupResult>),
 }
 
-/// The answer to a request of any kind of group.
+/// The response to a request for any group type.
 #[derive(Debug, Clone, PartialEq)]
 pub enum GroupResponse {
-    /// To a [`Request`].
+    /// The response to a [`Request`].
     Classic(Response),
-    /// To ConsumerGroupHeartbeat.
+    /// The ConsumerGroupHeartbeat response.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To ConsumerGroupDescribe.
+    /// The ConsumerGroupDescribe results.
     ConsumerGroupDescribe(Vec<DescribedConsumerGroup>),
-    /// To a [`ShareRequest`](crate::share::ShareRequest).
+    /// The response to a [`ShareRequest`](crate::share::ShareRequest).
     Share(ShareResponse),
-    /// To StreamsGroupHeartbeat, and the topics that are to be created then with the client's rights.
+    /// The StreamsGroupHeartbeat response, and the internal topics that the caller must create as the
+    /// client's principal.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
-    /// To StreamsGroupDescribe.
+    /// The StreamsGroupDescribe results.
     StreamsGroupDescribe(Vec<DescribedStreamsGroup>),
 }
 
@@ -158,33 +158,33 @@ impl From<Response> for GroupResponse {
     }
 }
 
-/// Work that takes its time. It is done where no group waits for it, and the shard is told what came of it.
+/// Slow work that the caller runs outside the shard, so that it does not block other groups.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Errand {
-    /// To be [run](Resolve::run); [`Shard::resolved`](crate::Shard::resolved) is told what it found.
+    /// Call [`Resolve::run`] and pass the result to [`Shard::resolved`](crate::Shard::resolved).
     Resolve(Resolve),
-    /// To be [run](Assign::run); [`Shard::assigned`](crate::Shard::assigned) is told what came of it. Its group gets no other
-    /// assignment until then.
+    /// Call [`Assign::run`] and pass the result to [`Shard::assigned`](crate::Shard::assigned). The group
+    /// gets no other assignment until then.
     Assign(Assign),
 }
 
-/// Something the caller has to do, in the order the effects come.
+/// An action for the caller. Effects must be processed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// Append these records, and report with [`Shard::appended`](crate::Shard::appended).
     Append(Append),
-    /// Answer a request. Every request gets exactly one reply.
+    /// Send this response. Every request gets exactly one.
     Reply {
         /// The request's token.
         token: Token,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// Something worth a log line or a metric; never something to act on.
+    /// An event for logs or metrics. It never requires action.
     Notice(Notice),
 }
 
-/// What happened, for logs and metrics.
+/// An event for logs and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Notice {
@@ -194,13 +194,13 @@ pub enum Notice {
     GenerationStarted { group: Arc<str>, generation: i32, members: usize },
     /// The assignment of a generation is stored and handed out.
     RebalanceCompleted { group: Arc<str>, generation: i32 },
-    /// A member is gone.
+    /// A member was removed.
     MemberRemoved { group: Arc<str>, member: Arc<str>, reason: &'static str },
-    /// A group has no members any more.
+    /// The last member of a group left.
     GroupEmpty { group: Arc<str>, generation: i32 },
     /// Records of the group could not be stored.
     WriteFailed { group: Arc<str>, error: ErrorCode },
-    /// Tombstones were issued for expired offsets and the groups that held nothing else.
+    /// Tombstones were written for expired offsets and for the groups left without offsets.
     Expired { offsets: usize, groups: usize },
 }
 
@@ -208,10 +208,10 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Notice::RebalanceStarted { group, generation, reason } => {
-                write!(f, "group {group} prepares a rebalance, old generation {generation} ({reason})")
+                write!(f, "preparing to rebalance group {group} with old generation {generation} ({reason})")
             }
             Notice::GenerationStarted { group, generation, members } => {
-                write!(f, "group {group} starts generation {generation} with {members} members")
+                write!(f, "group {group} started generation {generation} with {members} members")
             }
             Notice::RebalanceCompleted { group, generation } => {
                 write!(f, "group {group} is stable in generation {generation}")
@@ -223,7 +223,7 @@ impl fmt::Display for Notice {
                 write!(f, "group {group} is empty in generation {generation}")
             }
             Notice::WriteFailed { group, error } => {
-                write!(f, "group {group} could not store its records: {error}")
+                write!(f, "failed to write the records of group {group}: {error}")
             }
             Notice::Expired { offsets, groups } => {
                 write!(f, "expired {offsets} offsets and {groups} groups")

@@ -1,5 +1,5 @@
-//! A classic group: its members, its generation, the rules of joining. Timers, records and replies are the
-//! shard's; this is what they are decided by (Kafka's `ClassicGroup`).
+//! The state of a classic group: members, generation and join rules (Kafka's `ClassicGroup`). The shard
+//! handles its timers, records and responses.
 
 mod generation;
 
@@ -9,21 +9,21 @@ use std::sync::Arc;
 use crate::member::{Member, Parked, Protocol};
 use crate::subscription;
 
-/// Where a group stands.
+/// The state of a classic group (Kafka's `ClassicGroupState`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     /// No members; offsets only.
     Empty,
-    /// Members are joining; joins are parked.
+    /// Members are joining; JoinGroup responses are delayed.
     PreparingRebalance,
-    /// The generation is known, the leader's assignment is not; syncs are parked.
+    /// The generation has started; SyncGroup responses wait for the leader's assignment.
     CompletingRebalance,
-    /// Every member has, or can ask for, its assignment.
+    /// Every member has its assignment or can fetch it.
     Stable,
 }
 
 impl State {
-    /// Kafka's name of the state, as ListGroups and DescribeGroups give it.
+    /// Returns the state name used in ListGroups and DescribeGroups.
     pub(crate) fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -43,21 +43,21 @@ impl State {
     }
 }
 
-/// What the join timer of a group means when it goes off.
+/// The action to take when a group's join timer fires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum JoinTimer {
     /// The join phase ends.
     Complete,
-    /// The initial delay is over; it goes on while members keep arriving, as long as time remains.
+    /// The initial rebalance delay has elapsed. It is extended while members keep joining and time remains.
     Initial { delay_ms: i32, remaining_ms: i32 },
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Classic {
     pub(crate) id: Arc<str>,
-    /// Tells this group from an earlier one of the same id; outcomes of appends are matched by it.
+    /// Distinguishes this group from earlier ones with the same id when an append completes.
     pub(crate) incarnation: u64,
-    /// Records of the group on their way to the log.
+    /// The number of in-flight writes for this group.
     pub(crate) records_on_the_way: u32,
     pub(crate) state: State,
     pub(crate) previous: State,
@@ -66,16 +66,16 @@ pub(crate) struct Classic {
     pub(crate) protocol_name: Option<String>,
     pub(crate) generation: i32,
     pub(crate) leader: Option<Arc<str>>,
-    /// The topics of all members of the generation; `None` when they cannot be known.
+    /// The union of the members' subscriptions, or `None` if it is unknown.
     pub(crate) subscribed: Option<BTreeSet<String>>,
-    /// Member ids given out with MEMBER_ID_REQUIRED that have not come back, with their session timeouts.
+    /// Pending members (sent MEMBER_ID_REQUIRED and not yet rejoined), with their session timeouts.
     pub(crate) pending: BTreeMap<Arc<str>, i32>,
     /// Members of the generation that have not synced yet.
     pub(crate) unsynced: BTreeSet<Arc<str>>,
-    /// A member came during the initial delay.
+    /// Whether a member joined during the initial rebalance delay.
     pub(crate) prolong_initial_delay: bool,
     pub(crate) join_timer: JoinTimer,
-    /// The leader's assignment is on its way to the log.
+    /// Whether the leader's assignment is being written to the log.
     pub(crate) is_assigning: bool,
     members: BTreeMap<Arc<str>, Member>,
     statics: BTreeMap<Arc<str>, Arc<str>>,
@@ -114,7 +114,7 @@ impl Classic {
         self.members.get(id)
     }
 
-    /// A member that the caller knows to be there.
+    /// Returns a member that must exist.
     pub(crate) fn expect_member(&mut self, id: &str) -> &mut Member {
         match self.members.get_mut(id) {
             Some(member) => member,
@@ -140,7 +140,7 @@ impl Classic {
         self.state == State::Empty
     }
 
-    /// Members whose join is parked.
+    /// Returns the number of members awaiting a JoinGroup response.
     pub(crate) fn joining(&self) -> usize {
         self.joining
     }
@@ -153,7 +153,7 @@ impl Classic {
         self.statics.get(instance)
     }
 
-    /// A group nobody ever joined: it exists because offsets were committed under its name.
+    /// Returns whether this is a simple group, which has only committed offsets and was never joined.
     pub(crate) fn is_simple(&self) -> bool {
         self.protocol_type.is_none() && self.is_empty() && self.pending.is_empty()
     }
@@ -166,7 +166,7 @@ impl Classic {
         self.members.len() == self.joining && self.pending.is_empty()
     }
 
-    /// The longest time a member takes to rejoin.
+    /// Returns the largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
@@ -198,8 +198,8 @@ impl Classic {
         self.supporters.get(protocol).copied().unwrap_or(0)
     }
 
-    /// Whether a member with these protocols can be in this group: same type, and at least one protocol that
-    /// everybody knows. An empty group takes any type.
+    /// Returns whether a member can join: it needs the group's protocol type and one protocol that all
+    /// members support. An empty group accepts any type.
     pub(crate) fn accepts(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -208,7 +208,7 @@ impl Classic {
             && protocols.iter().any(|protocol| self.supporters(&protocol.name) == self.members.len())
     }
 
-    /// Adds a member; the first one gives the group its type, and leads.
+    /// Adds a member. The first one sets the protocol type and becomes the leader.
     pub(crate) fn add(&mut self, member: Member, protocol_type: &str) {
         assert!(!self.members.contains_key(&member.id), "GROUPS-9 member {} is added once", member.id);
         if let Some(instance) = &member.instance {
@@ -225,8 +225,8 @@ impl Classic {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member, or a pending one, out. The next member leads if it led. Its parked requests are in
-    /// what is returned, still to be answered.
+    /// Removes a member or pending member, electing a new leader if necessary. The caller must complete the
+    /// returned member's pending requests.
     pub(crate) fn remove(&mut self, id: &str) -> Option<Member> {
         let removed = self.members.remove(id);
         if let Some(member) = &removed {
@@ -244,8 +244,8 @@ impl Classic {
         removed
     }
 
-    /// Gives the static member `old` the id `new`, everything else kept. Returns what it had parked: whoever
-    /// waits there is fenced.
+    /// Replaces a static member's id `old` with `new`. Returns its pending JoinGroup and SyncGroup, which the
+    /// caller must fence.
     pub(crate) fn rename(&mut self, old: &str, new: &Arc<str>) -> (Option<Parked>, Option<u64>) {
         let parked = self.take_join(old);
         let mut member = self.members.remove(old).expect("GROUPS-11 a static member is a member");
@@ -264,7 +264,7 @@ impl Classic {
         (parked, syncing)
     }
 
-    /// Sets what a (re)joining member brings.
+    /// Updates the protocols and timeouts of a (re)joining member.
     pub(crate) fn update(&mut self, id: &str, protocols: Vec<Protocol>, rebalance_ms: i32, session_ms: i32) {
         self.count(&protocols, 1);
         let member = self.expect_member(id);
@@ -274,21 +274,21 @@ impl Classic {
         self.count(&old, -1);
     }
 
-    /// Parks a member's join; returns the one that waited there already.
+    /// Stores a member's pending JoinGroup and returns the one it replaces.
     pub(crate) fn park_join(&mut self, id: &str, join: Parked) -> Option<Parked> {
         let earlier = self.expect_member(id).joining.replace(join);
         self.joining += usize::from(earlier.is_none());
         earlier
     }
 
-    /// Takes a member's parked join, to answer it.
+    /// Takes a member's pending JoinGroup in order to complete it.
     pub(crate) fn take_join(&mut self, id: &str) -> Option<Parked> {
         let join = self.members.get_mut(id)?.joining.take();
         self.joining -= usize::from(join.is_some());
         join
     }
 
-    /// Makes sure that the leader is one that has joined. False when nobody has, or there is nobody.
+    /// Ensures that the leader is a member that has rejoined. Returns false if no member has.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
         let has_joined = |id: &Arc<str>| self.members.get(id).is_some_and(|leader| leader.joining.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {

@@ -1,16 +1,16 @@
-//! The settings a shard works by; each field names its Kafka key.
+//! Configuration for classic groups and offsets. Each field names its Kafka key.
 
 /// Settings of the coordinator, with the defaults of Kafka 4.3.1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// `group.min.session.timeout.ms`: a join that asks for less is refused.
+    /// `group.min.session.timeout.ms`: the shortest session timeout that a JoinGroup may request.
     pub min_session_timeout_ms: i32,
-    /// `group.max.session.timeout.ms`: a join that asks for more is refused.
+    /// `group.max.session.timeout.ms`: the longest session timeout that a JoinGroup may request.
     pub max_session_timeout_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long a new group waits for more members; every further member
     /// prolongs it, up to the rebalance timeout.
     pub initial_rebalance_delay_ms: i32,
-    /// `group.max.size`: members of a classic group.
+    /// `group.max.size`: the maximum number of members in a classic group.
     pub max_size: usize,
     /// `offset.metadata.max.bytes`, compared (as Kafka does) with the length in UTF-16 code units.
     pub offset_metadata_max_size: usize,
@@ -23,8 +23,8 @@ pub struct Config {
     pub write_timeout_ms: i64,
 }
 
-/// How long the first JoinGroup of a new member may be parked: a client without a member id cannot heartbeat,
-/// and one that gave up and tries again would otherwise leave members behind. A constant in Kafka, too.
+/// How long a new member's first JoinGroup may wait. Such a client cannot heartbeat yet, so without this
+/// limit each retry would leave a stale member behind. It is a constant in Kafka too.
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 impl Default for Config {

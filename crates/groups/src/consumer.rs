@@ -1,11 +1,12 @@
-//! Groups of the consumer protocol (KIP-848): the coordinator says who reads what, and members follow with each heartbeat.
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and members reconcile with each
+//! heartbeat.
 //!
-//! A [`ConsumerGroup`] is a [`ModernGroup`](crate::modern::ModernGroup) with regular expressions, static members and members that speak the
-//! classic protocol.
+//! A [`ConsumerGroup`] is a [`ModernGroup`](crate::modern::ModernGroup) with regex subscriptions, static
+//! members, and members that use the classic protocol.
 //!
 //! ```text
-//! heartbeat                   a member joins, goes on or leaves
-//! unresolved, resolved        regular expressions, which the caller matches against the names of topics
+//! heartbeat                   a member joins, heartbeats or leaves
+//! unresolved, resolved        regex subscriptions, which the caller matches against topic names
 //! ```
 
 mod assignor;

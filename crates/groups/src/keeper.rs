@@ -1,5 +1,5 @@
-//! The former shape of a shard on its log, for classic groups alone: kept for programs written against the first release.
-//! What replaced it is [`ottla_coordinator::Keeper`] with a [`Shard`] in it, which serves groups of every kind.
+//! The first release's driver API, which serves classic groups only. It is kept for compatibility; new code
+//! uses [`ottla_coordinator::ShardDriver`] with a [`Shard`].
 
 use std::ops::{Deref, DerefMut};
 
@@ -12,24 +12,25 @@ use crate::config::Config;
 use crate::record::ReplayError;
 use crate::shard::Shard;
 
-/// What comes out of a [`Keeper`]: now [`ottla_coordinator::Said`].
+/// The output of a [`Keeper`]. New code uses [`ottla_coordinator::ShardOutput`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Said {
-    /// Answers the request of this token.
+    /// The response to a request.
     Reply {
         /// The request's token.
         token: Token,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// Something worth a log line.
+    /// An event to log.
     Notice(Notice),
 }
 
-/// Why the log of a shard cannot be read.
+/// An error while loading a shard's log.
 pub type LoadError = ottla_coordinator::LoadError<ReplayError>;
 
-/// The former shape of [`ottla_coordinator::Keeper`] with a [`Shard`] in it, which does the work: embed that.
+/// A compatibility wrapper around [`ottla_coordinator::ShardDriver`]. New code uses that type with a
+/// [`Shard`].
 #[derive(Debug)]
 pub struct Keeper(ottla_coordinator::Keeper<Shard>);
 
@@ -48,7 +49,7 @@ impl DerefMut for Keeper {
 }
 
 impl Keeper {
-    /// A shard that is still to be loaded, of a partition that is led here in `leader_epoch`.
+    /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
     pub fn new(config: Config, leader_epoch: i32) -> Keeper {
         Keeper(ottla_coordinator::Keeper::new(config.into(), leader_epoch))
     }
@@ -58,17 +59,17 @@ impl Keeper {
         self.shard().size()
     }
 
-    /// [`Shard::handle`]; [`Keeper::settle`] comes next.
+    /// Calls [`Shard::handle`]. Call [`Keeper::settle`] afterwards.
     pub fn handle(&mut self, now: Moment, client: Client<'_>, token: Token, request: Request) {
         self.shard_mut().at(now).handle(now.running_ms, client, token, request);
     }
 
-    /// [`Shard::topics_deleted`]; [`Keeper::settle`] comes next.
+    /// Calls [`Shard::topics_deleted`]. Call [`Keeper::settle`] afterwards.
     pub fn topics_deleted(&mut self, now: Moment, topics: &[(&str, Uuid)]) {
         self.shard_mut().at(now).topics_deleted(now.running_ms, topics);
     }
 
-    /// As [`ottla_coordinator::Keeper::read`]; how much of it is committed decides when the groups are served.
+    /// Calls [`ottla_coordinator::ShardDriver::read`]. The high watermark argument is ignored.
     pub fn read(
         &mut self,
         decompressor: &mut Decompressor,
@@ -79,12 +80,12 @@ impl Keeper {
         self.0.read(decompressor, bytes, offset)
     }
 
-    /// The log has been read to its end. [`Keeper::settle`] comes next, and has the groups served once all of it is committed.
+    /// Marks the log as fully read. [`Keeper::settle`] activates the shard once all of it is committed.
     pub fn loaded(&mut self, _now: Moment) {
         self.0.loaded();
     }
 
-    /// As [`ottla_coordinator::Keeper::settle`]. Errands are done at once.
+    /// Calls [`ottla_coordinator::ShardDriver::process_effects`], and runs background tasks inline.
     pub fn settle(&mut self, mut journal: Option<&mut dyn Journal>, now: Moment, said: &mut dyn FnMut(Said)) {
         let mut errands = Vec::new();
         loop {
@@ -94,9 +95,7 @@ impl Keeper {
                     said(Said::Reply { token, response });
                 }
                 ottla_coordinator::Said::Reply { response, .. } => {
-                    panic!(
-                        "GROUPS-31 {response:?} comes of a request of another kind, and by the inner keeper"
-                    )
+                    panic!("GROUPS-31 {response:?} is not a classic response; use the inner ShardDriver")
                 }
                 ottla_coordinator::Said::Notice(notice) => said(Said::Notice(notice)),
                 ottla_coordinator::Said::Errand(errand) => errands.push(errand),

@@ -1,40 +1,39 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Design
 //!
 //! ```text
-//! replay, replay_marker ... loaded     the partition's log, read from its start when the shard becomes ours
-//! begin_uncommitted, replay_uncommitted   the same above the high watermark
-//! set_wall_clock                       what is stored goes by the wall clock, deadlines by the calls' clock
-//! handle                               a request, with the token its reply will carry
-//! consumer_group_heartbeat, consumer_group_describe   the same for consumer groups
-//! share_group                          the same for share groups
-//! streams_group_heartbeat, streams_group_describe     the same for streams groups
-//! tick, next_deadline                  sessions, rebalance delays, expiry
-//! configure                            other settings, or other metadata of the cluster
-//! topics_deleted                       topics that are gone
-//! resolved, assigned                   what came of an errand
-//! appended                             what became of an append
-//! unload                               the partition is somebody else's now
-//! poll_effect                          what to do about all that, in order; `next_effect` where not all groups are classic
+//! replay, replay_marker ... loaded         load the partition log from its start
+//! begin_uncommitted, replay_uncommitted    load the records above the high watermark
+//! set_wall_clock                           records use the wall clock, deadlines the monotonic clock
+//! handle                                   handle a request; its response carries the same token
+//! consumer_group_heartbeat, _describe      the same for consumer groups
+//! share_group                              the same for share groups
+//! streams_group_heartbeat, _describe       the same for streams groups
+//! tick, next_deadline                      session timeouts, rebalance delays, offset expiry
+//! configure                                apply new settings or cluster metadata
+//! topics_deleted                           delete the offsets of deleted topics
+//! resolved, assigned                       report the result of a background task
+//! appended                                 report the outcome of an append
+//! unload                                   leadership of the partition is lost
+//! poll_effect                              take the resulting effects in order (`next_effect` for all group types)
 //! ```
 //!
-//! On a log a shard is run by [`ottla_coordinator::Keeper`], as every coordinator's. [`Keeper`] is its former shape.
+//! [`ottla_coordinator::ShardDriver`] runs a shard on a log. [`Keeper`] is a compatibility wrapper around it.
 //!
-//! **Order is the contract.** A reply that depends on records is not among the effects before
-//! [`Shard::appended`] has said that they are committed. The state of a group changes when it is decided;
-//! committed offsets become visible to a plain fetch when their records are committed. A failed append takes
-//! back what it stood for: the offset, the new group, the new id of a static member; a group whose assignment
-//! could not be stored rebalances.
+//! **Ordering guarantees.** A response that depends on records is emitted only after [`Shard::appended`]
+//! reports them as committed. Group state changes immediately, but a plain OffsetFetch sees an offset only
+//! once its record is committed. A failed append is rolled back (the offset, the new group, a static member's
+//! new id), and a group whose assignment could not be stored rebalances.
 //!
-//! **Groups of several kinds** live on one shard and share its rooms: one table of groups (`Group`), [`Settings`] with
-//! a part for each kind and the cluster's metadata, named timers, appends that can be taken back, and [`Errand`]s.
-//! Another kind is another machine behind `Group`, with a file in `shard/` that joins it to these.
+//! **Group types.** All types share one shard's group table (`Group`), [`Settings`], timers, appends with
+//! rollback, and [`Errand`]s. To add a type, add a variant to `Group` and a file in `shard/` that connects it
+//! to these.
 //!
-//! **What this crate never does:** authorize, choose the partition's leader, open a log, or
-//! understand what members of a group say to each other (except which topics consumers subscribe to).
+//! **Out of scope.** This crate does not authorize requests, elect partition leaders, open logs, or interpret
+//! the protocol metadata of members (except the topics that consumers subscribe to).
 //!
-//! Broken internal rules panic with a message that starts with `GROUPS-` and a number; requests and records
+//! A broken invariant panics with a message that starts with `GROUPS-` and a number. Requests and records
 //! cannot cause that.
 
 mod answer;

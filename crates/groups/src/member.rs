@@ -8,23 +8,23 @@ use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
 use crate::api::Token;
 
-/// A JoinGroup that waits for its answer.
+/// A JoinGroup request that is waiting for its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Parked {
     pub(crate) token: Token,
     pub(crate) api_version: i16,
 }
 
-/// A protocol (for consumers: an assignor) a member can work by, with what it says to the leader about it.
+/// A protocol that a member supports (for consumers, an assignor), with its metadata for the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub(crate) name: String,
     pub(crate) metadata: Bytes,
 }
 
-/// The protocols of a request in the member's order of preference. A name given twice counts once: the group
-/// counts supporters by name, and one member must not be two of them. The metadata is copied, because it
-/// stays here for as long as the member does, and as a slice it would keep the whole request in memory.
+/// Returns a request's protocols in order of preference. Duplicate names are dropped, so that a member is not
+/// counted twice as a supporter. The metadata is copied, because a slice would keep the whole request in
+/// memory for the member's lifetime.
 pub(crate) fn protocols_of(listed: Vec<JoinGroupRequestProtocol>) -> Vec<Protocol> {
     let mut protocols: Vec<Protocol> = Vec::with_capacity(listed.len());
     for JoinGroupRequestProtocol { name, metadata } in listed {
@@ -45,29 +45,29 @@ pub(crate) struct Member {
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     pub(crate) protocols: Vec<Protocol>,
-    /// What the leader gave it in the generation last stored; empty for nothing.
+    /// Its assignment in the last stored generation; empty if it has none.
     pub(crate) assignment: Bytes,
-    /// The join it waits in. Only the group changes this: it counts the waiting members.
+    /// Its pending JoinGroup. Only the group changes this, because it counts the waiting members.
     pub(crate) joining: Option<Parked>,
-    /// The sync it waits in.
+    /// Its pending SyncGroup.
     pub(crate) syncing: Option<Token>,
-    /// It has not seen the end of a join phase yet, so it may expire while its join is parked.
+    /// Whether it has yet to complete a join phase. A new member can expire while its JoinGroup is pending.
     pub(crate) is_new: bool,
 }
 
 impl Member {
-    /// What the member says to the leader under `protocol`, if it knows that one.
+    /// Returns the member's metadata for `protocol`, if it supports it.
     pub(crate) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.protocols.iter().find(|known| known.name == protocol).map(|known| &known.metadata)
     }
 
-    /// Whether a due session timer leaves the member alone: one that waits for the group is alive by
-    /// definition, except in its very first join.
+    /// Returns whether the member survives an expired session timer. A member with a pending JoinGroup or
+    /// SyncGroup counts as alive, except during its first join.
     pub(crate) fn is_excused(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// The member as DescribeGroups shows it; metadata only in a stable group.
+    /// Builds the member's DescribeGroups entry. Metadata is included only for a stable group.
     pub(crate) fn described(&self, stable_protocol: Option<&str>) -> DescribedGroupMember {
         DescribedGroupMember {
             member_id: self.id.to_string(),

@@ -1,4 +1,4 @@
-//! Groups that go from the classic protocol to that of consumers, or back, while members are in them. These keep what they read.
+//! Online upgrade and downgrade between the classic and consumer protocols. Members keep their partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ const MALFORMED: &str = "the embedded consumer protocol is malformed.";
 const CUSTOM_ASSIGNOR: &str = "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
                                default assignor before re-attempting the upgrade.";
 
-/// The consumer group that a classic one becomes, and what the log has to hold for it. The generation is the epoch of the group,
-/// of its targets and of its members.
+/// Converts a classic group to a consumer group and returns it with the records to write. The generation
+/// becomes the group epoch, the assignment epoch and every member epoch.
 ///
 /// # Errors
 /// A subscription or an assignment is malformed, or an assignment has user data, which the upgrade would lose.
@@ -92,8 +92,8 @@ fn as_consumer(member: &Member, mut topics: Vec<String>, rack_id: Option<String>
     }
 }
 
-/// The classic group that a consumer group becomes when all its members but those of `leaving` speak that protocol. What they are to read
-/// is their assignment in a generation of the group's epoch.
+/// Converts a consumer group to a classic group. All members except `leaving` must use the classic protocol.
+/// The group epoch becomes the generation, and the target assignment becomes the assignment.
 pub(crate) fn downgrade(
     group: &ConsumerGroup,
     leaving: &[&str],

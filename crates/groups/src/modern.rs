@@ -1,14 +1,14 @@
-//! What groups have in common whose coordinator says who does what: consumer groups (KIP-848), share groups (KIP-932) and streams
-//! groups (KIP-1071).
+//! Logic shared by the group types with server-side assignment: consumer groups (KIP-848), share groups
+//! (KIP-932) and streams groups (KIP-1071).
 //!
-//! A [`ModernGroup`] is a value that changes by [`Change`]s alone, one for each of its records: what is read from the log, what is
-//! decided, and what takes a refused decision back go the same way. Topics, time and the log are the caller's. What only one kind of
-//! group has, its [`Kind`] says.
+//! A [`ModernGroup`] is modified only by [`Change`]s, one per record, so replay, new decisions and rollback
+//! share one code path. The caller supplies topic metadata, time and the log. [`Kind`] defines what differs
+//! between the types.
 //!
 //! ```text
-//! apply          a record of the log
-//! expel          a member was silent, or kept what it had to give up
-//! take_back      the log refused a step
+//! apply            apply a record from the log
+//! remove_member    remove a member that missed its session or rebalance timeout
+//! roll_back        undo a step whose write failed
 //! ```
 
 mod assignment;

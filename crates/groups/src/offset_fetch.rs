@@ -9,15 +9,14 @@ use ottla_protocol::messages::offset_fetch_response::{
     OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 
-/// The first version that asks for several groups at once.
+/// The first version that supports several groups in one request.
 const BATCHED_FROM: i16 = 8;
 /// The first version with an error for the whole group, and with "all topics".
 const GROUP_ERROR_FROM: i16 = 2;
 
-/// What a request of `api_version` asks for, group by group.
+/// Splits a request into one entry per group.
 ///
-/// With version 1, which cannot ask for all topics, a null list would be a list without topics; the decoder
-/// does not let it through.
+/// Version 1 cannot fetch all topics; the decoder rejects a null topic list there.
 pub fn groups(request: OffsetFetchRequest, api_version: i16) -> Vec<OffsetFetchRequestGroup> {
     if api_version >= BATCHED_FROM {
         return request.groups;
@@ -33,7 +32,7 @@ pub fn groups(request: OffsetFetchRequest, api_version: i16) -> Vec<OffsetFetchR
     vec![OffsetFetchRequestGroup { group_id: request.group_id, topics, ..Default::default() }]
 }
 
-/// Puts the answers of the groups together, in the order of [`groups`].
+/// Merges the results of the groups, in the order of [`groups`].
 ///
 /// Panics if there is not exactly one group below version 8.
 pub fn response(mut groups: Vec<OffsetFetchResponseGroup>, api_version: i16) -> OffsetFetchResponse {
@@ -59,7 +58,7 @@ pub fn response(mut groups: Vec<OffsetFetchResponseGroup>, api_version: i16) -> 
     OffsetFetchResponse { topics: topics.collect(), error_code: group.error_code, ..Default::default() }
 }
 
-/// The answer for a group that fails as a whole; version 1 has only the partitions to say so.
+/// Builds the result for a group-level error. Version 1 can only report it per partition.
 pub fn group_error(
     group: &OffsetFetchRequestGroup,
     error: ErrorCode,
@@ -73,7 +72,7 @@ pub fn group_error(
     OffsetFetchResponseGroup { group_id, topics: topics.collect(), ..Default::default() }
 }
 
-/// The answer for a topic whose every partition fails the same way.
+/// Builds the result for a topic with `error` on every partition.
 pub fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     OffsetFetchResponseTopics {
         name: topic.name.clone(),
@@ -82,7 +81,7 @@ pub fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> Offset
     }
 }
 
-/// The answer for a partition without an offset to give.
+/// Builds the result for a partition without an offset.
 pub(crate) fn nothing(partition_index: i32, error: ErrorCode) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index,

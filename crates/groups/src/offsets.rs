@@ -1,8 +1,8 @@
-//! Committed offsets: what is stored, what is on its way to the log, and what open transactions hold back.
+//! The offset store: committed offsets, in-flight writes and offsets of open transactions (Kafka's
+//! `OffsetMetadataManager`).
 //!
-//! Every partition has one stable value, the one a plain fetch sees, and beside it the values of appends
-//! that have no outcome yet, in the order they were issued. Decisions look at the latest of these; an append
-//! that fails takes only its own value away.
+//! Each partition has one stable value, which a plain fetch returns, and the values of in-flight appends in
+//! order. Decisions use the latest value. A failed append removes only its own value.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::api::AppendId;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Committed {
     pub(crate) offset: i64,
-    /// -1 when the client did not say.
+    /// -1 if the client sent none.
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: Box<str>,
     pub(crate) commit_ms: i64,
@@ -24,7 +24,7 @@ pub(crate) struct Committed {
     pub(crate) expire_ms: Option<i64>,
     /// Nil when the record has none.
     pub(crate) topic_id: Uuid,
-    /// Where the record stands in the log; -1 until it is there.
+    /// The record's offset in the log, or -1 until it is written.
     pub(crate) record_offset: i64,
 }
 
@@ -60,7 +60,7 @@ impl Cell {
 
 type Topics<V> = BTreeMap<Arc<str>, BTreeMap<i32, V>>;
 
-/// The partition of an offset, and of which group.
+/// The key of a committed offset.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupPartition {
     pub(crate) group: Arc<str>,
@@ -102,12 +102,12 @@ impl Offsets {
         }
     }
 
-    /// What the log holds, as far as it is committed.
+    /// Returns the offset whose record is committed.
     pub(crate) fn stable(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
         self.cell(group, topic, partition)?.stable.as_ref()
     }
 
-    /// What the log will hold if everything on its way arrives.
+    /// Returns the latest offset, including in-flight writes.
     pub(crate) fn latest(&self, group: &str, topic: &str, partition: i32) -> Option<&Committed> {
         self.cell(group, topic, partition)?.latest()
     }
@@ -134,7 +134,7 @@ impl Offsets {
         })
     }
 
-    /// Whether a group has any offset, on its way included.
+    /// Returns whether a group has any offset, including in-flight writes.
     pub(crate) fn has_any(&self, group: &str) -> bool {
         self.all_latest(group).next().is_some()
     }
@@ -149,7 +149,7 @@ impl Offsets {
         self.groups.values().flatten().map(|(_, p)| p.values().filter(|c| c.stable.is_some()).count()).sum()
     }
 
-    /// Takes in what the log says: an offset, or a tombstone, which also ends what transactions hold there.
+    /// Applies an offset or a tombstone from the log. A tombstone also drops pending transactional offsets.
     pub(crate) fn put(&mut self, place: GroupPartition, value: Option<Committed>) {
         if value.is_none() {
             self.forget_pending(&place);
@@ -158,21 +158,22 @@ impl Offsets {
         self.prune(&place);
     }
 
-    /// A value is on its way to the log with append `id`.
+    /// Registers a value that append `id` is writing.
     pub(crate) fn issue(&mut self, id: AppendId, place: &GroupPartition, value: Option<Committed>) {
         self.cell_mut(place).issued.push((id, value));
     }
 
-    /// Append `id` has an outcome for this partition: the record's offset, or `None` if it failed.
+    /// Completes append `id` for this partition. `record_offset` is `None` if the append failed.
     pub(crate) fn settle(&mut self, id: AppendId, place: GroupPartition, record_offset: Option<i64>) {
         let cell = self.cell_mut(&place);
         let Some(at) = cell.issued.iter().position(|(issued, _)| *issued == id) else {
-            panic!("GROUPS-5 append {id} settles an offset it never issued");
+            panic!("GROUPS-5 append {id} completed an offset that it did not write");
         };
         let (_, value) = cell.issued.remove(at);
         match record_offset {
-            // While a log is read the end of a transaction counts at once, and what is further up in the log only when the
-            // high watermark has passed it: the later record wins all the same.
+            // During loading a transaction marker applies immediately, while earlier uncommitted records
+            // apply only when the high watermark passes them. The record with the higher offset must still
+            // win.
             Some(record_offset) if !self.is_newer(&place, record_offset) => {
                 self.put(place, value.map(|value| Committed { record_offset, ..value }));
             }
@@ -180,7 +181,7 @@ impl Offsets {
         }
     }
 
-    /// Whether what is stored for this partition stands behind `record_offset` in the log.
+    /// Returns whether the stored value was written after `record_offset`.
     fn is_newer(&self, place: &GroupPartition, record_offset: i64) -> bool {
         let there = self.stable(&place.group, &place.topic, place.partition);
         there.is_some_and(|there| there.record_offset > record_offset)
@@ -225,7 +226,7 @@ impl Offsets {
         producers().map(|producers| producers.iter().copied().collect()).unwrap_or_default()
     }
 
-    /// The marker of `producer_id`'s transaction: its offsets become visible, or are dropped.
+    /// Applies the marker of `producer_id`'s transaction: its offsets become visible or are dropped.
     ///
     /// An offset committed outside of the transaction and later in the log wins over the transaction's.
     pub(crate) fn end_transaction(&mut self, producer_id: i64, committed: bool) {

@@ -1,4 +1,4 @@
-//! Which partition of `__consumer_offsets` a group lives on.
+//! Maps a group to its partition of `__consumer_offsets`.
 
 /// Java's `String.hashCode`: `31 * hash + unit` over the UTF-16 code units, wrapping at 32 bits.
 pub fn java_hash(text: &str) -> i32 {

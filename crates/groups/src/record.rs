@@ -1,4 +1,4 @@
-//! The records of `__consumer_offsets`: those written here, and how those found there are read.
+//! Encodes and parses the records of `__consumer_offsets`.
 //!
 //! A key is `i16` record type and the key message, a value `i16` version and the value message. Written
 //! versions are those of Kafka 4.3.1 (`GroupCoordinatorRecordHelpers`).
@@ -28,15 +28,15 @@ const OFFSET_VALUE_VERSION: i16 = 4;
 const EXPIRING_OFFSET_VALUE_VERSION: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
 
-/// Why a record of the log cannot be taken in. The shard must not be served then: its state would be wrong.
+/// An error while replaying a record. The shard's state is then incomplete, so it must not serve requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// Key or value is not what its type and version say.
+    /// The key or value does not match its type and version.
     #[error("record of type {record_type}: {source}")]
     Malformed {
         /// The record type; -1 when even that is missing.
         record_type: i16,
-        /// What was wrong with the bytes.
+        /// The decoding error.
         source: DecodeError,
     },
     /// Two members of a classic group claim the same static identity.
@@ -49,7 +49,7 @@ pub enum ReplayError {
     },
 }
 
-/// A record, taken apart.
+/// A parsed record.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Parsed {
     /// Types 0 and 1.
@@ -58,11 +58,11 @@ pub(crate) enum Parsed {
     Group { group: String, value: Option<GroupMetadataValue> },
     /// Types 3 to 23: consumer, share and streams groups. `part` is the member id or regular expression.
     Other { record_type: i16, group: String, part: Option<String> },
-    /// A type this version does not know; stays in the log, means nothing here (as in Kafka).
+    /// An unknown record type, which is ignored as in Kafka.
     Unknown,
 }
 
-/// Reads the value message behind its version. Bytes after it are left alone, as in Kafka.
+/// Reads a version-prefixed value. Trailing bytes are ignored, as in Kafka.
 pub(crate) fn read_value<M: Message>(record_type: i16, value: &[u8]) -> Result<M, ReplayError> {
     let wrong = |source| ReplayError::Malformed { record_type, source };
     let version = Reader::new(value, 0, false).i16().map_err(wrong)?;
@@ -72,7 +72,7 @@ pub(crate) fn read_value<M: Message>(record_type: i16, value: &[u8]) -> Result<M
     M::read(&mut r).map_err(wrong)
 }
 
-/// Takes a record apart; the value of [`Parsed::Other`] is left to the one that understands it.
+/// Parses a record. The value of [`Parsed::Other`] is left for its group type to parse.
 pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayError> {
     let mut r = Reader::new(key, 0, false);
     let record_type = r.i16().map_err(|source| ReplayError::Malformed { record_type: -1, source })?;
@@ -113,7 +113,7 @@ pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayEr
     }
 }
 
-/// As [`read_value`]; a tombstone has none.
+/// Like [`read_value`], but returns `None` for a tombstone.
 pub(crate) fn read_optional<M: Message>(
     record_type: i16,
     value: Option<&[u8]>,
@@ -121,7 +121,8 @@ pub(crate) fn read_optional<M: Message>(
     value.map(|value| read_value(record_type, value)).transpose()
 }
 
-/// A record of types 3 to 23, or its tombstone. Their keys are the group's id and, for some, a member's id or a regular expression.
+/// Builds a record or tombstone of types 3 to 23. The key is the group id and, for some types, a member id or
+/// regular expression.
 pub(crate) fn of_group<M: Message>(
     record_type: i16,
     group: &str,
@@ -184,7 +185,7 @@ pub(crate) fn group_tombstone(group: &str) -> Record {
     Record { key: key(GROUP_METADATA, &GroupMetadataKey { group: group.into() }), value: None }
 }
 
-/// The record that makes a new group known before its first generation.
+/// Builds the record that stores a new group before its first generation.
 pub(crate) fn new_group(group: &Classic) -> Record {
     group_record(
         &group.id,
@@ -199,7 +200,7 @@ pub(crate) fn new_group(group: &Classic) -> Record {
     )
 }
 
-/// The record of a group as it stands, with assignments from `assigned`.
+/// Builds the record of a group's current state, with assignments from `assigned`.
 pub(crate) fn group(group: &Classic, assigned: impl Fn(&str) -> Bytes) -> Record {
     let protocol = group.protocol_name.as_deref();
     let members = group.members().map(|member| MemberMetadata {

@@ -1,5 +1,5 @@
-//! What the shards of a node work by: settings, and the metadata of the cluster. Both are values; when something changes the next
-//! ones come with [`Shard::configure`](crate::Shard::configure).
+//! The configuration and cluster metadata shared by a node's shards. Both are immutable snapshots, replaced
+//! through [`Shard::configure`](crate::Shard::configure).
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::consumer::{ConsumerConfig, Topic, Topics};
 use crate::share::ShareConfig;
 use crate::streams::StreamsConfig;
 
-/// The metadata of the cluster, as far as groups need them.
+/// The cluster metadata that groups need (Kafka's `CoordinatorMetadataImage`).
 pub trait CoordinatorMetadataImage: Topics + fmt::Debug + Send + Sync {
     /// The name of a topic, if it exists.
     fn topic_name(&self, id: Uuid) -> Option<String>;
@@ -19,16 +19,16 @@ pub trait CoordinatorMetadataImage: Topics + fmt::Debug + Send + Sync {
     /// The names of all topics.
     fn topic_names(&self) -> Vec<Arc<str>>;
 
-    /// How far the metadata log has been read.
+    /// Returns the image's position in the metadata log.
     fn version(&self) -> i64;
 
-    /// The version in which a topic was created last.
+    /// Returns the image version in which a topic was last created.
     fn newest_topic_version(&self) -> i64;
 
-    /// What a group has set for itself under a key such as `consumer.session.timeout.ms`, held within the node's bounds.
+    /// Returns a group-level config such as `consumer.session.timeout.ms`, clamped to the node's limits.
     fn group_setting(&self, group: &str, key: &str) -> Option<i32>;
 
-    /// The same as its text, also where it is a larger number, or a list with commas.
+    /// Returns a group-level config as text, for values such as large numbers and comma-separated lists.
     fn group_text(&self, _group: &str, _key: &str) -> Option<String> {
         None
     }
@@ -66,7 +66,7 @@ impl CoordinatorMetadataImage for NoMetadata {
     }
 }
 
-/// What all shards of a node work by: a part for each kind of group.
+/// The configuration of every group type and the cluster metadata, shared by a node's shards.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Classic groups, and offsets.
@@ -77,10 +77,10 @@ pub struct Settings {
     pub share: ShareConfig,
     /// Streams groups.
     pub streams: StreamsConfig,
-    /// Whether members are told to send their next heartbeat sooner while there may be something for them. Kafka tells them the usual
-    /// interval.
+    /// Whether members get a shorter heartbeat interval while an assignment change is likely. Kafka always
+    /// sends the configured interval.
     pub early_heartbeats: bool,
-    /// The cluster.
+    /// The cluster metadata.
     pub image: Arc<dyn CoordinatorMetadataImage>,
 }
 
@@ -108,7 +108,7 @@ impl From<Config> for Settings {
 }
 
 impl Settings {
-    /// Whether a group has switched something on or off for itself.
+    /// Returns a boolean group-level config, if it is set.
     fn is_on(&self, group: &str, key: &str) -> Option<bool> {
         self.image.group_text(group, key)?.parse().ok()
     }
@@ -153,7 +153,7 @@ impl Settings {
         }
     }
 
-    /// The settings of one consumer group: the node's, with what the group has set for itself.
+    /// Returns the settings of one consumer group: the node's defaults with the group's overrides.
     pub(crate) fn of_consumer_group(&self, group: &str) -> ConsumerConfig {
         let own = |key| self.image.group_setting(group, key);
         let node = &self.consumer;

@@ -1,4 +1,5 @@
-//! One partition's groups and offsets: the doors of the machine, and what all its rooms share.
+//! [`Shard`]: the groups and offsets of one partition, with the entry points for requests, timers and
+//! loading.
 
 mod admin;
 mod assign;
@@ -49,7 +50,11 @@ enum Phase {
     Unloaded,
 }
 
-/// The coordinator of the groups of one partition of `__consumer_offsets`.
+/// The group coordinator for one partition of `__consumer_offsets` (Kafka's `GroupCoordinatorShard`).
+///
+/// Replay the log, call [`Shard::loaded`], then pass in requests and timer ticks. After every call, drain the
+/// effects in order and report each append with [`Shard::appended`]. No method blocks or does I/O. See the
+/// [crate documentation](crate) for the ordering guarantees.
 #[derive(Debug)]
 pub struct Shard {
     groups: BTreeMap<Arc<str>, Group>,
@@ -60,21 +65,22 @@ pub struct Shard {
     fetches: VecDeque<WaitingFetch>,
     /// The groups whose regular expressions are being matched.
     matching: BTreeSet<Arc<str>>,
-    /// Groups of other kinds are only kept: whoever runs the shard does not serve them.
+    /// Whether the caller serves only classic groups. Other groups are then retained but not run.
     is_classic_only: bool,
 }
 
-/// As for any value: who goes on with one whose call has panicked does not know how far it came.
+/// As with any value, a shard's state is unspecified after one of its methods has panicked.
 impl UnwindSafe for Shard {}
 impl RefUnwindSafe for Shard {}
 
 impl Shard {
-    /// A shard that is still to be loaded: until [`Shard::loaded`] it answers COORDINATOR_LOAD_IN_PROGRESS.
+    /// Creates a shard for classic groups. It returns COORDINATOR_LOAD_IN_PROGRESS until [`Shard::loaded`].
     pub fn new(config: Config) -> Shard {
         Shard { is_classic_only: true, ..Shard::with(config.into()) }
     }
 
-    /// As [`Shard::new`], for groups of all kinds; [`Shard::new`] serves classic groups, and keeps the others.
+    /// Creates a shard that serves all group types. ([`Shard::new`] serves classic groups and only retains
+    /// the others.)
     pub fn with(settings: Settings) -> Shard {
         Shard {
             groups: BTreeMap::new(),
@@ -88,8 +94,8 @@ impl Shard {
         }
     }
 
-    /// Other settings hold from now on, and other metadata; `changed` are the topics that were created, have changed or are
-    /// gone since the ones before. What that means for a group, its next heartbeat says.
+    /// Applies new settings and metadata. `changed` lists the topics created, changed or deleted since the
+    /// previous call. Each affected group reacts on its next heartbeat.
     pub fn configure(&mut self, settings: Settings, changed: &BTreeSet<Arc<str>>) {
         self.context.settings = settings;
         for group in self.groups.values_mut().filter(|_| !changed.is_empty()) {
@@ -97,43 +103,45 @@ impl Shard {
         }
     }
 
-    /// The next thing to do; `None` when everything is done that can be done now. For callers that know classic groups only:
-    /// who asks for others asks for [`next_effect`](ottla_coordinator::CoordinatorShard::next_effect).
+    /// Returns the next effect, or `None` if there is none at the moment.
+    ///
+    /// # Panics
+    /// Panics on an effect of a non-classic group. Callers that serve those use
+    /// [`next_effect`](ottla_coordinator::CoordinatorShard::next_effect).
     pub fn poll_effect(&mut self) -> Option<Effect> {
         Some(match self.context.effects.pop_front()? {
             ShardEffect::Append(append) => Effect::Append(append),
             ShardEffect::Reply(token, GroupResponse::Classic(response)) => Effect::Reply { token, response },
             ShardEffect::Notice(notice) => Effect::Notice(notice),
-            other => panic!("GROUPS-31 {other:?} comes of a request of another kind, and by next_effect"),
+            other => panic!("GROUPS-31 {other:?} is not a classic effect; use next_effect"),
         })
     }
 
-    /// When [`Shard::tick`] has something to do; a moment that has passed means now.
+    /// Returns when [`Shard::tick`] must next be called. A past deadline means immediately.
     pub fn next_deadline(&self) -> Option<i64> {
         self.context.timers.next_deadline()
     }
 
-    /// Says what the wall clock shows (milliseconds since 1970) while the caller's clock shows `now_ms`; until then the
-    /// two are taken for one.
+    /// Sets the wall clock to `wall_ms` (milliseconds since 1970) at the caller's time `now_ms`. Until this
+    /// is called the two clocks are equal.
     ///
-    /// Deadlines (sessions, rebalances, waiting answers) go by the `now_ms` of the calls, which should come from a
-    /// clock that never jumps. What is stored in records, or compared with what is stored there (commits, retention),
-    /// goes by the wall clock.
+    /// Deadlines (sessions, rebalances, pending responses) use the `now_ms` of each call, which should be
+    /// monotonic. Timestamps in records, and comparisons with them (commits, retention), use the wall clock.
     pub fn set_wall_clock(&mut self, now_ms: i64, wall_ms: i64) {
         self.context.wall_ahead_ms = wall_ms.saturating_sub(now_ms);
     }
 
-    /// The shard at a moment: as [`Shard::set_wall_clock`], in front of a call with the moment's `running_ms`.
+    /// Calls [`Shard::set_wall_clock`] and returns the shard, to chain a call that takes `now.running_ms`.
     pub fn at(&mut self, now: Moment) -> &mut Shard {
         self.set_wall_clock(now.running_ms, now.wall_ms);
         self
     }
 
-    /// Takes in a request. It is answered by exactly one [`Effect::Reply`] with its `token`: now, or when its
-    /// records are committed, or (JoinGroup, SyncGroup) when the group has come that far.
+    /// Handles a request. Exactly one [`Effect::Reply`] with its `token` follows: immediately, when its
+    /// records are committed, or (JoinGroup, SyncGroup) when the rebalance reaches that point.
     ///
-    /// Deadlines that have passed do not go off in here. A caller that was late hands in the requests that
-    /// piled up first and ticks then, so that members whose heartbeats were on their way live on.
+    /// This does not fire expired timers. A caller that has fallen behind should pass in the queued requests
+    /// before it ticks, so that members with queued heartbeats are not removed.
     pub fn handle(&mut self, now_ms: i64, client: Client<'_>, token: Token, request: Request) {
         self.context.now_ms = now_ms;
         if let Some(response) = self.refusal(client.api_version, &request) {
@@ -160,8 +168,7 @@ impl Shard {
         }
     }
 
-    /// What a request is answered with before anything is looked up: it cannot be right, or this shard has
-    /// nothing to say.
+    /// Returns the error response if the request is invalid or the shard is not active.
     fn refusal(&self, api_version: i16, request: &Request) -> Option<Response> {
         self.mistake(api_version, request).or_else(|| self.absence(api_version, request))
     }
@@ -197,7 +204,7 @@ impl Shard {
         group.is_empty().then(|| answer::refusal(request, api_version, ErrorCode::InvalidGroupId))
     }
 
-    /// Why nothing can be said of groups now.
+    /// Returns the error for requests while the shard is not active.
     fn absent(&self) -> Option<ErrorCode> {
         match self.phase {
             Phase::Active => None,
@@ -209,12 +216,12 @@ impl Shard {
     fn absence(&self, api_version: i16, request: &Request) -> Option<Response> {
         match (self.phase, request) {
             (Phase::Active, _) => None,
-            // Nobody is thrown out because the coordinator is still reading.
+            // Members must not be forced to rejoin just because the coordinator is loading.
             (Phase::Loading, Request::Heartbeat(_)) => Some(answer::heartbeat(ErrorCode::None)),
             (Phase::Loading, _) => {
                 Some(answer::refusal(request, api_version, ErrorCode::CoordinatorLoadInProgress))
             }
-            // The list of all groups is put together from many shards; one that has moved adds nothing.
+            // ListGroups merges the results of all shards; an unloaded one contributes nothing.
             (Phase::Unloaded, Request::ListGroups(_)) => {
                 Some(Response::ListGroups(ListGroupsResponse::default()))
             }
@@ -222,8 +229,10 @@ impl Shard {
         }
     }
 
-    /// Lets go off what is due at `now_ms`. What consumer groups do about it are steps, and one step at a time can be taken back:
-    /// while [`Shard::next_deadline`] has passed, there is more to do.
+    /// Fires the timers that have expired at `now_ms`.
+    ///
+    /// It returns after the first timer that updates a non-classic group, so that each update can be rolled
+    /// back on its own. Call it again while [`Shard::next_deadline`] is in the past.
     pub fn tick(&mut self, now_ms: i64) {
         self.context.now_ms = now_ms;
         while let Some(timer) = self.context.timers.pop(now_ms) {
@@ -233,7 +242,11 @@ impl Shard {
                 }
                 Timer::Rebalance { group, member } => {
                     if self.groups.get(&group).is_some_and(|group| group.is_revoking(&member)) {
-                        return self.throw_out(&group, &member, "it did not give up its partitions in time");
+                        return self.throw_out(
+                            &group,
+                            &member,
+                            "it did not revoke its partitions within the rebalance timeout",
+                        );
                     }
                 }
                 Timer::InitialRebalance { group } => return self.initial_delay_over(&group),
@@ -285,7 +298,7 @@ impl Shard {
         }
     }
 
-    /// The log has been read to its end: sessions of all members begin now.
+    /// Activates the shard after the log is fully replayed, and starts every member's session timer.
     pub fn loaded(&mut self, now_ms: i64) {
         assert_eq!(self.phase, Phase::Loading, "GROUPS-18 a shard is loaded once");
         self.phase = Phase::Active;
@@ -310,8 +323,8 @@ impl Shard {
         self.context.plan_expiry();
     }
 
-    /// The partition is lost: everybody who waits is told NOT_COORDINATOR, and everything is forgotten.
-    /// Outcomes of appends that arrive later are ignored.
+    /// Unloads the shard: fails all pending requests with NOT_COORDINATOR and drops all state. Later append
+    /// outcomes are ignored.
     pub fn unload(&mut self) {
         self.phase = Phase::Unloaded;
         let error = ErrorCode::NotCoordinator;

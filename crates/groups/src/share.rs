@@ -1,13 +1,14 @@
-//! Share groups (KIP-932): members read the same partitions together, so nobody has to give one up before others may have it.
+//! Share groups (KIP-932). Members consume the same partitions concurrently, so assignment needs no
+//! revocation step.
 //!
-//! A [`ShareGroup`] is a [`ModernGroup`](crate::modern::ModernGroup) whose partitions are given out once the share coordinator knows
-//! them: which are to be made known to it, a step says.
+//! A [`ShareGroup`] is a [`ModernGroup`](crate::modern::ModernGroup) that assigns a partition only after the
+//! share coordinator has initialized its state. Each [`Step`] lists the partitions to initialize.
 //!
 //! ```text
-//! heartbeat                   a member joins, goes on or leaves
-//! initialized                 the share coordinator knows partitions, or could not be told of them
-//! begin_at, begin_delete      partitions begin anew at other offsets, or are forgotten, by an administrator
-//! topics_deleted              topics that are gone
+//! heartbeat                   a member joins, heartbeats or leaves
+//! initialized_by              the result of InitializeShareGroupState
+//! begin_at, begin_delete      an administrator resets or deletes share group offsets
+//! topics_deleted              clean up after topic deletion
 //! ```
 
 mod admin;

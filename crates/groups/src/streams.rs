@@ -1,11 +1,11 @@
 //! Streams groups (KIP-1071): instances of a Kafka Streams application share the tasks of its topology.
 //!
-//! A [`StreamsGroup`] is a [`ModernGroup`] whose members have tasks in a role, and whose topology needs topics: which
-//! are to be created, a step says. Until they are there, nobody has anything to do.
+//! A [`StreamsGroup`] is a [`ModernGroup`] that assigns active, standby and warm-up tasks. Each [`Step`]
+//! lists the internal topics to create; no tasks are assigned until they exist.
 //!
 //! ```text
-//! heartbeat                   a member joins, goes on or leaves
-//! assign_late                 the time is over in which a new group waits for more members
+//! heartbeat                   a member joins, heartbeats or leaves
+//! assign_late                 the initial rebalance delay has ended
 //! ```
 
 mod assignor;
@@ -32,5 +32,5 @@ pub use request::{StreamsConfig, check};
 
 /// A group of a Kafka Streams application (KIP-1071).
 pub type StreamsGroup = ModernGroup<Streams>;
-/// One step of a streams group.
+/// One atomic update of a streams group.
 pub type Step = modern::Step<Streams>;

@@ -1,5 +1,5 @@
-//! The consumer's embedded protocol, as far as the coordinator must understand it: which topics a member subscribes to, and, where
-//! members of both protocols are in one group, who reads what. Everything else in it is between the members.
+//! The parts of the embedded consumer protocol that the coordinator needs: subscribed topics and, for groups
+//! with members of both protocols, assignments.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(crate) fn topics(subscription: &[u8]) -> Result<Vec<String>, DecodeError> {
     Ok(ConsumerProtocolSubscription::read(&mut r)?.topics)
 }
 
-/// Reads the message behind its version; what a later version has more is left alone.
+/// Reads a version-prefixed message, ignoring fields of newer versions.
 fn read<M: Message>(bytes: &[u8]) -> Result<M, DecodeError> {
     let version = version_of(bytes)?;
     let mut r = Reader::new(bytes, version, false);
@@ -37,12 +37,12 @@ fn version_of(bytes: &[u8]) -> Result<i16, DecodeError> {
     Ok(Reader::new(bytes, 0, false).i16()?.clamp(0, NEWEST))
 }
 
-/// All of a subscription.
+/// Parses a complete subscription.
 pub(crate) fn subscription(bytes: &[u8]) -> Result<ConsumerProtocolSubscription, DecodeError> {
     read(bytes)
 }
 
-/// An assignment. Nothing at all is one without partitions: a generation that is still to be assigned.
+/// Parses an assignment. Empty bytes, as in a generation not yet assigned, mean no partitions.
 pub(crate) fn assignment(bytes: &[u8]) -> Result<ConsumerProtocolAssignment, DecodeError> {
     if bytes.is_empty() { Ok(ConsumerProtocolAssignment::default()) } else { read(bytes) }
 }

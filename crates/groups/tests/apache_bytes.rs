@@ -1,4 +1,4 @@
-//! The same conversation, the same bytes: what Apache Kafka 4.3.1 wrote into `__consumer_offsets` when its
+//! Compares records byte for byte with those Apache Kafka 4.3.1 wrote to `__consumer_offsets` when its
 //! console consumer joined a group, was assigned a topic, committed two offsets and left.
 
 use bytes::Bytes;

@@ -1,5 +1,5 @@
-//! The same heartbeats, the same bytes: what Apache Kafka 4.3.1 wrote into `__consumer_offsets` when its console consumer
-//! joined a group of the consumer protocol as the only member, and left.
+//! Compares records byte for byte with those Apache Kafka 4.3.1 wrote to `__consumer_offsets` when its
+//! console consumer joined a consumer-protocol group as the only member and left.
 
 use std::collections::BTreeSet;
 

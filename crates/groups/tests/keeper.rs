@@ -1,4 +1,4 @@
-//! Groups on a log in memory, by the former shape of the keeper, which programs written against the first release embed.
+//! Tests the first release's `Keeper` API with an in-memory log.
 
 use ottla_groups::{
     Client, Config, Journal, Keeper, Moment, Request, Response, Said, Token, TransactionCheck,
@@ -11,7 +11,7 @@ use ottla_records::{Batch, Decompressor};
 
 const NOW: Moment = Moment { running_ms: 5, wall_ms: 1_000 };
 
-/// A log that is led in epoch 3; records are committed when the test says so.
+/// An in-memory log with leader epoch 3. The test advances the high watermark.
 #[derive(Default)]
 struct Memory {
     bytes: Vec<u8>,
@@ -40,7 +40,7 @@ impl Journal for Memory {
     }
 }
 
-/// The requests that are answered now, each with the error of its commit.
+/// Returns the token and error code of each completed commit.
 fn settle(keeper: &mut Keeper, log: &mut Memory) -> Vec<(Token, i16)> {
     let mut answers = Vec::new();
     keeper.settle(Some(log), NOW, &mut |said| match said {

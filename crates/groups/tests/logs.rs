@@ -1,4 +1,5 @@
-//! Logs that others wrote: groups of other protocols, transactions, old and broken records.
+//! Tests loading logs written by other coordinators: other group types, transactions, and old or corrupt
+//! records.
 
 mod support;
 
@@ -77,7 +78,7 @@ impl Reader {
         self.read_as(-1, record).unwrap();
     }
 
-    /// What the shard does about a request, a line per effect.
+    /// Handles a request and returns one line per effect.
     fn ask(&mut self, api_version: i16, request: Request) -> Vec<String> {
         let client = Client { id: "c", host: "/10.0.0.1", api_version };
         self.shard.handle(0, client, 0, request);
@@ -300,7 +301,7 @@ fn transactional_offsets_wait_for_their_marker() {
         "OffsetFetch g NONE [t-0 -1 epoch=-1 metadata='' UNSTABLE_OFFSET_COMMIT]"
     );
 
-    // The group and the offset are held while the transaction is open.
+    // The group and offset do not expire while the transaction is open.
     reader.shard.tick(i64::MAX / 2);
     assert_eq!(reader.shard.poll_effect(), None);
 
@@ -312,7 +313,7 @@ fn transactional_offsets_wait_for_their_marker() {
     reader.shard.replay_marker(79, true);
     assert_eq!(reader.fetch("g", true), "OffsetFetch g NONE [t-0 5 epoch=-1 metadata='']");
 
-    // A group made by nothing but an open transaction can be deleted, and what it holds with it.
+    // A group created only by an open transaction can be deleted, along with its pending offsets.
     reader.read_as(80, &offset("h", 0, Some(7))).unwrap();
     assert_eq!(
         reader.ask(2, Request::DeleteGroups(vec!["h".into()])),
@@ -362,7 +363,7 @@ fn groups_of_every_record_version_are_read() {
         reader.read(&classic(version, [None, None]));
         reader.shard.loaded(0);
         assert_eq!(reader.list(), "ListGroups NONE [g type='consumer' Stable classic]", "version {version}");
-        // Up to version 0 one timeout is both.
+        // Version 0 uses one timeout for both.
         assert_eq!(reader.shard.next_deadline(), Some(7_000));
         assert!(
             reader.shard.dump()[0].contains("[m1 None   7000 7000 Some(b\"s\") b\"a\"]"),

@@ -1,10 +1,11 @@
 //! Golden transcripts: every file of `tests/transcripts` is a conversation with one shard.
 //!
-//! A block is a command, `----`, what the shard does about it, and an empty line. `UPDATE_TRANSCRIPTS=1 cargo test` writes
-//! what it does into the files, to be read before it is committed. Member ids end in `#n` for the n-th uuid
-//! drawn. Appends get their outcome by `ok N` and `fail N ERROR`, or at once after `auto on`. `wall` sets the wall
-//! clock, which is the same as the other one until then. `failover above=N` is a new shard that has read the log while
-//! the high watermark was N; what is above it is settled by `ok`, too.
+//! A block is a command, `----`, the shard's output and an empty line. `UPDATE_TRANSCRIPTS=1 cargo test`
+//! rewrites the outputs; review them before committing.
+//!
+//! Member ids end in `#n` for the n-th UUID drawn. Appends complete with `ok N` or `fail N ERROR`, or
+//! immediately after `auto on`. `wall` sets the wall clock, which equals the monotonic clock until then.
+//! `failover above=N` loads a new shard with high watermark N; `ok` also commits the records above it.
 
 mod support;
 
@@ -372,7 +373,7 @@ impl Stage {
     }
 }
 
-/// A consumer's metadata is written `t1+t2`: a subscription to these topics. Other text stands as it is.
+/// Encodes `t1+t2` as a consumer subscription to those topics. Other text is used unchanged.
 fn metadata_of(text: &str) -> Bytes {
     match text.strip_prefix('>') {
         None => Bytes::copy_from_slice(text.as_bytes()),

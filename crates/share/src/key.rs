@@ -1,11 +1,11 @@
-//! What a share partition is called.
+//! [`SharePartitionKey`], the identifier of a share partition.
 
 use std::fmt;
 
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
-/// A partition as one group reads it.
+/// Identifies a share partition: one topic partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SharePartitionKey {
     /// The group.
@@ -16,7 +16,8 @@ pub struct SharePartitionKey {
     pub partition: i32,
 }
 
-/// The text that decides which partition of `__share_group_state` has the state, and that FindCoordinator asks for.
+/// Formats the coordinator key, which FindCoordinator uses and which selects the partition of
+/// `__share_group_state`.
 impl fmt::Display for SharePartitionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}:{}", self.group_id, uuid_text::encode(&self.topic_id), self.partition)
@@ -24,7 +25,7 @@ impl fmt::Display for SharePartitionKey {
 }
 
 impl SharePartitionKey {
-    /// Takes the text apart, from its end: ids of groups may have colons.
+    /// Parses the coordinator key. It splits from the end, because group ids may contain colons.
     pub fn parse(text: &str) -> Option<SharePartitionKey> {
         let (rest, partition) = text.rsplit_once(':')?;
         let (group_id, topic_id) = rest.rsplit_once(':')?;

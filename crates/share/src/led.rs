@@ -1,5 +1,5 @@
-//! A partition as one group reads it, on the node that leads it: from the reading of its state to its end, with the members that
-//! wait for an answer. What the log and the share coordinator say is brought to it.
+//! The lifecycle of a share partition on its leader, from loading its state to being fenced, with the pending
+//! acknowledgements. The caller passes in log reads and share coordinator responses.
 
 use std::collections::BTreeMap;
 
@@ -11,54 +11,55 @@ use crate::{
     Wanted, WriteState,
 };
 
-/// So often a fetch goes on where it found only what is not for members: a log that was compacted, aborted transactions.
+/// The maximum number of reads per fetch when they yield only compacted gaps or aborted transactions.
 const LOOKS: usize = 16;
 
-/// What the log says of an offset.
+/// The result of reading the log at an offset.
 #[derive(Debug)]
 pub enum LogRead<R> {
-    /// The log begins here; the offset is not in it.
+    /// The offset is outside the log.
     OutOfRange {
         /// The log's first offset.
         log_start: i64,
     },
-    /// What there is from the offset on.
+    /// The data from the offset on.
     Found {
         /// The log's first offset.
         log_start: i64,
-        /// The batches; none at the end of what the group may read.
+        /// The batches; empty at the end of the range that the group may read.
         batches: LogBatches,
-        /// Whatever the reader calls their bytes.
+        /// The caller's handle to the record bytes.
         records: R,
     },
 }
 
-/// Records that a member has from now on.
+/// The records that a fetch acquired for a member.
 #[derive(Debug)]
 pub struct Taken<R> {
-    /// Which they are.
+    /// The acquired offset ranges.
     pub acquired: Vec<Acquired>,
-    /// What was read, with those behind them.
+    /// The data read, which may extend past the acquired records.
     pub records: R,
-    /// So many of its bytes are theirs.
+    /// The number of bytes of `records` to send.
     pub size: usize,
 }
 
-/// Something the holder has to do.
+/// An action for the owner of a [`LedPartition`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum LedEffect<W> {
-    /// The share coordinator is asked this; its answer goes to [`LedPartition::stored`]. There is no other before.
+    /// Send this request to the share coordinator and pass the result to [`LedPartition::stored`]. At most
+    /// one is in flight.
     Store(Request),
-    /// An acknowledgement is answered.
+    /// Respond to an acknowledgement.
     Reply {
-        /// Who waits for it.
+        /// The waiter passed to [`LedPartition::acknowledge`].
         to: W,
-        /// Whether all of it counts, or nothing.
+        /// The result, which applies to the whole acknowledgement.
         outcome: Result<(), ErrorCode>,
     },
-    /// Whoever waits for records of this partition had better look again.
+    /// Records may be available: retry the delayed fetches for this partition.
     Available,
-    /// The group's dead-letter queue gets these; then [`LedPartition::dead_lettered`].
+    /// Write these records to the dead-letter queue, then call [`LedPartition::dead_lettered`].
     DeadLetter(DeadLetters),
 }
 
@@ -67,12 +68,16 @@ enum Life {
     /// Its state is being read.
     Begins,
     Runs(Box<SharePartition>),
-    /// It is served no more, for this reason.
+    /// It is no longer served, because of this error.
     Ended(ErrorCode),
 }
 
-/// A partition as one group reads it, on its leader. `W` is whoever waits for the answer to an acknowledgement. After each call
-/// [`LedPartition::next_effect`] says what is to be done.
+/// A [`SharePartition`] on its leader, with its lifecycle and pending acknowledgements. `W` is the caller's
+/// handle for responding to an acknowledgement.
+///
+/// Send [`LedPartition::question`] to the share coordinator and pass the result to [`LedPartition::begin`];
+/// no records are acquired before that. Drain [`LedPartition::next_effect`] after every call. No method
+/// blocks.
 #[derive(Debug)]
 pub struct LedPartition<W> {
     life: Life,
@@ -81,13 +86,13 @@ pub struct LedPartition<W> {
     waiting: BTreeMap<Token, W>,
     last_token: Token,
     is_storing: bool,
-    /// Ranges of records on their way to the dead-letter queue.
+    /// The number of ranges being written to the dead-letter queue.
     given_up: usize,
     retires: bool,
 }
 
 impl<W> LedPartition<W> {
-    /// One whose state is to be read from the share coordinator by [`LedPartition::question`].
+    /// Creates a partition whose state has yet to be read with [`LedPartition::question`].
     #[must_use]
     pub fn new(leader_epoch: i32) -> LedPartition<W> {
         LedPartition {
@@ -102,7 +107,7 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// What the share coordinator is asked first.
+    /// Returns the ReadShareGroupState request that loads the partition's state.
     #[must_use]
     pub fn question(&self) -> Request {
         Request::Read { leader_epoch: self.leader_epoch }
@@ -114,7 +119,8 @@ impl<W> LedPartition<W> {
         self.leader_epoch
     }
 
-    /// Its state is known: it is served, from `start` on. An earlier leader may have given up records that no dead-letter queue has yet.
+    /// Activates the partition with its stored state and start offset. Dead-letter writes that an earlier
+    /// leader left unfinished are resumed.
     pub fn begin(&mut self, start: i64, stored: &Stored) {
         if matches!(self.life, Life::Begins) {
             self.life = Life::Runs(Box::new(SharePartition::new(start, &stored.batches)));
@@ -122,12 +128,12 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// It is served no more; everybody who waits is told why.
+    /// Stops serving the partition and fails all pending acknowledgements with the given error.
     pub fn end(&mut self, why: ErrorCode) {
         self.life = Life::Ended(why);
     }
 
-    /// Why it is served no more.
+    /// Returns the error that stopped the partition, if any.
     #[must_use]
     pub fn ended(&self) -> Option<ErrorCode> {
         match self.life {
@@ -136,18 +142,19 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// No member of the group reads here any more: it goes as soon as everything is stored.
+    /// Stops acquisitions because no member of the group fetches from this node any more. Pending writes
+    /// still complete.
     pub fn retire(&mut self) {
         self.retires = true;
     }
 
-    /// Whether nobody needs it any more.
+    /// Returns whether the partition is retired and has no writes in flight, so that it can be dropped.
     #[must_use]
     pub fn may_go(&self) -> bool {
         self.retires && !self.is_storing && self.given_up == 0
     }
 
-    /// Its machine, while it is served.
+    /// Returns the [`SharePartition`] while it is active.
     #[must_use]
     pub fn machine(&self) -> Option<&SharePartition> {
         match &self.life {
@@ -163,7 +170,7 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// The next thing to do.
+    /// Returns the next effect, if any.
     pub fn next_effect(&mut self) -> Option<LedEffect<W>> {
         let why = match &mut self.life {
             Life::Runs(machine) => {
@@ -176,7 +183,10 @@ impl<W> LedPartition<W> {
                     Effect::Write(state) => LedEffect::Store(self.write(state)),
                     Effect::Reply { token, outcome } => {
                         let to = self.waiting.remove(&token);
-                        LedEffect::Reply { to: to.expect("SHARE-8 a member is answered once"), outcome }
+                        LedEffect::Reply {
+                            to: to.expect("SHARE-8 an acknowledgement gets one response"),
+                            outcome,
+                        }
                     }
                 });
             }
@@ -198,10 +208,11 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// Gives `member` records that are there; nothing while there are none. `read` reads the log from an offset on.
+    /// Acquires available records for `member`, or returns `None` if there are none. `read` reads the log
+    /// from an offset.
     ///
     /// # Errors
-    /// The partition is served no more, or that of `read`.
+    /// Returns the error that stopped the partition, or the error of `read`.
     pub fn take<R>(
         &mut self,
         now_ms: i64,
@@ -236,7 +247,8 @@ impl<W> LedPartition<W> {
         Ok(None)
     }
 
-    /// What `member` says of its records. `to` is answered when that is stored, or at once.
+    /// Applies a member's acknowledgements. `to` gets its response once they are stored, or immediately if no
+    /// write is needed.
     pub fn acknowledge(
         &mut self,
         now_ms: i64,
@@ -253,15 +265,15 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// `member` is gone: what it has is for others.
+    /// Releases the records of a member that has left.
     pub fn release(&mut self, member: &str, settings: &Settings) {
         if let Some(machine) = self.machine_mut() {
             machine.release(member, settings);
         }
     }
 
-    /// What became of what was to be stored. Where another node leads the partition by now, or the group began anew, it
-    /// [ends](LedPartition::ended).
+    /// Reports the result of a [`LedEffect::Store`]. The partition [stops](LedPartition::ended) if its leader
+    /// epoch or state epoch was fenced, or its state no longer exists.
     pub fn stored(&mut self, now_ms: i64, outcome: Result<(), ErrorCode>, settings: &Settings) {
         use ErrorCode::{
             FencedLeaderEpoch, FencedStateEpoch, GroupIdNotFound, InvalidRequest, NotLeaderOrFollower,
@@ -283,7 +295,7 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// The group's dead-letter queue has these, or cannot have them.
+    /// Reports that the dead-letter write for these ranges has finished, successfully or not.
     pub fn dead_lettered(&mut self, letters: &[DeadLetters]) {
         self.given_up = self.given_up.saturating_sub(letters.len());
         if let Some(machine) = self.machine_mut() {
@@ -291,28 +303,29 @@ impl<W> LedPartition<W> {
         }
     }
 
-    /// Takes back what members have had for too long.
+    /// Releases the records whose acquisition locks have expired.
     pub fn tick(&mut self, now_ms: i64, settings: &Settings) {
         if let Some(machine) = self.machine_mut() {
             machine.tick(now_ms, settings);
         }
     }
 
-    /// When [`LedPartition::tick`] may have something to do.
+    /// Returns when [`LedPartition::tick`] must next be called.
     #[must_use]
     pub fn next_deadline(&self) -> Option<i64> {
         self.machine()?.next_deadline()
     }
 }
 
-/// Whether a share coordinator was not there, or is not ready yet: asked again, it or another one answers.
+/// Returns whether the error means that the share coordinator is unreachable, has moved or is loading. The
+/// request can be retried.
 #[must_use]
 pub fn is_coordinator_away(error: ErrorCode) -> bool {
     use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator};
     matches!(error, CoordinatorNotAvailable | CoordinatorLoadInProgress | NotCoordinator | NetworkException)
 }
 
-/// What a member is told when the state of a partition cannot be stored or read.
+/// Maps an error from reading or writing share state to the error for the member.
 #[must_use]
 pub fn told_to_member(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;

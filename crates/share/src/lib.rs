@@ -1,17 +1,17 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Design
 //!
 //! ```text
-//! SharePartition    a partition as a group reads it: who has which records, how often each was handed out
-//! LedPartition      that on its leader: what is read, stored and answered, from the reading of its state to its end
-//! Shard             one partition of `__share_group_state`, where share partitions store that
-//! ShareSessions     which partitions members read from a node, and which request of theirs comes next
+//! SharePartition          one group's in-flight records of one partition: owners, locks and delivery counts
+//! LeaderSharePartition    a SharePartition on its leader, with state loading, persistence and fencing
+//! Shard                   the share coordinator for one partition of `__share_group_state`
+//! ShareSessions           the share sessions of a node: their partitions and epochs
 //! ```
 //!
-//! Nothing in here opens a socket, a file, a thread or a clock: the time is passed in, what is to be stored and answered comes
-//! out. Broken internal rules panic with a message that starts with `SHARE-` and a number; requests and records cannot cause
-//! that.
+//! This crate uses no sockets, files, threads or clocks: the caller passes in the time and performs the
+//! writes and responses. A broken invariant panics with a message that starts with `SHARE-` and a number.
+//! Requests and records cannot cause that.
 
 mod key;
 mod led;

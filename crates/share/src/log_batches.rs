@@ -1,4 +1,4 @@
-//! The batches of what was read from a log, by their heads alone.
+//! Finds the batch boundaries in fetched log data from the batch headers alone.
 
 use std::collections::HashSet;
 
@@ -6,7 +6,7 @@ use ottla_records::{BatchHeader, HEADER_SIZE};
 
 use crate::LogBatch;
 
-/// Whole batches, and where each ends in what was read.
+/// The complete batches in fetched log data, with their end positions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogBatches {
     found: Vec<LogBatch>,
@@ -14,12 +14,14 @@ pub struct LogBatches {
 }
 
 impl LogBatches {
-    /// Finds the batches that the records from `offset` on lie in, `max_records` of them, in `size` bytes that were read from
-    /// there on. `head` reads the head of the batch at a position; `aborted` has producers and where their aborted transactions
-    /// begin.
+    /// Finds the batches that hold `max_records` records from `offset` on, within `size` bytes of fetched
+    /// data.
+    ///
+    /// `head` reads the batch header at a byte position. `aborted` lists the producer id and first offset of
+    /// each aborted transaction.
     ///
     /// # Errors
-    /// That of `head`.
+    /// Returns the error of `head`.
     pub fn find<E>(
         size: usize,
         mut head: impl FnMut(usize) -> Result<BatchHeader, E>,
@@ -35,7 +37,7 @@ impl LogBatches {
             let header = head(at)?;
             let end = at + header.size_in_bytes();
             if end > size {
-                // It was cut off by the size.
+                // The batch is truncated by the fetch size.
                 break;
             }
             let is_aborted = if aborted.is_empty() {
@@ -74,7 +76,7 @@ impl LogBatches {
         &self.found
     }
 
-    /// How many of the bytes are needed for the records up to `offset`.
+    /// Returns the number of bytes that cover the records up to `offset`.
     #[must_use]
     pub fn end_of(&self, offset: i64) -> usize {
         let at = self.found.partition_point(|batch| batch.last < offset);

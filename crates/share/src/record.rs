@@ -1,7 +1,7 @@
 //! The records of `__share_group_state`.
 //!
-//! A key is `i16` record type and the key message, a value `i16` version and the value message. A snapshot (type 0) says all,
-//! an update (type 1) what has changed since.
+//! A key is an `i16` record type followed by the key message; a value is an `i16` version followed by the
+//! value message. A snapshot (type 0) holds the full state, and an update (type 1) the changes since.
 
 use bytes::Bytes;
 use ottla_coordinator::Record;
@@ -16,27 +16,27 @@ use crate::key::SharePartitionKey;
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 
-/// Why a record of the log cannot be taken in: it is not what its type and version say. The shard must not be served then.
+/// A record that does not match its type and version. The shard must not serve requests after this error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("record of type {record_type}: {source}")]
 pub struct ReplayError {
     /// The record type; -1 when even that is missing.
     pub record_type: i16,
-    /// What was wrong with the bytes.
+    /// The decoding error.
     pub source: DecodeError,
 }
 
-/// A record, taken apart.
+/// A parsed record.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Parsed {
-    /// `None` for a tombstone: nothing is known of the share partition.
+    /// `None` is a tombstone, which deletes the share partition.
     Snapshot(SharePartitionKey, Option<ShareSnapshotValue>),
     Update(SharePartitionKey, Option<ShareUpdateValue>),
-    /// A type of a later Kafka: passed over, as in Kafka.
+    /// An unknown record type, which is ignored as in Kafka.
     Unknown,
 }
 
-/// Takes a record apart.
+/// Parses a record.
 pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayError> {
     let mut r = Reader::new(key, 0, false);
     let record_type = r.i16().map_err(|source| ReplayError { record_type: -1, source })?;
@@ -58,7 +58,7 @@ pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayEr
     }
 }
 
-/// Reads the value message behind its version.
+/// Reads a version-prefixed value.
 fn read_value<M: Message>(value: &[u8]) -> Result<M, DecodeError> {
     let version = Reader::new(value, 0, false).i16()?;
     let mut r = Reader::new(value, version, M::is_flexible(version));
@@ -78,19 +78,19 @@ fn snapshot_key(key: &SharePartitionKey) -> Bytes {
     bytes(SNAPSHOT, 0, &ShareSnapshotKey { group_id, topic_id, partition })
 }
 
-/// All that is known of a share partition.
+/// Builds a snapshot record.
 pub(crate) fn snapshot(key: &SharePartitionKey, value: &ShareSnapshotValue) -> Record {
     Record { key: snapshot_key(key), value: Some(bytes(0, 0, value)) }
 }
 
-/// What has changed.
+/// Builds an update record.
 pub(crate) fn update(key: &SharePartitionKey, value: &ShareUpdateValue) -> Record {
     let SharePartitionKey { group_id, topic_id, partition } = key.clone();
     let key = bytes(UPDATE, 0, &ShareUpdateKey { group_id, topic_id, partition });
     Record { key, value: Some(bytes(0, 0, value)) }
 }
 
-/// Forgets a share partition.
+/// Builds the tombstone of a share partition.
 pub(crate) fn tombstone(key: &SharePartitionKey) -> Record {
     Record { key: snapshot_key(key), value: None }
 }

@@ -1,5 +1,5 @@
-//! Share sessions: which partitions a member of a group reads from this node, and which request of its comes next. Fetches and
-//! acknowledgements count the same epoch.
+//! Share sessions (Kafka's `ShareSessionCache`): the partitions that each member fetches from this node, and
+//! its next session epoch. ShareFetch and ShareAcknowledge share the epoch.
 
 use std::collections::HashMap;
 
@@ -8,10 +8,10 @@ use uuid::Uuid;
 
 /// The epoch of a request that opens a session.
 const OPENS: i32 = 0;
-/// The epoch of a request that is the last.
+/// The epoch of a request that closes a session.
 const CLOSES: i32 = -1;
 
-/// Whose session it is.
+/// The key of a share session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SessionOwner {
     /// The group.
@@ -20,19 +20,19 @@ pub struct SessionOwner {
     pub member_id: String,
 }
 
-/// Why a request does not fit to its session.
+/// The reason that a request does not match its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionError {
-    /// There is none.
+    /// The session does not exist.
     NotFound,
-    /// Another request was to come.
+    /// The request has the wrong session epoch.
     InvalidEpoch,
-    /// There are as many as there may be.
+    /// The maximum number of sessions is reached.
     LimitReached,
 }
 
 impl SessionError {
-    /// What the member is told.
+    /// Returns the error code for the response.
     pub fn code(self) -> ErrorCode {
         match self {
             SessionError::NotFound => ErrorCode::ShareSessionNotFound,
@@ -42,14 +42,14 @@ impl SessionError {
     }
 }
 
-/// A partition that a member reads.
+/// A partition in a share session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionPartition {
     /// Its topic.
     pub topic_id: Uuid,
     /// Its index.
     pub partition: i32,
-    /// Whether an answer has told of it: then it comes up again only with news.
+    /// Whether a response has included it. Later responses include it only if there is something new.
     pub is_known: bool,
 }
 
@@ -57,7 +57,7 @@ pub struct SessionPartition {
 struct Session {
     next_epoch: i32,
     partitions: Vec<SessionPartition>,
-    /// Which connection it was opened on.
+    /// The connection that opened it.
     connection: u64,
 }
 
@@ -69,31 +69,33 @@ pub struct ShareSessions {
 }
 
 impl ShareSessions {
-    /// No sessions, of which there may be `most` (`group.share.max.share.sessions`).
+    /// Creates an empty cache with a limit of `most` sessions (`group.share.max.share.sessions`).
     pub fn new(most: usize) -> ShareSessions {
         ShareSessions { all: HashMap::new(), most }
     }
 
-    /// How many there are.
+    /// Returns the number of sessions.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no sessions.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// Whether a member of this group has one.
+    /// Returns whether any member of the group has a session.
     pub fn has_group(&self, group_id: &str) -> bool {
         self.all.keys().any(|owner| owner.group_id == group_id)
     }
 
-    /// A request for records, over `connection`: it adds partitions, and leaves others out. Gives all that the member reads now;
-    /// each request begins with another one. Nothing for the last request.
+    /// Applies a ShareFetch received on `connection`, which adds and forgets partitions.
+    ///
+    /// Returns the session's partitions, rotated so that each request starts with a different one. The result
+    /// is empty for a closing request.
     ///
     /// # Errors
-    /// It is not the one that was to come; nothing has changed.
+    /// Fails if the session does not exist, the epoch is wrong or the cache is full. Nothing is changed then.
     pub fn fetch(
         &mut self,
         owner: &SessionOwner,
@@ -133,10 +135,10 @@ impl ShareSessions {
         Ok(partitions)
     }
 
-    /// An acknowledgement.
+    /// Applies the epoch of a ShareAcknowledge.
     ///
     /// # Errors
-    /// As [`ShareSessions::fetch`]; it cannot be the first.
+    /// As for [`ShareSessions::fetch`]. A ShareAcknowledge cannot open a session.
     pub fn acknowledge(&mut self, owner: &SessionOwner, epoch: i32) -> Result<(), SessionError> {
         if epoch == OPENS { Err(SessionError::InvalidEpoch) } else { self.step(owner, epoch) }
     }
@@ -153,7 +155,7 @@ impl ShareSessions {
         Ok(())
     }
 
-    /// An answer tells of a partition.
+    /// Records that a response has included the partition.
     pub fn told(&mut self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
         let session = self.all.get_mut(owner);
         let known = session.and_then(|session| {
@@ -164,19 +166,19 @@ impl ShareSessions {
         }
     }
 
-    /// Ends a session. Whether there was one.
+    /// Closes a session and returns whether it existed.
     pub fn close(&mut self, owner: &SessionOwner) -> bool {
         self.all.remove(owner).is_some()
     }
 
-    /// A connection is gone, and the session with it that was opened there: not one that the member has opened since on
-    /// another.
+    /// Closes the owner's session if `connection` opened it, and returns whether it did. A newer session on
+    /// another connection is kept.
     pub fn disconnected(&mut self, owner: &SessionOwner, connection: u64) -> bool {
         let is_its = self.all.get(owner).is_some_and(|session| session.connection == connection);
         is_its && self.close(owner)
     }
 
-    /// Ends all of them.
+    /// Closes all sessions.
     pub fn clear(&mut self) {
         self.all.clear();
     }

@@ -1,20 +1,21 @@
-//! What is stored of records that were handed out: ranges of offsets, each in one state.
+//! The persisted delivery state: offset ranges with a state and a delivery count (Kafka's
+//! `PersisterStateBatch`).
 
 use std::collections::BinaryHeap;
 
 use ottla_protocol::coordinator_records::{share_snapshot_value, share_update_value};
 use ottla_protocol::messages::{read_share_group_state_response, write_share_group_state_request};
 
-/// What became of a record.
+/// The persisted state of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DeliveryState {
-    /// It may be handed out, again perhaps.
+    /// It can be delivered or redelivered.
     Available,
     /// A member has processed it.
     Acknowledged,
-    /// It is given up, and on its way to a dead-letter queue (KIP-1191).
+    /// It is being written to the dead-letter queue (KIP-1191).
     Archiving,
-    /// It is given up.
+    /// It will not be delivered again.
     Archived,
 }
 
@@ -29,7 +30,7 @@ impl DeliveryState {
         }
     }
 
-    /// The state with this number. Records that were somebody's may be handed out again.
+    /// Returns the state with this id. Acquired and unknown states become available.
     pub fn from_id(id: i8) -> DeliveryState {
         match id {
             2 => DeliveryState::Acknowledged,
@@ -40,16 +41,16 @@ impl DeliveryState {
     }
 }
 
-/// Records next to one another, in one state.
+/// Consecutive records with the same state and delivery count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateBatch {
     /// The first offset.
     pub first: i64,
     /// The last offset.
     pub last: i64,
-    /// As [`DeliveryState::id`]; a later release may have more of them.
+    /// A [`DeliveryState::id`]. Newer releases may define more values.
     pub state: i8,
-    /// How often they were handed out.
+    /// The delivery count.
     pub delivery_count: i16,
 }
 
@@ -86,15 +87,15 @@ same_as!(
     write_share_group_state_request
 );
 
-/// Lays batches over one another, without what lies before `start`: where they overlap the higher delivery count wins, then
-/// the higher state. Neighbours that are alike become one.
+/// Merges batches, dropping offsets before `start` (Kafka's `PersisterStateBatchCombiner`). On overlap the
+/// higher delivery count wins, then the higher state. Equal neighbours are joined.
 pub(crate) fn merge(old: &[StateBatch], new: &[StateBatch], start: i64) -> Vec<StateBatch> {
     let clipped = |batch: &StateBatch| StateBatch { first: batch.first.max(start).max(0), ..*batch };
     let mut all: Vec<StateBatch> =
         old.iter().chain(new).map(clipped).filter(|batch| batch.first <= batch.last).collect();
     all.sort_by_key(|batch| batch.first);
     let mut merged: Vec<StateBatch> = Vec::with_capacity(all.len());
-    // Those that reach to `at`, the strongest on top.
+    // The batches that cover `at`, with the highest priority on top.
     let mut open: BinaryHeap<(i16, i8, i64)> = BinaryHeap::new();
     let mut coming = all.into_iter().peekable();
     let mut at = i64::MIN;
@@ -169,7 +170,7 @@ mod tests {
         assert_eq!(merged(&[(0, 4, 2, 1)], &[], 5), []);
     }
 
-    /// Against the same rule for each offset alone.
+    /// Compares the merge with the same rule applied to each offset separately.
     #[test]
     fn each_offset_has_its_strongest_state() {
         let mut random = ottla_records::random::Random::new(1);

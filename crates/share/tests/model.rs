@@ -1,8 +1,9 @@
-//! Members, locks, lost writes and new leaders from a seed, beside a model that knows each record alone.
+//! A seeded random test with members, lock expiry, failed writes and leader changes, checked against a
+//! per-record model.
 //!
-//! What is checked at every step: no record has two holders within its lock; none comes again whose end was stored; delivery
-//! counts of one leader never fall, nor those that were stored; and with a dead-letter queue, which every other seed has, none is
-//! given up that did not go there.
+//! At every step: no record has two owners within its lock; a record whose completion was stored is never
+//! redelivered; delivery counts never decrease on one leader or in the stored state; and with a dead-letter
+//! queue (every other seed), no record is discarded without going there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,17 +18,17 @@ const SETTINGS: Settings =
     Settings { lock_ms: 100, delivery_limit: 4, max_in_flight: 60, dead_letters: false };
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 
-/// What the model knows of a record.
+/// The model's state of one record.
 #[derive(Debug, Default, Clone)]
 struct Known {
-    /// Who has it, until when.
+    /// The owner and its lock deadline.
     holder: Option<(usize, i64)>,
     delivery_count: i16,
-    /// Its end is stored.
+    /// Whether its completion is stored.
     is_over: bool,
 }
 
-/// When a member said something, of which records that the partition had behind it, and of which others.
+/// The time of an acknowledgement, its records below the start offset, and its other records.
 type Asked = (i64, Vec<(i64, i8)>, Vec<(i64, i8)>);
 
 struct World {
@@ -36,10 +37,10 @@ struct World {
     now_ms: i64,
     partition: SharePartition,
     records: BTreeMap<i64, Known>,
-    /// What the share coordinator has: where it starts, and the strongest state of each offset.
+    /// The share coordinator's state: the start offset and the winning state of each offset.
     stored: (i64, BTreeMap<i64, (i16, i8)>),
     writing: Option<WriteState>,
-    /// Acknowledgements without an answer: when they came, and what they say of each record.
+    /// Pending acknowledgements, with their times and the type of each record.
     asked: BTreeMap<u64, Asked>,
     tokens: u64,
     log_end: i64,
@@ -47,16 +48,16 @@ struct World {
     letters: Letters,
 }
 
-/// What goes to the dead-letter queue.
+/// The dead-letter queue's state.
 #[derive(Default)]
 struct Letters {
-    /// Wanted by this leader, and not written yet.
+    /// Requested by this leader and not written yet.
     wanted: Vec<DeadLetters>,
-    /// All that this leader ever wanted written.
+    /// Everything this leader has requested.
     told: BTreeSet<i64>,
-    /// What the queue has, or could not have.
+    /// The records whose write has finished, successfully or not.
     written: BTreeSet<i64>,
-    /// Records that there never were, as a member said: nobody wants them.
+    /// Offsets acknowledged as gaps, which never go to the queue.
     absent: BTreeSet<i64>,
 }
 
@@ -90,7 +91,7 @@ impl World {
             18 => {
                 let member = self.random.index(MEMBERS.len());
                 self.partition.release(MEMBERS[member], &self.settings);
-                // From here on others may get what it had.
+                // Its records may be acquired by others from here on.
                 let its = self
                     .records
                     .values_mut()
@@ -174,7 +175,7 @@ impl World {
         self.partition.acknowledge(self.now_ms, self.tokens, MEMBERS[member], &ranges, &self.settings);
     }
 
-    /// The write that is on its way is stored, or lost.
+    /// Completes or fails the write in flight.
     fn outcome(&mut self) {
         let Some(write) = self.writing.take() else { return };
         let is_lost = self.random.one_in(4);
@@ -188,7 +189,7 @@ impl World {
         self.partition.written(self.now_ms, outcome, &self.settings);
     }
 
-    /// The dead-letter queue has what was wanted first.
+    /// Completes the oldest dead-letter write.
     fn write_letters(&mut self) {
         if self.letters.wanted.is_empty() {
             return;
@@ -262,7 +263,7 @@ impl World {
         assert!(self.partition.end_offset() - self.partition.start_offset() < SETTINGS.max_in_flight + 5);
     }
 
-    /// Another node leads the partition: it knows what is stored.
+    /// Moves the partition to a new leader, which has only the stored state.
     fn new_leader(&mut self) {
         if let Some(write) = self.writing.take()
             && self.random.one_in(2)
@@ -280,7 +281,7 @@ impl World {
         self.partition = SharePartition::new(self.stored.0, &stored);
         self.asked.clear();
         for (offset, known) in &mut self.records {
-            // Who had it is not stored, nor that it was handed out since.
+            // Owners are not stored, nor are deliveries since the last write.
             known.holder = None;
             known.delivery_count = self.stored.1.get(offset).map_or(0, |(delivery_count, _)| *delivery_count);
         }
@@ -298,7 +299,7 @@ fn records_have_one_holder_and_end_once() {
         over += world.partition.start_offset();
         dead += world.letters.written.len();
     }
-    // The runs are about something.
+    // Check that the runs exercised something.
     assert!(
         handed_out as u64 > seeds * 100 && over as u64 > seeds * 20 && dead as u64 > seeds,
         "{handed_out} handed out, {over} over, {dead} in dead-letter queues"

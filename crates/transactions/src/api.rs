@@ -1,4 +1,4 @@
-//! What goes into a shard and what comes out: requests, replies, records to append, markers to write, notices.
+//! A shard's inputs and outputs: requests, responses, appends, transaction markers and log events.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use ottla_records::ids::{ProducerEpoch, ProducerId};
 
 use crate::txn::TopicPartition;
 
-/// Names [`Markers`]; handed back with [`Shard::marked`](crate::Shard::marked).
+/// Identifies a set of [`Markers`] when their results are passed to [`Shard::marked`](crate::Shard::marked).
 pub type MarkId = u64;
 
-/// A producer that says who it is.
+/// The identity that a transactional producer sends with a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Producer {
     /// The transactional id.
@@ -36,69 +36,69 @@ pub struct Producer {
 pub enum Request {
     /// InitProducerId with a transactional id. The producer's id and epoch come together or not at all.
     InitProducerId(InitProducerIdRequest),
-    /// AddPartitionsToTxn, AddOffsetsToTxn, and what the leader of a partition adds for a producer.
+    /// AddPartitionsToTxn, AddOffsetsToTxn, or a partition leader adding a partition on a producer's behalf.
     AddPartitions {
-        /// Who writes.
+        /// The producer.
         producer: Producer,
-        /// What it writes to.
+        /// The partitions to add.
         partitions: Vec<TopicPartition>,
-        /// The transaction version that the request is of: 2 for AddPartitionsToTxn from version 4 on, else 0.
+        /// The request's transaction version: 2 for AddPartitionsToTxn version 4 and later, otherwise 0.
         client_version: i16,
     },
-    /// AddPartitionsToTxn with VerifyOnly: do these partitions take part?
+    /// AddPartitionsToTxn with VerifyOnly: checks that the partitions are in the transaction.
     Verify {
-        /// Who writes.
+        /// The producer.
         producer: Producer,
-        /// What it writes to.
+        /// The partitions to verify.
         partitions: Vec<TopicPartition>,
     },
     /// EndTxn.
     EndTxn {
-        /// The request as it came.
+        /// The request, unchanged.
         request: EndTxnRequest,
-        /// The transaction version that the request is of: 2 from version 5 on, else 0.
+        /// The request's transaction version: 2 for EndTxn version 5 and later, otherwise 0.
         client_version: i16,
     },
-    /// DescribeTransactions, as far as the ids live on this shard.
+    /// DescribeTransactions, for the ids that belong to this shard.
     Describe(Vec<String>),
-    /// ListTransactions: the ids of this shard. The caller filters by pattern, and says which
-    /// names of states are [unknown](crate::unknown_states).
+    /// ListTransactions for this shard. The caller filters by pattern and reports [unknown state
+    /// names](crate::unknown_states).
     List(ListTransactionsRequest),
 }
 
-/// The answer to a [`Request`]. Errors are those of the newest versions: clients of older ones know PRODUCER_FENCED as
-/// INVALID_PRODUCER_EPOCH.
+/// The response to a [`Request`], with the error codes of the newest API versions. Older clients need
+/// PRODUCER_FENCED mapped to INVALID_PRODUCER_EPOCH.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
-    /// To InitProducerId.
+    /// The InitProducerId response.
     InitProducerId(InitProducerIdResponse),
-    /// To AddPartitions: one for all of them.
+    /// One result for all the added partitions.
     AddPartitions(ErrorCode),
-    /// To Verify: one for each partition, in the request's order.
+    /// One verification result per partition, in request order.
     Verify(Vec<ErrorCode>),
-    /// To EndTxn.
+    /// The EndTxn response.
     EndTxn(EndTxnResponse),
-    /// To Describe.
+    /// The DescribeTransactions results.
     Describe(Vec<TransactionState>),
-    /// To List.
+    /// The ListTransactions response.
     List(ListTransactionsResponse),
 }
 
 /// Records to append to the shard's partition: in one batch, all or none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {
-    /// To be handed back with the outcome, once the records are committed (below the high watermark) or refused.
+    /// Identifies the append when its outcome is reported: committed (below the high watermark) or failed.
     pub id: AppendId,
     /// Never empty.
     pub records: Vec<Record>,
 }
 
-/// The end of a transaction, to be written to the leaders of these partitions.
+/// The commit or abort markers of one transaction, to send to the partition leaders.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Markers {
-    /// To be handed back with what came of them.
+    /// The id to pass back with the results.
     pub id: MarkId,
-    /// Whose transaction it is.
+    /// The transactional id.
     pub transactional_id: Arc<str>,
     /// Its producer.
     pub producer_id: ProducerId,
@@ -106,51 +106,51 @@ pub struct Markers {
     pub epoch: ProducerEpoch,
     /// Commit or abort.
     pub commit: bool,
-    /// The epoch in which this coordinator leads: partitions refuse those of coordinators before it.
+    /// This coordinator's epoch. Partitions use it to fence earlier coordinators.
     pub coordinator_epoch: i32,
     /// The transaction version by which partitions check the epoch (KIP-1228).
     pub transaction_version: i16,
-    /// Where it has to be written; never empty.
+    /// The partitions to write to; never empty.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// Something the caller has to do, in the order the effects come.
+/// An action for the caller. Effects must be processed in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// Append these records, and report with [`Shard::appended`](crate::Shard::appended).
     Append(Append),
     /// Write these markers, and report with [`Shard::marked`](crate::Shard::marked).
     Mark(Markers),
-    /// Answer a request. Every request gets exactly one reply.
+    /// Send this response. Every request gets exactly one.
     Reply {
         /// The request's token.
         token: Token,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// Something worth a log line or a metric; never something to act on.
+    /// An event for logs or metrics. It never requires action.
     Notice(Notice),
 }
 
-/// What happened, for logs and metrics.
+/// An event for logs and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Notice {
-    /// A producer begins under this id, or begins anew.
+    /// InitProducerId gave the transactional id a producer id and epoch.
     Initialized { transactional_id: Arc<str>, producer_id: ProducerId, epoch: ProducerEpoch },
     /// A transaction was open for too long and is aborted.
     TimedOut { transactional_id: Arc<str>, producer_id: ProducerId, epoch: ProducerEpoch },
-    /// After a change of the coordinator the markers of a decided transaction are written (again).
+    /// After loading, the markers of a prepared transaction are being (re)sent.
     Resumed { transactional_id: Arc<str>, commit: bool, partitions: usize },
     /// A marker could not be written, and is tried again.
     MarkerRefused { transactional_id: Arc<str>, partition: TopicPartition, error: ErrorCode },
-    /// A marker came too late for its partition, which has gone on; nothing is left to do there.
+    /// The partition rejected a marker that it no longer needs, so it is not retried.
     MarkerOvertaken { transactional_id: Arc<str>, partition: TopicPartition, error: ErrorCode },
-    /// A later coordinator has written to the partition: this one leaves the transaction to it.
+    /// A newer coordinator has written to the partition and will complete the transaction.
     Fenced { transactional_id: Arc<str>, partition: TopicPartition },
     /// A record could not be stored.
     WriteFailed { transactional_id: Arc<str>, error: ErrorCode },
-    /// So many ids were not used for long and are forgotten.
+    /// Unused transactional ids expired.
     Expired { ids: usize },
 }
 
@@ -194,11 +194,11 @@ impl fmt::Display for Notice {
                 let TopicPartition { topic, partition } = partition;
                 write!(
                     f,
-                    "a later coordinator has ended a transaction on {topic}-{partition}; transactionalId {transactional_id} is left to it"
+                    "fenced by a newer transaction coordinator on {topic}-{partition}; no longer sending markers for transactionalId {transactional_id}"
                 )
             }
             Notice::WriteFailed { transactional_id, error } => {
-                write!(f, "transactionalId {transactional_id}: its new state could not be stored: {error}")
+                write!(f, "failed to write the state of transactionalId {transactional_id}: {error}")
             }
             Notice::Expired { ids } => write!(f, "{ids} transactional ids expired"),
         }

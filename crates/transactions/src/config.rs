@@ -1,26 +1,28 @@
-//! The settings a shard works by; each field names its Kafka key.
+//! The transaction coordinator's configuration.
 
 /// Settings of the coordinator, with the defaults of Kafka 4.3.1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// `transaction.max.timeout.ms`: an InitProducerId that asks for more is refused.
+    /// `transaction.max.timeout.ms`: the longest transaction timeout that InitProducerId may request.
     pub max_timeout_ms: i32,
-    /// `transactional.id.expiration.ms`: an id without a transaction that has not changed for so long is forgotten.
+    /// `transactional.id.expiration.ms`: an id without an open transaction expires after this long without a
+    /// change.
     pub id_expiration_ms: i64,
-    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often transactions past their timeout are
-    /// looked for.
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often to check for timed-out
+    /// transactions.
     pub abort_check_interval_ms: i64,
-    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often forgotten ids are looked for.
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often to check for expired ids.
     pub expiration_check_interval_ms: i64,
     /// `transaction.two.phase.commit.enable`.
     pub two_phase_commit: bool,
-    /// The finalized level of the feature `transaction.version`: 0 writes the log's values as version 0, from 1 on as
-    /// version 1, from 2 on transactions that the coordinator ends itself get a new epoch with their end (KIP-890).
+    /// The finalized level of the `transaction.version` feature. Level 0 writes record values as version 0,
+    /// and higher levels as version 1. From level 2 on, aborts by the coordinator use the epoch bump of
+    /// KIP-890.
     pub transaction_version: i16,
     /// The longest that a reply waits for its records, whatever the transaction's own timeout; then the client gets
     /// COORDINATOR_NOT_AVAILABLE and tries again.
     pub write_timeout_ms: i64,
-    /// The pause before markers that were refused are sent again.
+    /// The backoff before failed markers are resent.
     pub marker_retry_ms: i64,
 }
 

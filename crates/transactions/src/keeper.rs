@@ -1,5 +1,5 @@
-//! The former shape of a shard on its log, kept for programs written against the first release. What replaced it is
-//! [`ottla_coordinator::Keeper`] with a [`Shard`] in it.
+//! The first release's driver API, kept for compatibility. New code uses [`ottla_coordinator::ShardDriver`]
+//! with a [`Shard`].
 
 use std::ops::{Deref, DerefMut};
 
@@ -14,18 +14,19 @@ use crate::record::ReplayError;
 use crate::shard::Shard;
 use crate::txn::TopicPartition;
 
-/// The partition of `__transaction_state` that a [`Keeper`] works on: now [`ottla_coordinator::Journal`].
+/// The partition of `__transaction_state` that a [`Keeper`] writes to. New code uses
+/// [`ottla_coordinator::Journal`].
 pub trait Journal {
-    /// Appends a batch if the partition is led here in `leader_epoch`: the offset behind it, which is the high watermark
-    /// that commits it.
+    /// Appends a batch if this node leads the partition in `leader_epoch`. Returns the batch's end offset
+    /// (exclusive); it is committed once the high watermark reaches that.
     fn append(&mut self, batch: &[u8], leader_epoch: i32, wall_ms: i64) -> Result<Offset, ErrorCode>;
 
-    /// The offset below which everything is committed; `None` when the partition is not led here in `leader_epoch`
-    /// (any more), and what was appended in that epoch may have been replaced.
+    /// Returns the high watermark, or `None` if this node does not lead the partition in `leader_epoch`. In
+    /// that case records appended in that epoch may have been overwritten.
     fn high_watermark(&self, leader_epoch: i32) -> Option<Offset>;
 }
 
-/// It as every coordinator's. The machine does not ask where its records begin.
+/// Adapts a [`Journal`] to [`ottla_coordinator::Journal`]. The shard does not use base offsets.
 struct Led<'a>(&'a mut dyn Journal);
 
 impl ottla_coordinator::Journal for Led<'_> {
@@ -44,26 +45,27 @@ impl ottla_coordinator::Journal for Led<'_> {
     }
 }
 
-/// What comes out of a [`Keeper`]: now [`ottla_coordinator::Said`].
+/// The output of a [`Keeper`]. New code uses [`ottla_coordinator::ShardOutput`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Said {
-    /// Answers the request of this token.
+    /// The response to a request.
     Reply {
         /// The request's token.
         token: Token,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// Writes these markers, and reports with [`Keeper::marked`].
+    /// Write these markers and report the results with [`Keeper::marked`].
     Mark(Markers),
-    /// Something worth a log line.
+    /// An event to log.
     Notice(Notice),
 }
 
-/// Why the log of a shard cannot be read.
+/// An error while loading a shard's log.
 pub type LoadError = ottla_coordinator::LoadError<ReplayError>;
 
-/// The former shape of [`ottla_coordinator::Keeper`] with a [`Shard`] in it, which does the work: embed that.
+/// A compatibility wrapper around [`ottla_coordinator::ShardDriver`]. New code uses that type with a
+/// [`Shard`].
 #[derive(Debug)]
 pub struct Keeper(ottla_coordinator::Keeper<Shard>);
 
@@ -82,12 +84,12 @@ impl DerefMut for Keeper {
 }
 
 impl Keeper {
-    /// A shard that is still to be loaded, of a partition that is led here in `leader_epoch`.
+    /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
     pub fn new(config: Config, leader_epoch: i32) -> Keeper {
         Keeper(ottla_coordinator::Keeper::new(config, leader_epoch))
     }
 
-    /// Other settings apply from now on.
+    /// Applies a new configuration.
     pub fn configure(&mut self, config: Config) {
         self.shard_mut().configure(config);
     }
@@ -107,12 +109,12 @@ impl Keeper {
         self.shard_mut().stock(producer_id);
     }
 
-    /// [`Shard::handle`]; [`Keeper::settle`] comes next.
+    /// Calls [`Shard::handle`]. Call [`Keeper::settle`] afterwards.
     pub fn handle(&mut self, now: Moment, token: Token, request: Request) {
         self.shard_mut().handle(now, token, request);
     }
 
-    /// [`Shard::marked`]; [`Keeper::settle`] comes next.
+    /// Calls [`Shard::marked`]. Call [`Keeper::settle`] afterwards.
     pub fn marked(
         &mut self,
         now: Moment,
@@ -123,7 +125,7 @@ impl Keeper {
         self.shard_mut().marked(now, transactional_id, id, outcomes);
     }
 
-    /// As [`ottla_coordinator::Keeper::read`].
+    /// Calls [`ottla_coordinator::ShardDriver::read`].
     pub fn read(
         &mut self,
         decompressor: &mut Decompressor,
@@ -133,12 +135,12 @@ impl Keeper {
         self.0.read(decompressor, bytes, offset)
     }
 
-    /// The partition is given up: everyone who waits is told so by the [`Keeper::settle`] that comes next.
+    /// Unloads the shard after leadership is lost. The next [`Keeper::settle`] fails all pending requests.
     pub fn unload(&mut self) {
         self.0.unload(Moment { running_ms: 0, wall_ms: 0 });
     }
 
-    /// As [`ottla_coordinator::Keeper::settle`].
+    /// Calls [`ottla_coordinator::ShardDriver::process_effects`].
     pub fn settle(&mut self, journal: Option<&mut dyn Journal>, now: Moment, said: &mut dyn FnMut(Said)) {
         let mut led = journal.map(Led);
         let journal = led.as_mut().map(|led| led as &mut dyn ottla_coordinator::Journal);

@@ -1,40 +1,41 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Design
 //!
-//! A [`Shard`] owns one partition of `__transaction_state`. Nothing in here opens a socket, a file, a thread, a clock or a
-//! source of randomness: the time and fresh producer ids are passed in.
+//! A [`Shard`] owns one partition of `__transaction_state`. This crate uses no sockets, files, threads,
+//! clocks or randomness: the caller passes in the time and unused producer ids.
 //!
 //! ```text
-//! replay ... loaded            the partition's log, read from its start when the shard becomes ours
-//! stock, lacks_producer_id     a fresh producer id, for whoever needs one next
-//! handle                       a request, with the token its reply will carry
-//! tick, next_deadline          timeouts of transactions, expiry of ids, markers to be tried again
-//! appended, marked             what became of an append, of markers
-//! unload                       the partition is somebody else's now
-//! poll_effect                  what to do about all that, in order
+//! replay ... loaded                     load the partition log from its start
+//! lacks_producer_id, add_producer_id    keep one unused producer id ready
+//! handle                                handle a request; its response carries the same token
+//! tick, next_deadline                   transaction timeouts, id expiration, marker retries
+//! appended, marked                      report the outcome of an append or of markers
+//! unload                                leadership of the partition is lost
+//! poll_effect                           take the resulting effects in order
 //! ```
 //!
-//! On a log a shard is run by [`ottla_coordinator::Keeper`], as every coordinator's. [`Keeper`] is its former shape.
+//! [`ottla_coordinator::ShardDriver`] runs a shard on a log. [`Keeper`] is a compatibility wrapper around it.
 //!
-//! **What holds, always** (the numbers are those of the panics that guard them):
+//! **Invariants**, with the panics that guard them:
 //!
-//! 1. The states of an id follow each other as Kafka's do (`TRANSACTIONS-1`).
-//! 2. What a shard knows of an id is its newest committed record; a reply that depends on a record is not among the effects
-//!    before the record is committed, and a step whose record was refused was never taken (`TRANSACTIONS-7`).
-//! 3. One step of an id at a time: while a record or markers are on their way, requests are told CONCURRENT_TRANSACTIONS
-//!    (`TRANSACTIONS-8`).
-//! 4. A marker is written only when the decision is committed, only with that decision's outcome, only to partitions of that
-//!    transaction (`TRANSACTIONS-9`), and the transaction is complete only when every one of them has its marker or is gone
-//!    (`TRANSACTIONS-10`).
-//! 5. Producer id and epoch of an id never go back: the epoch grows under one producer id, and a producer id that was given up
-//!    does not return (`TRANSACTIONS-11`).
-//! 6. A shard that is loaded from the log goes on where the one before was: decided transactions get their markers (again,
-//!    where some were written), open ones stay open until their timeout.
-//! 7. With transaction version 2 each end of a transaction changes the producer's epoch: an EndTxn that comes late or twice
-//!    changes no other transaction (KAFKA-17754).
+//! 1. State transitions are those of Kafka (`TRANSACTIONS-1`).
+//! 2. An id's state is its newest committed record. A response that depends on a record is emitted only after
+//!    the commit, and a failed write changes nothing (`TRANSACTIONS-7`).
+//! 3. An id has one transition at a time. While a record or markers are in flight, requests get
+//!    CONCURRENT_TRANSACTIONS (`TRANSACTIONS-8`).
+//! 4. Markers are written only after the prepare record is committed, with its result, to that transaction's
+//!    partitions (`TRANSACTIONS-9`). The transaction completes only when each partition has its marker or no
+//!    longer exists (`TRANSACTIONS-10`).
+//! 5. The epoch never decreases for a producer id, and a replaced producer id is never reused
+//!    (`TRANSACTIONS-11`).
+//! 6. A newly loaded shard resumes its predecessor's work: prepared transactions get their markers, possibly
+//!    again, and ongoing ones stay open until their timeout.
+//! 7. With transaction version 2, every commit or abort bumps the producer epoch, so a late or duplicate
+//!    EndTxn cannot affect another transaction (KAFKA-17754).
 //!
-//! **What this crate never does:** authorize, look up topics or leaders, send a marker, open a log.
+//! **Out of scope.** This crate does not authorize requests, look up topics or leaders, send markers or open
+//! logs.
 
 mod api;
 mod config;

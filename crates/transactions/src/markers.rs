@@ -1,4 +1,5 @@
-//! The way of markers to the leaders of their partitions: who gets which, in what words, and what their answers mean.
+//! Routes transaction markers to partition leaders, builds WriteTxnMarkers requests and interprets their
+//! responses.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +9,28 @@ use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use crate::{Markers, TopicPartition};
 
-/// Who leads a partition, as the node of the coordinator knows.
+/// The leader of a partition, according to this node's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LedBy {
-    /// This broker, which is there.
+    /// This live broker is the leader.
     Broker(i32),
-    /// Nobody, or a broker that is not there.
+    /// There is no leader, or it is not alive.
     Nobody,
     /// The partition was deleted.
     Deleted,
 }
 
-/// Markers on their way.
+/// The partitions of a set of markers, grouped by leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routes {
-    /// Which broker is to write them to which partitions.
+    /// The partitions to send to each broker.
     pub to_write: BTreeMap<i32, Vec<TopicPartition>>,
-    /// What is known without asking anybody, for [`Shard::marked`](crate::Shard::marked).
+    /// The results known without a request, to pass to [`Shard::marked`](crate::Shard::marked).
     pub known: Vec<(TopicPartition, ErrorCode)>,
 }
 
 impl Markers {
-    /// Finds out where they go.
+    /// Groups the partitions by leader.
     #[must_use]
     pub fn routes(&self, led_by: impl Fn(&TopicPartition) -> LedBy) -> Routes {
         let mut routes = Routes::default();
@@ -37,14 +38,14 @@ impl Markers {
             match led_by(at) {
                 LedBy::Broker(leader) => routes.to_write.entry(leader).or_default().push(at.clone()),
                 LedBy::Nobody => routes.known.push((at.clone(), ErrorCode::LeaderNotAvailable)),
-                // There is nothing to end in it.
+                // A deleted partition needs no marker.
                 LedBy::Deleted => routes.known.push((at.clone(), ErrorCode::None)),
             }
         }
         routes
     }
 
-    /// What the leader of some of the partitions is asked.
+    /// Builds the WriteTxnMarkers request for one leader's partitions.
     #[must_use]
     pub fn request(&self, partitions: &[TopicPartition]) -> WriteTxnMarkersRequest {
         let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
@@ -69,7 +70,8 @@ impl Markers {
     }
 }
 
-/// What a response says of each partition. One that it does not name has to be asked again.
+/// Returns each partition's result from a WriteTxnMarkers response. A partition missing from it gets an error
+/// that causes a retry.
 #[must_use]
 pub fn marker_outcomes(
     partitions: Vec<TopicPartition>,
@@ -83,7 +85,7 @@ pub fn marker_outcomes(
             said.extend(of_topic);
         }
     }
-    // Whatever kept a broker from answering does not say that the marker is not needed.
+    // A failed request must never be taken to mean that the marker is not needed.
     let unsaid = if response.is_ok() { ErrorCode::UnknownServerError } else { ErrorCode::NetworkException };
     partitions
         .into_iter()

@@ -1,7 +1,7 @@
 //! The records of `__transaction_state` (Kafka: `TransactionLog`).
 //!
-//! A key is `i16` record type 0 and the transactional id, a value `i16` version and the value message: version 0 under
-//! `transaction.version` 0, else 1. A null value forgets the id.
+//! A key is the `i16` record type 0 followed by the transactional id. A value is an `i16` version followed by
+//! the value message: version 0 under `transaction.version` 0, otherwise 1. A tombstone deletes the id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::txn::{TopicPartition, Txn};
 const TRANSACTION_LOG: i16 = 0;
 const LATEST_VALUE: i16 = 1;
 
-/// Why a record of the log cannot be taken in. The shard must not be served then: its state would be wrong.
+/// An error while replaying a record. The shard's state is then incomplete, so it must not serve requests.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// Key or value is not what its type and version say.
+    /// The key or value does not match its type and version.
     #[error("record of type {record_type}: {source}")]
     Malformed {
         /// The record type; -1 when even that is missing.
         record_type: i16,
-        /// What was wrong with the bytes.
+        /// The decoding error.
         source: DecodeError,
     },
     /// A state that this version does not know.
@@ -40,12 +40,12 @@ pub enum ReplayError {
     },
 }
 
-/// A record, taken apart.
+/// A parsed record.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Parsed {
     Txn(String, Txn),
     Tombstone(String),
-    /// A key type or value version of a later Kafka: passed over, as in Kafka.
+    /// An unknown key type or value version, which is ignored as in Kafka.
     Unknown,
 }
 
@@ -56,11 +56,11 @@ fn key(transactional_id: &str) -> Bytes {
     out.into()
 }
 
-/// The record that says `txn` of an id.
+/// Builds the record that stores `txn`.
 pub(crate) fn record(transactional_id: &str, txn: &Txn, transaction_version: i16) -> Record {
     assert!(
         txn.state != State::Empty || txn.partitions.is_empty(),
-        "TRANSACTIONS-5 nothing takes part in no transaction"
+        "TRANSACTIONS-5 the Empty state has no partitions"
     );
     let version = transaction_version.clamp(0, LATEST_VALUE);
     let mut topics: Vec<PartitionsSchema> = Vec::new();
@@ -91,12 +91,12 @@ pub(crate) fn record(transactional_id: &str, txn: &Txn, transaction_version: i16
     Record { key: key(transactional_id), value: Some(out.into()) }
 }
 
-/// The record that forgets an id.
+/// Builds the tombstone of a transactional id.
 pub(crate) fn tombstone(transactional_id: &str) -> Record {
     Record { key: key(transactional_id), value: None }
 }
 
-/// Takes a record apart.
+/// Parses a record.
 pub(crate) fn parse(key: &[u8], value: Option<&[u8]>) -> Result<Parsed, ReplayError> {
     let mut r = Reader::new(key, 0, false);
     let record_type = r.i16().map_err(|source| ReplayError::Malformed { record_type: -1, source })?;

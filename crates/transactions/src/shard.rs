@@ -1,4 +1,4 @@
-//! One partition's transactional ids: the doors of the machine, and what all its rooms share.
+//! [`Shard`]: the transactional ids of one partition, with the entry points for requests, timers and loading.
 
 mod context;
 mod coordinated;
@@ -32,26 +32,31 @@ enum Phase {
     Unloaded,
 }
 
-/// What an id waits for. While it does, no other step is taken.
+/// The operation in progress for an id. No other transition starts until it ends.
 #[derive(Debug)]
 enum Pending {
-    /// A record is on its way.
+    /// A record is being written.
     Record(AppendId),
-    /// The transaction is decided, and partitions lack their markers.
+    /// The transaction is prepared and its markers are being written.
     Markers(Marking),
-    /// All have them; the record that says so could not be stored, and is tried again.
+    /// All markers are written, but the completion record failed and will be retried.
     Completion,
 }
 
-/// A transactional id.
+/// The state of a transactional id.
 #[derive(Debug)]
 struct Held {
-    /// What its newest committed record says; `None` while the first is on its way.
+    /// The newest committed state, or `None` while the first record is being written.
     txn: Option<Txn>,
     pending: Option<Pending>,
 }
 
-/// The coordinator of the transactional ids of one partition of `__transaction_state`.
+/// The transaction coordinator for one partition of `__transaction_state` (Kafka's `TransactionCoordinator`
+/// and `TransactionStateManager`).
+///
+/// Replay the log, call [`Shard::loaded`], then pass in requests and timer ticks. After every call, drain
+/// [`Shard::poll_effect`] and report the outcome of each append and each set of markers. No method blocks or
+/// does I/O.
 #[derive(Debug)]
 pub struct Shard {
     ids: BTreeMap<Arc<str>, Held>,
@@ -60,8 +65,8 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// A shard that is still to be loaded: until [`Shard::loaded`] it answers COORDINATOR_LOAD_IN_PROGRESS. Its partition
-    /// is led here in `coordinator_epoch`.
+    /// Creates a shard for a partition that this node leads in `coordinator_epoch`. It returns
+    /// COORDINATOR_LOAD_IN_PROGRESS until [`Shard::loaded`].
     pub fn new(config: Config, coordinator_epoch: i32) -> Shard {
         Shard {
             ids: BTreeMap::new(),
@@ -70,33 +75,34 @@ impl Shard {
         }
     }
 
-    /// The next thing to do; `None` when everything is done that can be done now.
+    /// Returns the next effect, or `None` if there is none at the moment.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.context.effects.pop_front()
     }
 
-    /// When [`Shard::tick`] has something to do, on the running clock; a moment that has passed means now.
+    /// Returns when [`Shard::tick`] must next be called, on the monotonic clock. A past deadline means
+    /// immediately.
     pub fn next_deadline(&self) -> Option<i64> {
         self.context.timers.next_deadline()
     }
 
-    /// The partition is led here in another epoch from now on, with the same log: later markers carry it.
+    /// Sets the coordinator epoch for later markers, after this node has remained the leader in a new epoch.
     pub fn lead_on(&mut self, coordinator_epoch: i32) {
         self.context.coordinator_epoch = coordinator_epoch;
     }
 
-    /// Other settings apply from now on.
+    /// Applies a new configuration.
     pub fn configure(&mut self, config: Config) {
         self.context.config = config;
     }
 
-    /// Whether a producer id should be [stocked](Shard::stock) before the next InitProducerId or EndTxn: a step that needs
-    /// one and finds none answers COORDINATOR_LOAD_IN_PROGRESS, on which clients ask again.
+    /// Returns whether to call [`Shard::stock`] before the next InitProducerId or EndTxn. A request that
+    /// needs a new producer id and finds none gets COORDINATOR_LOAD_IN_PROGRESS, which clients retry.
     pub fn lacks_producer_id(&self) -> bool {
         self.phase == Phase::Active && self.context.fresh.is_none()
     }
 
-    /// Gives the shard a producer id that nobody has had. One that it cannot use any more is simply lost.
+    /// Gives the shard an unused producer id. It keeps only one; an id that it never uses is simply skipped.
     pub fn stock(&mut self, producer_id: ProducerId) {
         self.context.fresh = Some(producer_id);
     }
@@ -106,11 +112,12 @@ impl Shard {
         self.ids.len()
     }
 
-    /// Takes in a record of the log, `value` `None` for a tombstone. Records of unknown types are passed over; they stay in
-    /// the log. Records appended by this shard come back as [`Shard::appended`] only, not through here.
+    /// Replays a record during loading; `value` is `None` for a tombstone. Unknown record types are ignored.
+    /// The shard's own appends are not replayed; report them with [`Shard::appended`].
     ///
     /// # Errors
-    /// [`ReplayError`]: then the shard must not be served.
+    /// Fails if the record is malformed or has an unknown state. The shard must not serve requests after
+    /// that.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         match parse(key, value)? {
             Parsed::Txn(id, txn) => {
@@ -122,7 +129,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The log has been read to its end, and all of it is committed: decided transactions go on.
+    /// Activates the shard once the whole log is replayed and committed, and resumes prepared transactions.
     pub fn loaded(&mut self, now: Moment) {
         assert_eq!(self.phase, Phase::Loading, "TRANSACTIONS-12 a shard is loaded once");
         self.phase = Phase::Active;
@@ -147,8 +154,8 @@ impl Shard {
         self.context.plan_expiration_check();
     }
 
-    /// Takes in a request. It is answered by exactly one [`Effect::Reply`] with its `token`: now, or when its record is
-    /// committed.
+    /// Handles a request. Exactly one [`Effect::Reply`] with its `token` follows, immediately or when its
+    /// record is committed.
     pub fn handle(&mut self, now: Moment, token: Token, request: Request) {
         self.context.now = now;
         if let Some(error) = self.absence() {
@@ -175,7 +182,7 @@ impl Shard {
         }
     }
 
-    /// Lets go off what is due.
+    /// Fires the expired timers.
     pub fn tick(&mut self, now: Moment) {
         self.context.now = now;
         while let Some(timer) = self.context.timers.pop(now.running_ms) {
@@ -188,8 +195,8 @@ impl Shard {
         }
     }
 
-    /// The partition is lost: everybody who waits is told NOT_COORDINATOR, and everything is forgotten. Outcomes of appends
-    /// and markers that arrive later are ignored.
+    /// Unloads the shard: fails all pending requests with NOT_COORDINATOR and drops all state. Later outcomes
+    /// of appends and markers are ignored.
     pub fn unload(&mut self) {
         self.phase = Phase::Unloaded;
         for write in std::mem::take(&mut self.context.writes).into_values() {
@@ -199,8 +206,8 @@ impl Shard {
         self.ids.clear();
     }
 
-    /// What the log says of each id, in a fixed order: two shards that have read the same log have the same lines, and so has
-    /// the one that wrote it, once it is at rest.
+    /// Returns the persistent state, one line per id, in a fixed order. Shards that replayed the same log
+    /// return the same lines, and so does the shard that wrote it once it is idle.
     pub fn dump(&self) -> Vec<String> {
         let stored = |(id, held): (&Arc<str>, &Held)| {
             // The epoch before the current one is not in the log.

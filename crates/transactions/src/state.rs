@@ -1,7 +1,7 @@
-//! The states of a transaction, with the numbers and names that the log and clients know them by.
+//! Transaction states, with their ids in the log and their names in the protocol.
 
-/// Where a transactional id stands (Kafka: `TransactionState`). The states of Kafka that are never in the log, `Dead` and
-/// `PrepareEpochFence`, exist here as what an entry waits for.
+/// The state of a transactional id (Kafka's `TransactionState`). Kafka's `Dead` and `PrepareEpochFence` are
+/// never written to the log; here they are represented by an id's pending operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Empty,
@@ -31,7 +31,7 @@ impl State {
         State::ALL.into_iter().find(|state| state.id() == id)
     }
 
-    /// The name that clients see and ask for.
+    /// Returns the name used in requests and responses.
     pub(crate) fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -43,28 +43,28 @@ impl State {
         }
     }
 
-    /// Whether clients may filter by this name. Names of states that nothing is ever in are known all the same.
+    /// Returns whether `name` is a valid state filter. Kafka's transient states are valid but match nothing.
     pub(crate) fn is_name(name: &str) -> bool {
         State::ALL.iter().any(|state| state.name() == name) || matches!(name, "Dead" | "PrepareEpochFence")
     }
 
-    /// The outcome is decided, and partitions lack their markers.
+    /// Returns whether the result is decided but the markers are not all written.
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
 
-    /// Whether a transactional id may be forgotten, or begin a transaction: nothing is under way.
+    /// Returns whether no transaction is in progress, so that the id may expire or start one.
     pub(crate) fn is_at_rest(self) -> bool {
         matches!(self, State::Empty | State::CompleteCommit | State::CompleteAbort)
     }
 
-    /// Whether the log may have this state behind `before`.
+    /// Returns whether the transition from `before` to this state is valid.
     pub(crate) fn may_follow(self, before: State) -> bool {
         match self {
             State::Empty => before.is_at_rest(),
             State::Ongoing => before.is_at_rest() || before == State::Ongoing,
             State::PrepareCommit => before == State::Ongoing,
-            // Transaction version 2 may abort what has not begun.
+            // Transaction version 2 may abort without an open transaction.
             State::PrepareAbort => before == State::Ongoing || before.is_at_rest(),
             State::CompleteCommit => before == State::PrepareCommit,
             State::CompleteAbort => before == State::PrepareAbort,

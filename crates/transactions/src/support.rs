@@ -1,23 +1,25 @@
-//! What clients of each version know of transactions (KIP-890), and how each is told what a coordinator has refused.
+//! Transaction verification by client version (KIP-890), and the mapping of coordinator errors for each
+//! client.
 
 use ottla_protocol::error_code::ErrorCode;
 
 use crate::api::{Producer, Request};
 use crate::txn::TopicPartition;
 
-/// What a client of a version knows of.
+/// The transaction features that a client's request version supports (Kafka's
+/// `TransactionSupportedOperation`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Support {
-    /// INVALID_TXN_STATE for a partition that does not take part.
+    /// A partition that is not in the transaction gets INVALID_TXN_STATE.
     Nothing,
-    /// TRANSACTION_ABORTABLE for it.
+    /// A partition that is not in the transaction gets TRANSACTION_ABORTABLE.
     Abortable,
-    /// Writing to a partition lets it take part (transaction version 2).
+    /// Writing to a partition adds it to the transaction (transaction version 2).
     Joining,
 }
 
 impl Support {
-    /// By the version of a Produce request.
+    /// Returns the support level of a Produce version.
     pub fn of_produce(version: i16) -> Support {
         match version {
             12.. => Support::Joining,
@@ -26,7 +28,7 @@ impl Support {
         }
     }
 
-    /// By the version of a TxnOffsetCommit request.
+    /// Returns the support level of a TxnOffsetCommit version.
     pub fn of_txn_offset_commit(version: i16) -> Support {
         match version {
             5.. => Support::Joining,
@@ -35,12 +37,13 @@ impl Support {
         }
     }
 
-    /// Whether writing to a partition lets it take part.
+    /// Returns whether writing to a partition adds it to the transaction.
     pub fn joins(self) -> bool {
         self == Support::Joining
     }
 
-    /// What the leader of partitions asks the coordinator before it appends: whether they take part, or to let them.
+    /// Builds the request that a partition leader sends to the coordinator before appending: it verifies or
+    /// adds the partitions.
     pub fn question(self, producer: Producer, partitions: Vec<TopicPartition>) -> Request {
         match self.joins() {
             true => Request::AddPartitions { producer, partitions, client_version: 2 },
@@ -48,7 +51,7 @@ impl Support {
         }
     }
 
-    /// The coordinator's error as clients of this version understand it.
+    /// Maps a coordinator error to one that clients of this version understand.
     pub fn told(self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
@@ -57,8 +60,8 @@ impl Support {
         }
     }
 
-    /// The same for who produces: NOT_ENOUGH_REPLICAS is an error on which every client tries again, without asking for new
-    /// metadata.
+    /// Maps a coordinator error for a Produce response. Transient errors become NOT_ENOUGH_REPLICAS, which
+    /// every client retries without refreshing its metadata.
     pub fn told_to_producer(self, error: ErrorCode) -> ErrorCode {
         use ErrorCode::*;
         match self.told(error) {
@@ -70,11 +73,11 @@ impl Support {
         }
     }
 
-    /// The same for who commits offsets, as group coordinators tell it.
+    /// Maps a coordinator error for a TxnOffsetCommit response.
     pub fn told_to_committer(self, error: ErrorCode) -> ErrorCode {
         use ErrorCode::*;
         match self.told(error) {
-            // A client that tries again does so here, without looking for another coordinator.
+            // The client retries this error without looking for another coordinator.
             NetworkException => CoordinatorLoadInProgress,
             UnknownTopicOrPartition | NotEnoughReplicas | RequestTimedOut => CoordinatorNotAvailable,
             NotLeaderOrFollower | KafkaStorageError => NotCoordinator,
@@ -83,8 +86,8 @@ impl Support {
     }
 }
 
-/// What a group coordinator says to a marker, as the transaction coordinator knows it: as an error of the partition, on which
-/// it tries again.
+/// Maps a group coordinator's error for a marker to a partition error that the transaction coordinator
+/// retries.
 pub fn told_of_marker(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable

@@ -1,5 +1,5 @@
-//! What the log says of one transactional id, and the steps from one such value to the next (Kafka:
-//! `TransactionMetadata`, whose `prepare*` methods these are).
+//! The stored state of one transactional id and its transitions (Kafka's `TransactionMetadata` and its
+//! `prepare*` methods).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use ottla_records::mutant;
 
 use crate::state::State;
 
-/// The epoch from which on a producer id is not given out again: the one above it is left for fencing (Kafka:
+/// The epoch at which a producer id is exhausted. The one above it is reserved for fencing (Kafka's
 /// `TransactionMetadata.isEpochExhausted`).
 pub(crate) const LAST_EPOCH: ProducerEpoch = ProducerEpoch::MAX - 1;
 
@@ -33,16 +33,16 @@ impl TopicPartition {
     }
 }
 
-/// One transactional id, as its newest record says.
+/// The state of a transactional id, as stored in one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Txn {
     pub(crate) producer_id: ProducerId,
-    /// The producer id of the value before.
+    /// The producer id in the previous state.
     pub(crate) previous_producer_id: ProducerId,
-    /// The producer id from the transaction's completion on, when this one's epochs are used up.
+    /// The producer id to use after completion, if the current one's epochs are exhausted.
     pub(crate) next_producer_id: ProducerId,
     pub(crate) epoch: ProducerEpoch,
-    /// The epoch that the producer had before, where it may ask again with it. Not in the log, as in Kafka.
+    /// The previous epoch, if the producer may still retry with it. Not persisted, as in Kafka.
     pub(crate) last_epoch: ProducerEpoch,
     pub(crate) timeout_ms: i32,
     pub(crate) state: State,
@@ -54,7 +54,7 @@ pub(crate) struct Txn {
     pub(crate) client_version: i16,
 }
 
-/// Why a step is not possible.
+/// The reason that a transition is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refused {
     /// The producer's epoch is not the current one.
@@ -62,7 +62,7 @@ pub(crate) enum Refused {
 }
 
 impl Txn {
-    /// A transactional id that is heard of for the first time.
+    /// Returns the state of a new transactional id.
     pub(crate) fn new(producer_id: ProducerId, timeout_ms: i32, now_ms: TimestampMs) -> Txn {
         Txn {
             producer_id,
@@ -79,7 +79,7 @@ impl Txn {
         }
     }
 
-    /// Refuses whoever is not the producer that has the transactional id now.
+    /// Checks that the producer id and epoch are the current ones.
     pub(crate) fn check_producer(&self, id: ProducerId, epoch: ProducerEpoch) -> Result<(), ErrorCode> {
         if self.producer_id != id {
             return Err(ErrorCode::InvalidProducerIdMapping);
@@ -94,7 +94,8 @@ impl Txn {
         self.epoch >= LAST_EPOCH
     }
 
-    /// Such a transaction has no timeout: an outside coordinator decides about it.
+    /// Returns whether it uses two-phase commit, where an external coordinator decides and there is no
+    /// timeout.
     pub(crate) fn is_two_phase(&self) -> bool {
         self.timeout_ms == i32::MAX
     }
@@ -102,7 +103,7 @@ impl Txn {
     fn to(&self, state: State) -> Txn {
         assert!(
             state.may_follow(self.state),
-            "TRANSACTIONS-1 {:?} does not follow on {:?}",
+            "TRANSACTIONS-1 invalid transition to {:?} from {:?}",
             state,
             self.state
         );
@@ -119,7 +120,7 @@ impl Txn {
         }
     }
 
-    /// The producer begins anew with the next epoch. `expected` is the epoch it believes to have (KIP-360).
+    /// Bumps the epoch for InitProducerId. `expected` is the epoch that the producer sent (KIP-360).
     pub(crate) fn next_epoch(
         &self,
         expected: Option<ProducerEpoch>,
@@ -131,7 +132,7 @@ impl Txn {
             Some(expected) if self.epoch == NO_PRODUCER_EPOCH || expected == self.epoch => {
                 (self.bumped(), self.epoch)
             }
-            // It asks again because the answer was lost. Another producer in between would have made this -1.
+            // A retry after a lost response. Another producer in between would have reset `last_epoch` to -1.
             Some(expected) if expected == self.last_epoch => (self.epoch, self.last_epoch),
             Some(_) => return Err(Refused::Fenced),
         };
@@ -139,11 +140,15 @@ impl Txn {
     }
 
     fn bumped(&self) -> ProducerEpoch {
-        assert!(!self.is_exhausted(), "TRANSACTIONS-2 epoch {} is the last that is given out", self.epoch);
+        assert!(
+            !self.is_exhausted(),
+            "TRANSACTIONS-2 epoch {} is exhausted and cannot be bumped",
+            self.epoch
+        );
         if mutant::is("old-process-not-fenced") { self.epoch.max(0) } else { self.epoch + 1 }
     }
 
-    /// The producer begins anew with another id, because the epochs of this one are used up.
+    /// Switches to a new producer id because the current one's epochs are exhausted.
     pub(crate) fn next_id(
         &self,
         producer_id: ProducerId,
@@ -155,7 +160,7 @@ impl Txn {
         Txn { producer_id, epoch: 0, last_epoch, ..self.at_rest(timeout_ms, now_ms) }
     }
 
-    /// More partitions take part.
+    /// Adds partitions to the transaction, starting it if necessary.
     pub(crate) fn with_partitions(
         &self,
         added: impl IntoIterator<Item = TopicPartition>,
@@ -168,8 +173,8 @@ impl Txn {
         next
     }
 
-    /// The outcome is decided. From version 2 on the producer has the next epoch from here on, or the next id when
-    /// there is no next epoch: `next_producer_id` is given then.
+    /// Moves to PrepareCommit or PrepareAbort. From transaction version 2 on this bumps the epoch; if the
+    /// epochs are exhausted, the caller passes `next_producer_id`.
     pub(crate) fn prepared(
         &self,
         commit: bool,
@@ -179,13 +184,13 @@ impl Txn {
     ) -> Txn {
         let mut next = self.to(if commit { State::PrepareCommit } else { State::PrepareAbort });
         if client_version >= EPOCH_BUMP_FROM {
-            // The last epoch of all belongs to nobody; an abort gets along with it.
+            // No producer ever gets the maximum epoch. An abort can reuse it; a commit cannot.
             assert!(!commit || self.epoch < ProducerEpoch::MAX, "TRANSACTIONS-3 no epoch for a commit");
             next.epoch = self.epoch.saturating_add(1);
             next.last_epoch = self.epoch;
         }
         if self.state != State::Ongoing {
-            // Nothing has begun; the time is needed all the same.
+            // No transaction is open, but the record still needs a start time.
             next.started_ms = now_ms;
         }
         next.next_producer_id = next_producer_id.unwrap_or(NO_PRODUCER_ID);
@@ -194,7 +199,7 @@ impl Txn {
         next
     }
 
-    /// The coordinator ends the transaction of a producer that is fenced with it.
+    /// Aborts the transaction on the coordinator's initiative and fences the producer.
     pub(crate) fn fenced(
         &self,
         transaction_version: i16,
@@ -208,7 +213,7 @@ impl Txn {
         Txn { epoch, last_epoch: NO_PRODUCER_EPOCH, ..self.prepared(false, 0, None, now_ms) }
     }
 
-    /// Every partition has its marker.
+    /// Moves to CompleteCommit or CompleteAbort, once every partition has its marker.
     pub(crate) fn completed(&self, now_ms: TimestampMs) -> Txn {
         let state = match self.state {
             State::PrepareCommit => State::CompleteCommit,
@@ -222,7 +227,7 @@ impl Txn {
         next
     }
 
-    /// What the producer goes on with after its transaction that is prepared here.
+    /// Returns the producer id and epoch to use after this prepared transaction completes.
     pub(crate) fn after_completion(&self) -> (ProducerId, ProducerEpoch) {
         if self.client_version >= EPOCH_BUMP_FROM && self.next_producer_id != NO_PRODUCER_ID {
             (self.next_producer_id, 0)

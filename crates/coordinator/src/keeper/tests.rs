@@ -1,4 +1,4 @@
-//! A keeper of a small machine on a log in memory: it stores words, and tells whoever brought one where it lies.
+//! Tests the driver with an in-memory log and a small shard that stores words and replies with their offsets.
 
 use bytes::Bytes;
 use ottla_records::control::end_transaction_batch;
@@ -10,7 +10,7 @@ use super::*;
 use crate::{Append, InTransaction, Marker, TransactionCheck};
 
 struct Words {
-    /// What was told to it, in order.
+    /// The calls it received, in order.
     heard: Vec<String>,
     effects: VecDeque<Effect<Words>>,
 }
@@ -85,7 +85,7 @@ impl CoordinatorShard for Words {
     }
 }
 
-/// A log in memory that is led in `epoch`; records are committed when the test says so.
+/// An in-memory log with leader epoch `epoch`. The test advances the high watermark.
 #[derive(Default)]
 struct Memory {
     batches: Vec<Vec<u8>>,
@@ -151,7 +151,7 @@ fn outcomes_come_in_the_order_of_the_appends_when_the_high_watermark_passes_them
     assert!(keeper.waits());
     log.high_watermark = 2;
     assert_eq!(settle(&mut keeper, Some(&mut log)), [(1, Ok(0)), (2, Ok(1))]);
-    // With one replica the watermark is there with the append.
+    // With one replica, the append itself advances the high watermark.
     log.high_watermark = 4;
     keeper.shard_mut().put(4, "d");
     assert_eq!(settle(&mut keeper, Some(&mut log)), [(3, Ok(2)), (4, Ok(3))]);
@@ -175,7 +175,7 @@ fn another_epoch_commits_nothing_until_the_lead_is_known_to_go_on() {
     let mut keeper = served(&mut log);
     keeper.shard_mut().put(1, "a");
     settle(&mut keeper, Some(&mut log));
-    // Others may have written in the place of what was appended in epoch 3.
+    // Another leader may have overwritten the records of epoch 3.
     (log.epoch, log.high_watermark) = (4, 1);
     assert_eq!(settle(&mut keeper, Some(&mut log)), []);
     keeper.lead_on(4);
@@ -186,7 +186,7 @@ fn another_epoch_commits_nothing_until_the_lead_is_known_to_go_on() {
     assert_eq!(log.batches.len(), 2, "appended in the new epoch");
 }
 
-/// A transaction of producer 7 with one record, and its end.
+/// Returns a one-record transaction of producer 7, followed by its marker.
 fn transaction() -> Vec<u8> {
     let mut batch = BatchBuilder::new(0).producer(7, 0, 0).transactional(true);
     batch.append(&NewRecord::new(1, Some(b"a"), None));

@@ -1,4 +1,4 @@
-//! The generations of a classic group: which protocol its members agree on, what they read, who speaks for it.
+//! Generations of a classic group: protocol selection, subscribed topics and member validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl Classic {
         (*winner.expect("GROUPS-14 a protocol is selected for members").0).to_owned()
     }
 
-    /// Ends the join phase: the next generation, waiting for its assignment or empty.
+    /// Ends the join phase and starts the next generation, in state CompletingRebalance or Empty.
     pub(crate) fn start_generation(&mut self, wall_ms: i64) {
         self.generation = self.generation.wrapping_add(1);
         if self.members.is_empty() {
@@ -47,7 +47,7 @@ impl Classic {
         self.is_assigning = false;
     }
 
-    /// The topics all members subscribe to, if this is a group of consumers whose metadata can be read.
+    /// Returns the union of all subscriptions, if this is a group of consumers whose metadata can be parsed.
     pub(crate) fn compute_subscribed(&self) -> Option<BTreeSet<String>> {
         if !self.is_of_consumers() {
             return None;
@@ -63,7 +63,7 @@ impl Classic {
         Some(topics)
     }
 
-    /// Whether the group reads a topic. Consumers whose topics are unknown might read any.
+    /// Returns whether the group subscribes to `topic`. Consumers with unknown subscriptions are assumed to.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
             Some(topics) => topics.contains(topic),
@@ -78,7 +78,7 @@ impl Classic {
         }
     }
 
-    /// The members as the leader gets them.
+    /// Returns the member list for the leader's JoinGroup response.
     pub(crate) fn for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol_name.as_deref().unwrap_or("");
         let shown = |member: &Member| JoinGroupResponseMember {
@@ -119,7 +119,8 @@ impl Classic {
                 return Err(ErrorCode::IllegalGeneration);
             }
         } else if !is_transactional && !self.is_empty() {
-            // Old versions of TxnOffsetCommit do not say who commits.
+            // Old versions of TxnOffsetCommit carry no member id, so only non-transactional commits are
+            // rejected.
             return Err(ErrorCode::UnknownMemberId);
         }
         if !is_transactional && self.state == State::CompletingRebalance {

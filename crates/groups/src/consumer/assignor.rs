@@ -1,6 +1,6 @@
-//! Who is to read which partitions: the assignors that Apache Kafka's broker has.
+//! Apache Kafka's server-side assignors: `UniformAssignor` and `RangeAssignor`.
 //!
-//! Both go by the members' order, so that the same group gets the same assignment everywhere. Neither looks at racks.
+//! Both are deterministic for a given member order. Neither is rack-aware.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,35 +8,36 @@ use uuid::Uuid;
 
 use crate::modern::Partitions;
 
-/// A member, as assignors see it.
+/// A member, as input to an assignor.
 #[derive(Debug, Clone, Copy)]
 pub struct Subscriber<'a> {
-    /// Its id; no two have the same.
+    /// The member id, unique in the group.
     pub member: &'a str,
-    /// The id that a static member keeps.
+    /// The instance id of a static member.
     pub instance: Option<&'a str>,
-    /// What it wants to read.
+    /// The subscribed topic ids.
     pub topics: &'a BTreeSet<Uuid>,
-    /// What it was to read until now.
+    /// The previous target assignment.
     pub target: &'a Partitions,
 }
 
-/// A way to assign partitions.
+/// A server-side partition assignor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// Everybody has as many as everybody else, and keeps what can be kept.
+    /// Balances the partition counts of the members while moving as few partitions as possible.
     Uniform,
-    /// Topic by topic in ranges: members that want the same topics have the same partitions of each.
+    /// Assigns ranges per topic, so that members with the same subscription get the same partitions of each
+    /// topic.
     Range,
 }
 
 impl Assignor {
-    /// By the name that members and `group.consumer.assignors` know.
+    /// Returns the assignor with this name, as used by clients and in `group.consumer.assignors`.
     pub fn named(name: &str) -> Option<Assignor> {
         [Assignor::Uniform, Assignor::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// Its name.
+    /// Returns the assignor's name.
     pub fn name(self) -> &'static str {
         match self {
             Assignor::Uniform => "uniform",
@@ -44,8 +45,8 @@ impl Assignor {
         }
     }
 
-    /// What each member is to read, in the order of `members`. `topics` has the number of partitions of each topic; what is
-    /// not in it does not exist.
+    /// Computes each member's target assignment, in the order of `members`. `topics` maps every existing
+    /// topic to its partition count.
     pub fn assign(self, members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Partitions> {
         match self {
             Assignor::Uniform => uniform(members, topics),
@@ -77,7 +78,7 @@ fn range(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Partit
     assigned
 }
 
-/// Where the partitions are while they are dealt out.
+/// An assignment under construction.
 struct Dealt<'a> {
     members: &'a [Subscriber<'a>],
     assigned: Vec<Partitions>,
@@ -106,7 +107,8 @@ impl Dealt<'_> {
 fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Partitions> {
     let (sizes, assigned) = (vec![0; members.len()], vec![Partitions::new(); members.len()]);
     let mut dealt = Dealt { members, assigned, sizes };
-    // Everybody keeps what is still there and wanted, if nobody before had it.
+    // Each member keeps the partitions that still exist and that it still subscribes to, unless an earlier
+    // member has them.
     let mut taken = BTreeSet::new();
     for (at, member) in members.iter().enumerate() {
         for (topic, partitions) in member.target.iter().filter(|(topic, _)| member.topics.contains(*topic)) {
@@ -135,7 +137,8 @@ fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Part
         let free = free(&wanted);
         dealt.level(free);
     } else {
-        // Those with most partitions for each reader first: the others can even out what these leave behind.
+        // Assign the topics with the most partitions per subscriber first; later topics can even out the
+        // imbalance.
         wanted.sort_by(|(a, a_count, a_readers), (b, b_count, b_readers)| {
             let (a_load, b_load) = (*a_count as usize * b_readers, *b_count as usize * a_readers);
             b_load.cmp(&a_load).then(a_readers.cmp(b_readers)).then(java_order(a).cmp(&java_order(b)))
@@ -153,7 +156,7 @@ fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Part
 }
 
 impl Dealt<'_> {
-    /// Everybody reads the same topics: as many partitions for each, one more for some.
+    /// Balances a homogeneous subscription: partition counts differ by at most one.
     fn level(&mut self, mut free: Vec<(Uuid, i32)>) {
         let count = self.members.len();
         let total = free.len() + self.sizes.iter().sum::<usize>();
@@ -172,7 +175,8 @@ impl Dealt<'_> {
                 room -= partitions.len();
             }
             assigned.retain(|_, partitions| !partitions.is_empty());
-            // Who does not have one more already leaves it to those behind him, as long as they are enough.
+            // A member that does not already have an extra partition leaves it to later members, if enough of
+            // them remain.
             if room > 0 && takes_extra && count - at > extra {
                 room -= 1;
                 takes_extra = false;
@@ -186,10 +190,10 @@ impl Dealt<'_> {
                 self.assigned[at].entry(topic).or_default().insert(partition);
             }
         }
-        assert!(free.next().is_none(), "GROUPS-26 rooms and partitions are as many");
+        assert!(free.next().is_none(), "GROUPS-26 the members' quotas add up to the partition count");
     }
 
-    /// Who reads a topic, those with fewest partitions first.
+    /// Returns the subscribers of a topic, least loaded first.
     fn readers(&self, topic: Uuid) -> Vec<usize> {
         let mut readers: Vec<usize> =
             (0..self.members.len()).filter(|at| self.members[*at].topics.contains(&topic)).collect();
@@ -197,15 +201,15 @@ impl Dealt<'_> {
         readers
     }
 
-    /// Who of them has least by now; among equals, who stands first.
+    /// Returns the least loaded of `readers`; the first one wins a tie.
     fn emptiest(&self, readers: &[usize]) -> usize {
         let emptiest = readers.iter().min_by_key(|at| self.sizes[**at]);
         *emptiest.expect("GROUPS-25 a wanted topic has a reader")
     }
 
-    /// Moves partitions from who has most to who has least, as long as that evens something out.
+    /// Moves partitions from the most to the least loaded members while that improves the balance.
     fn balance(&mut self, topics: &[(Uuid, i32, usize)]) {
-        // Each move makes the sum of the squares smaller, so this ends; Kafka leaves off after as many passes.
+        // Each move lowers the sum of squared loads, so this converges. Kafka has the same limit on passes.
         for _ in 0..16 {
             let moved = topics.iter().filter(|(topic, ..)| self.balance_topic(*topic)).count();
             if moved == 0 {
@@ -214,11 +218,11 @@ impl Dealt<'_> {
         }
     }
 
-    /// Whether something of a topic was moved.
+    /// Balances one topic and returns whether a partition moved.
     fn balance_topic(&mut self, topic: Uuid) -> bool {
         let readers = self.readers(topic);
         let (mut givers, mut has_moved) = (readers.clone(), false);
-        // Among equals who stands last.
+        // The last member wins a tie.
         while let Some((place, from)) =
             givers.iter().copied().enumerate().max_by_key(|(_, at)| self.sizes[*at])
         {
@@ -238,7 +242,7 @@ impl Dealt<'_> {
     }
 }
 
-/// The order of Java's `Uuid`, whose halves have a sign.
+/// Returns the sort key of Java's `Uuid`, which compares two signed halves.
 fn java_order(id: &Uuid) -> (i64, i64) {
     let (high, low) = id.as_u64_pair();
     (high as i64, low as i64)

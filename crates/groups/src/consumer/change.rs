@@ -1,4 +1,4 @@
-//! What only consumer groups have, and their records (types 3 to 8 and 16 of `__consumer_offsets`).
+//! State specific to consumer groups, and their records (types 3 to 8 and 16 of `__consumer_offsets`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,45 +20,45 @@ use crate::api::Record;
 use crate::modern::{self, GroupMetadata, Held, Kind, MemberState, Partitions, collected, listed};
 use crate::record::{ReplayError, of_group, read_optional};
 
-/// What a member says of itself: the value of its first record.
+/// A member's metadata record: its subscription, client and timeouts.
 pub type MemberMetadata = ConsumerGroupMemberMetadataValue;
-/// The topics that a regular expression stood for when it was last looked at.
+/// The topics that a regular expression matched when it was last resolved.
 pub type Resolved = ConsumerGroupRegularExpressionValue;
-/// What a record says of a consumer group.
+/// The change that one record makes to a consumer group.
 pub type Change = modern::Change<Consumer>;
-/// Where a member is on the way to its target.
+/// A member's current assignment and reconciliation state.
 pub type Current = modern::Current;
 
-/// What only consumer groups have: regular expressions, static members, and a partition's owner at any time.
+/// State specific to consumer groups: resolved regular expressions, static members and partition owners.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Consumer {
     pub(super) expressions: BTreeMap<String, Resolved>,
-    /// Whether there is a record of its topics that releases before 4.1 wrote.
+    /// Whether the log has a partition metadata record, as written by Kafka before 4.1.
     has_old_topics: bool,
-    /// Who reads a partition, or has still to give it up.
+    /// The member that owns each partition, including partitions pending revocation.
     owners: BTreeMap<(Uuid, i32), String>,
-    /// The members of the static ids.
+    /// Member ids by instance id.
     pub(super) instances: BTreeMap<String, String>,
-    /// Members that were just given partitions, and how often each is still asked back at once. No record has it.
+    /// For members that just received partitions, the number of early heartbeats left. Not persisted.
     pub(super) starting: BTreeMap<String, u8>,
 }
 
-/// What a record says that only consumer groups have.
+/// The change made by a record type that only consumer groups have.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Own {
     /// A regular expression that members subscribe to.
     Expression(String, Option<Resolved>),
-    /// What releases before 4.1 wrote of the topics; whether it is there.
+    /// Whether the partition metadata record of Kafka before 4.1 exists.
     OldTopics(bool),
 }
 
 impl Consumer {
-    /// Whether a member may read a partition: nobody else does.
+    /// Returns whether no other member owns the partition.
     pub(super) fn is_free_for(&self, member: &str, topic: Uuid, partition: i32) -> bool {
         self.owners.get(&(topic, partition)).is_none_or(|owner| owner == member)
     }
 
-    /// The names that a member subscribes to, those that its regular expression stands for among them.
+    /// Returns a member's subscribed topic names, including the matches of its regular expression.
     pub(super) fn names_of<'a>(&'a self, member: &'a MemberMetadata) -> impl Iterator<Item = &'a str> {
         let expression = member.subscribed_topic_regex.as_ref().and_then(|it| self.expressions.get(it));
         let named = member.subscribed_topic_names.iter();
@@ -107,7 +107,7 @@ impl Kind for Consumer {
         let held = |topics: Vec<TopicPartitions>| {
             let mut all = Held::new();
             for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
-                // Releases before 4.3 did not write them.
+                // Kafka before 4.3 did not write assignment epochs.
                 let epochs = topic.assignment_epochs.filter(|epochs| epochs.len() == topic.partitions.len());
                 let epochs = epochs.unwrap_or_else(|| vec![epoch.max(0); topic.partitions.len()]);
                 let of_topic: &mut BTreeMap<i32, i32> = all.entry(topic.topic_id).or_default();
@@ -153,7 +153,10 @@ impl Kind for Consumer {
     fn own_record(own: &Own, group: &str) -> Record {
         match own {
             Own::OldTopics(is_there) => {
-                assert!(!is_there, "GROUPS-27 what older releases knew of topics is only taken back");
+                assert!(
+                    !is_there,
+                    "GROUPS-27 the legacy partition metadata record is only written as a tombstone"
+                );
                 let nothing = None::<&ConsumerGroupPartitionMetadataValue>;
                 of_group(ConsumerGroupPartitionMetadataValue::KEY, group, None, nothing)
             }
@@ -219,7 +222,7 @@ impl Kind for Consumer {
         self.has_old_topics.then_some(Own::OldTopics(false))
     }
 
-    /// Expressions that nobody subscribes to any more.
+    /// Returns tombstones for the regular expressions without subscribers.
     fn unused(&self, members: &BTreeMap<String, MemberMetadata>) -> Vec<Own> {
         if self.expressions.is_empty() {
             return Vec::new();
@@ -251,7 +254,7 @@ impl Kind for Consumer {
     }
 }
 
-/// Every partition that a member has, also those that it has still to give up.
+/// Returns all partitions that a member owns, including those pending revocation.
 pub(super) fn held(current: &Current) -> impl Iterator<Item = (Uuid, i32)> {
     let all = current.assigned.iter().chain(&current.revoking);
     all.flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))

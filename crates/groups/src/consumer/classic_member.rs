@@ -1,7 +1,7 @@
-//! Members of a consumer group that speak the classic protocol: what JoinGroup, SyncGroup and Heartbeat mean for them.
+//! JoinGroup, SyncGroup and Heartbeat for classic-protocol members of a consumer group.
 //!
-//! They follow their targets as the others do. A generation is their member epoch, and a step towards the target is a rebalance of
-//! their own, of which nobody else hears.
+//! These members reconcile like the others. Their generation is their member epoch, and each reconciliation
+//! step is a rebalance that involves only that member.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::member::Protocol;
 use crate::modern::{Held, Lost, MemberState, Sender, Taken, Topics, collected};
 use crate::subscription;
 
-/// A JoinGroup, as a consumer group takes it.
+/// A JoinGroup request to a consumer group.
 pub(crate) struct ClassicJoin<'a> {
     pub(crate) sender: Sender<'a>,
     pub(crate) member: &'a str,
     /// The member had no id before this join.
     pub(crate) is_new: bool,
     pub(crate) instance: Option<&'a str>,
-    /// The group will be a classic one with it.
+    /// Whether this join downgrades the group to a classic group.
     pub(crate) is_last: bool,
     pub(crate) protocols: &'a [Protocol],
     pub(crate) session_timeout_ms: i32,
@@ -38,19 +38,20 @@ impl ConsumerGroup {
         self.members.get(member)?.classic_member_metadata.as_ref()
     }
 
-    /// Whether all members but these speak the classic protocol.
+    /// Returns whether all members except `leaving` use the classic protocol.
     pub(crate) fn is_classic_without(&self, leaving: &[&str]) -> bool {
         let mut others = self.members.iter().filter(|(id, _)| !leaving.contains(&id.as_str()));
         others.all(|(_, member)| member.classic_member_metadata.is_some())
     }
 
-    /// Whether a classic member that comes back by its static id takes the place of the last one that spoke the other protocol.
+    /// Returns whether a classic static member with this instance id would replace the last consumer-protocol
+    /// member.
     pub(crate) fn replaces_last(&self, instance: Option<&str>) -> bool {
         let holder = instance.and_then(|instance| self.holder(instance));
         holder.is_some_and(|holder| self.classic(holder).is_none() && self.is_classic_without(&[holder]))
     }
 
-    /// How long a member may be silent that has said so itself: those of the classic protocol do.
+    /// Returns the session timeout that a classic member requested, or `None` for other members.
     pub(crate) fn own_session_timeout_ms(&self, member: &str) -> Option<i32> {
         Some(self.classic(member)?.session_timeout_ms)
     }
@@ -59,12 +60,12 @@ impl ConsumerGroup {
         self.members.get(member).map_or(0, |member| member.rebalance_timeout_ms)
     }
 
-    /// The protocol that a classic member is told to be the group's: its own first one.
+    /// Returns the protocol reported to a classic member as the group's: its own first choice.
     pub(crate) fn classic_protocol(&self, member: &str) -> Option<&str> {
         self.classic(member)?.supported_protocols.first().map(|protocol| &*protocol.name)
     }
 
-    /// Whether a classic member with these protocols can be in the group: one of them is known to all classic members.
+    /// Returns whether a classic member can join: all classic members must support one of its protocols.
     pub(crate) fn accepts_classic(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         let classics = || self.members.values().filter_map(|member| member.classic_member_metadata.as_ref());
         let is_shared = |protocol: &Protocol| {
@@ -73,7 +74,7 @@ impl ConsumerGroup {
         protocol_type == subscription::CONSUMER && protocols.iter().any(is_shared)
     }
 
-    /// A classic member joins, or comes back to follow its target.
+    /// Handles a classic member that joins, or rejoins to reconcile.
     pub(crate) fn join_classic(
         &mut self,
         join: &ClassicJoin<'_>,
@@ -104,7 +105,7 @@ impl ConsumerGroup {
         member.subscribed_topic_names = said.topics;
         member.subscribed_topic_names.sort();
         member.subscribed_topic_names.dedup();
-        // A member of its static id may have subscribed by an expression: this one does not.
+        // The static member it replaces may have had a regex subscription; classic members have none.
         member.subscribed_topic_regex = Some(String::new());
         member.rebalance_timeout_ms = join.rebalance_timeout_ms;
         let known = |protocol: &Protocol| ClassicProtocol {
@@ -118,14 +119,14 @@ impl ConsumerGroup {
         let is_new = step.put_member(join.member, member) != Subscribes::AsBefore;
         step.follow_topics(is_new, topics);
         if join.is_last && step.group.epoch() > step.group.target_epoch() {
-            // The members will assign themselves.
+            // The group is being downgraded, so the members will compute the assignment.
             return Ok(step.done());
         }
         step.assign_partitions(join.sender.wall_ms, topics, config);
         let owned = said.owned_partitions.into_iter();
         let owned = collected(owned.filter_map(|it| Some((topics.topic(&it.topic)?.id, it.partitions))));
         match step.follow_target(join.member, Some(&owned), is_new, topics) {
-            // Classic members have the times for joining and syncing instead.
+            // Classic members use join and sync timeouts instead of the rebalance timer.
             Ok(_) => Ok(step.done()),
             Err(Lost) => {
                 step.give_up();
@@ -134,7 +135,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Computes targets that have had to wait. Heartbeats of the other protocol see to that, where a member speaks it.
+    /// Computes a deferred target assignment. Needed only when no consumer-protocol heartbeat triggers it.
     pub(crate) fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ConsumerConfig) -> Step {
         let mut step = Taken::of(self);
         step.follow_topics(false, topics);
@@ -142,7 +143,7 @@ impl ConsumerGroup {
         step.done()
     }
 
-    /// Checks that a request comes from a member, and the one of its static id.
+    /// Checks that the member exists and has not been fenced by another with its instance id.
     pub(crate) fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {
             match self.own.instances.get(instance) {
@@ -154,7 +155,7 @@ impl ConsumerGroup {
         if self.has_member(member) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Checks that a request comes from a classic member, in its generation.
+    /// Checks that the request comes from a classic member with the right generation.
     pub(crate) fn check_classic(
         &self,
         member: &str,
@@ -167,14 +168,15 @@ impl ConsumerGroup {
         if is_there { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
     }
 
-    /// Whether a member has to join again before it syncs: there is a newer target. One that gives partitions up does that first.
+    /// Returns whether a member must rejoin before it syncs, because there is a newer target assignment. A
+    /// member that is revoking partitions finishes that first.
     pub(crate) fn is_behind(&self, member: &str) -> bool {
         let current = self.currents.get(member).cloned().unwrap_or_default();
         current.epoch < self.target_epoch() && current.state != MemberState::UnrevokedPartitions
     }
 
-    /// Whether a classic member is told to join again: to follow a newer target, to show that it gave partitions up, or to get
-    /// those that it waited for.
+    /// Returns whether a classic member must rejoin: to reconcile with a newer target, to acknowledge a
+    /// revocation, or to receive released partitions.
     pub(crate) fn has_to_rejoin(&self, member: &str) -> bool {
         let current = self.currents.get(member).cloned().unwrap_or_default();
         current.epoch < self.target_epoch()
@@ -194,7 +196,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// What a classic member reads, as SyncGroup tells it.
+    /// Returns a classic member's assignment, encoded for SyncGroup.
     pub(crate) fn classic_assignment(&self, member: &str, name: impl Fn(Uuid) -> Option<String>) -> Bytes {
         let held = self.currents.get(member).map(|current| &current.assigned);
         let named = held.into_iter().flatten().filter_map(|(topic, partitions)| {

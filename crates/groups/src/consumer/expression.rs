@@ -1,4 +1,4 @@
-//! Regular expressions that members subscribe to: matched against the names of all topics, where nobody waits for it.
+//! Regex subscriptions, which a background task matches against all topic names.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,15 +10,15 @@ use super::change::Resolved;
 use crate::modern::{Refused, refuse};
 use crate::settings::CoordinatorMetadataImage;
 
-/// Whether a client may know of a topic.
+/// A predicate for the topics that a client is authorized to describe.
 type MaySee = dyn Fn(&str) -> bool + Send + Sync;
 
-/// The topics that a client may know of.
+/// The topics that a client is authorized to describe. The default is all topics.
 #[derive(Clone, Default)]
 pub struct VisibleTopics(Option<Arc<MaySee>>);
 
 impl VisibleTopics {
-    /// Those for which `may_see` is true.
+    /// Allows only the topics for which `may_see` returns true.
     pub fn only(may_see: impl Fn(&str) -> bool + Send + Sync + 'static) -> VisibleTopics {
         VisibleTopics(Some(Arc::new(may_see)))
     }
@@ -44,7 +44,7 @@ impl PartialEq for VisibleTopics {
     }
 }
 
-/// Whether an expression can be understood.
+/// Validates a regular expression.
 pub(super) fn check_expression(expression: &str) -> Result<(), Refused> {
     match Re2Pattern::for_topics(expression) {
         Ok(_) => Ok(()),
@@ -55,16 +55,17 @@ pub(super) fn check_expression(expression: &str) -> Result<(), Refused> {
     }
 }
 
-/// Regular expressions of a group that are to be matched against the names of topics.
+/// A task that matches a group's regular expressions against the topic names.
 #[derive(Debug, Clone)]
 pub struct Resolve {
     /// The group.
     pub group: Arc<str>,
     /// The expressions.
     pub expressions: Vec<String>,
-    /// Where the names are from.
+    /// The metadata image that supplies the topic names.
     pub image: Arc<dyn CoordinatorMetadataImage>,
-    /// What the member may see whose heartbeat asked for it; the whole group reads by that.
+    /// The topics visible to the member whose heartbeat triggered the task. The result applies to the whole
+    /// group.
     pub visible: VisibleTopics,
 }
 
@@ -78,11 +79,11 @@ impl PartialEq for Resolve {
 }
 
 impl Resolve {
-    /// Matches them: linear in the names and in the length of the expressions, whatever these are.
+    /// Matches the expressions. The time is linear in the length of the names and expressions, for any input.
     pub fn run(&self, wall_ms: i64) -> Vec<(String, Resolved)> {
         let names = self.image.topic_names();
         let resolve = |expression: &String| {
-            // What came from the log of another release may not be understood: it stands for nothing.
+            // An expression written by another release may fail to compile; it then matches nothing.
             let regex = Re2Pattern::for_topics(expression).ok();
             let is_meant =
                 |name: &&Arc<str>| regex.as_ref().is_some_and(|regex| regex.matches(name) == Ok(true));

@@ -1,4 +1,4 @@
-//! A consumer group: who reads what, and how it is shown.
+//! Consumer group queries: subscriptions, assignor selection and ConsumerGroupDescribe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,18 +14,19 @@ use crate::modern::{Assignment, ModernGroup, Partitions, Topics, listed};
 /// A group of the consumer protocol (KIP-848).
 pub type ConsumerGroup = ModernGroup<Consumer>;
 
-/// So many heartbeats follow at once on one that gave a member partitions: one that may come before it has looked at them, the one that
-/// says it has them, and one while it asks where to read on.
+/// The number of early heartbeats after a member receives partitions: one that may arrive before it has
+/// processed them, one that acknowledges them, and one while it fetches its offsets.
 const STARTING_HEARTBEATS: u8 = 3;
 
 impl ConsumerGroup {
-    /// How many partitions a member is to read by now.
+    /// Returns the number of partitions assigned to a member.
     pub(crate) fn partition_count(&self, member: &str) -> usize {
         self.currents.get(member).map_or(0, |current| current.assigned.values().map(BTreeMap::len).sum())
     }
 
-    /// A member is answered that `had` so many partitions. Whether it was given more, now or just before, and is to come back at once:
-    /// the `poll` of Java's consumer sleeps until its next heartbeat or for its back-off, and only then begins to read them.
+    /// Counts a heartbeat of a member that previously `had` this many partitions. Returns whether it has just
+    /// received more and should heartbeat again immediately. The Java consumer's `poll` sleeps until its next
+    /// heartbeat or backoff, and only then starts to fetch new partitions.
     pub(crate) fn answers_starting(&mut self, member: &str, had: usize) -> bool {
         let left = self.own.starting.remove(member).unwrap_or(0);
         let left = if self.partition_count(member) > had { STARTING_HEARTBEATS } else { left };
@@ -35,12 +36,12 @@ impl ConsumerGroup {
         left > 0
     }
 
-    /// The member of a static id.
+    /// Returns the member id for an instance id.
     pub(crate) fn holder(&self, instance: &str) -> Option<&str> {
         self.own.instances.get(instance).map(String::as_str)
     }
 
-    /// The members, with what each is to read.
+    /// Returns the members with their target assignments.
     pub(crate) fn members(&self) -> impl Iterator<Item = (&str, &MemberMetadata, Option<&Partitions>)> {
         self.members.iter().map(|(id, member)| (id.as_str(), member, self.targets.get(id)))
     }
@@ -50,7 +51,7 @@ impl ConsumerGroup {
         self.own.names_of(member).filter_map(|name| topics.topic(name)).map(|topic| topic.id).collect()
     }
 
-    /// The assignor that most members ask for, or else `usual`.
+    /// Returns the assignor that most members prefer, or `usual` on a tie.
     pub(super) fn assignor(&self, usual: Assignor) -> Assignor {
         let votes = |of: Assignor| {
             let asks = |member: &&MemberMetadata| member.server_assignor.as_deref() == Some(of.name());
@@ -60,9 +61,9 @@ impl ConsumerGroup {
         if votes(other) > votes(usual) { other } else { usual }
     }
 
-    /// Its next assignment.
+    /// Prepares the computation of the next target assignment.
     pub(crate) fn assignment(&self, topics: &dyn Topics, config: &ConsumerConfig) -> Assignment<Consumer> {
-        // Most members want the same as others.
+        // Most members share a subscription, so resolve each distinct one once.
         let mut wishes = BTreeMap::new();
         let mut wanted: Vec<(Option<String>, Arc<BTreeSet<Uuid>>)> = Vec::new();
         for member in self.members.values() {
@@ -86,7 +87,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// The group as ConsumerGroupDescribe shows it. `name` knows the topics by their ids; those that are gone are left out.
+    /// Builds the ConsumerGroupDescribe entry. `name` resolves topic ids; deleted topics are omitted.
     pub fn describe(
         &self,
         usual: Assignor,

@@ -1,5 +1,5 @@
-//! ConsumerGroupHeartbeat: members join, follow their targets and leave. One heartbeat is one step of the group: what it
-//! changes goes into the log as one batch.
+//! ConsumerGroupHeartbeat: members join, reconcile and leave. Each heartbeat is one [`Step`], written as one
+//! batch.
 
 use std::collections::BTreeSet;
 
@@ -18,15 +18,18 @@ use crate::modern::{
 };
 use crate::settings::CoordinatorMetadataImage;
 
-/// Regular expressions of a group are not matched more often than this.
+/// The minimum interval between two resolutions of a group's regular expressions.
 const SHORTEST_REFRESH_MS: i64 = 10_000;
 
 impl ConsumerGroup {
-    /// A heartbeat that [`check`](super::check) has found right. Who joins a group that does not exist is the first of a [new
-    /// one](ConsumerGroup::new); anybody else is told GROUP_ID_NOT_FOUND by the caller.
+    /// Handles a heartbeat that has passed [`check`](super::check).
+    ///
+    /// If the group does not exist, the caller [creates it](ConsumerGroup::new) for a joining member and
+    /// returns GROUP_ID_NOT_FOUND to any other.
     ///
     /// # Errors
-    /// The member is not, or not any more, who it takes itself for; nothing has changed.
+    /// Fails if the member is unknown or fenced, the group is full, or the regular expression is invalid. The
+    /// group is then unchanged.
     pub fn heartbeat(
         &mut self,
         sender: Sender<'_>,
@@ -58,7 +61,7 @@ impl ConsumerGroup {
             Ok(timer) => timer,
             Err(Lost) => return Err(step.give_up()),
         };
-        let current = step.group.currents.get(id).expect("GROUPS-28 a member that was reconciled is there");
+        let current = step.group.currents.get(id).expect("GROUPS-28 a reconciled member exists");
         let is_full = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
             && request.topic_partitions.is_some();
@@ -74,7 +77,7 @@ impl ConsumerGroup {
         Ok(Step { response, rebalance_timer, ..step.done() })
     }
 
-    /// Whether the sender is a member, or may be one; gives the member whose place it takes.
+    /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.
     fn admit(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -96,13 +99,14 @@ impl ConsumerGroup {
             };
         }
         self.find(request)?;
-        // The answer that told it of its new epoch may have been lost: then it has a part of what it was given.
+        // The response with the new epoch may have been lost. The member then owns a subset of its
+        // assignment.
         let lost = |current: &Current| owned.is_some_and(|owned| is_part(owned, &current.assigned));
         self.check_epoch(id, request.member_epoch, lost)?;
         Ok(None)
     }
 
-    /// Whether the request is of a member that is there, and still the one of its static id.
+    /// Checks that the sender is a member and still owns its instance id.
     pub(crate) fn find(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refused> {
         let id = &request.member_id;
         if let Some(instance) = &request.instance_id {
@@ -124,7 +128,7 @@ impl ConsumerGroup {
             ..Default::default()
         };
         if request.member_epoch == LEAVING {
-            let step = self.expel(id, topics).expect("GROUPS-29 it was found just now");
+            let step = self.expel(id, topics).expect("GROUPS-29 a validated member exists");
             return Ok(Step { response, ..step });
         }
         let mut step = Taken::of(self);
@@ -132,8 +136,9 @@ impl ConsumerGroup {
         Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() })
     }
 
-    /// The regular expressions that are to be matched against the names of topics now: all, if one of them has not been yet, if
-    /// topics were created since, or if that is long ago. [`ConsumerGroup::resolved`] is to be told what they stand for.
+    /// Returns the regular expressions to resolve now: all of them if one is unresolved, a topic was created
+    /// or the refresh interval has passed, and otherwise none. Pass the result to
+    /// [`ConsumerGroup::resolved`].
     pub(crate) fn outdated_expressions(
         &self,
         wall_ms: i64,
@@ -158,13 +163,14 @@ impl ConsumerGroup {
         }
     }
 
-    /// The regular expressions that nobody has looked at yet: [`ConsumerGroup::resolved`] is to be told what they stand for.
+    /// Returns the regular expressions that have never been resolved. Pass their matches to
+    /// [`ConsumerGroup::resolved`].
     pub fn unresolved(&self) -> BTreeSet<&str> {
         let all = self.members.values().filter_map(|member| member.subscribed_topic_regex.as_deref());
         all.filter(|it| !it.is_empty() && !self.own.expressions.contains_key(*it)).collect()
     }
 
-    /// Regular expressions stand for these topics now. What nobody subscribes to any more is passed over.
+    /// Stores the topics that regular expressions match, ignoring expressions without subscribers.
     pub fn resolved(&mut self, found: Vec<(String, Resolved)>, topics: &dyn Topics) -> Step {
         let mut step = Taken::of(self);
         let mut is_new = false;
@@ -181,7 +187,7 @@ impl ConsumerGroup {
     }
 }
 
-/// What the sender says that it reads.
+/// Returns the partitions that the sender reports as owned.
 fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Partitions> {
     let topics = request.topic_partitions.as_ref()?.iter();
     Some(collected(topics.map(|topic| (topic.topic_id, topic.partitions.clone()))))

@@ -1,4 +1,4 @@
-//! What a heartbeat has to be like, whatever its group is.
+//! Consumer group configuration and heartbeat request validation.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -6,10 +6,11 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 use super::assignor::Assignor;
 use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
 
-/// Which way a group with members may change between the classic and the consumer protocol.
+/// `group.consumer.migration.policy`: the allowed online migrations between the classic and consumer
+/// protocols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MigrationPolicy {
-    /// Neither, and no member of one is let into a group of the other.
+    /// No migration; a group rejects members that use the other protocol.
     Disabled,
     /// From classic to consumer.
     Upgrade,
@@ -21,7 +22,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// By its name in `group.consumer.migration.policy`, whose case does not count.
+    /// Parses a value of `group.consumer.migration.policy`, ignoring case.
     pub fn named(name: &str) -> Option<MigrationPolicy> {
         use MigrationPolicy::*;
         let all = [
@@ -47,21 +48,21 @@ impl MigrationPolicy {
 pub struct ConsumerConfig {
     /// `group.consumer.max.size`.
     pub max_size: usize,
-    /// `consumer.session.timeout.ms`: how long a member may be silent.
+    /// `consumer.session.timeout.ms`: a member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
-    /// `consumer.heartbeat.interval.ms`: what members are told.
+    /// `consumer.heartbeat.interval.ms`: the interval sent to members.
     pub heartbeat_interval_ms: i32,
     /// `consumer.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
-    /// `consumer.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    /// `consumer.assignor.offload.enable`: whether large groups are assigned in a background task.
     pub offloads: bool,
-    /// With so many members and partitions together a group is large.
+    /// The sum of members and partitions at which a group counts as large.
     pub offload_from: usize,
-    /// `group.consumer.assignors`: the first is used where members do not ask for another.
+    /// `group.consumer.assignors`. The first is the default.
     pub assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`.
     pub migration: MigrationPolicy,
-    /// `group.consumer.regex.refresh.interval.ms`: how old what an expression stands for may become.
+    /// `group.consumer.regex.refresh.interval.ms`: the maximum age of a resolved regular expression.
     pub regex_refresh_interval_ms: i64,
 }
 
@@ -82,16 +83,17 @@ impl Default for ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// The assignor of groups whose members do not ask for another.
+    /// Returns the default assignor.
     pub fn usual_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }
 
-/// Whether a request can be right at all, whatever the group is.
+/// Validates a heartbeat request without looking at its group.
 ///
 /// # Errors
-/// It cannot.
+/// Returns INVALID_REQUEST for a missing or invalid field, UNSUPPORTED_ASSIGNOR for an unknown assignor, and
+/// UNKNOWN_MEMBER_ID for a join that carries only changed fields.
 pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -> Result<(), Refused> {
     let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
     if request.group_id.trim().is_empty() {
@@ -108,8 +110,9 @@ pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -
     }
     let subscribes = request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     match request.member_epoch {
-        // It tells what has changed, as a member does, and has left: so does librdkafka when it subscribes again after it
-        // unsubscribed during a rebalance. By this error a client joins anew; INVALID_REQUEST would be its end.
+        // An incremental heartbeat from a member that has left. librdkafka sends this when it resubscribes
+        // after unsubscribing during a rebalance. UNKNOWN_MEMBER_ID makes it rejoin; INVALID_REQUEST would be
+        // fatal.
         0 if subscribes && request.rebalance_timeout_ms == -1 && request.topic_partitions.is_none() => {
             let message =
                 format!("Member {} has left, and must join with a full request.", request.member_id);

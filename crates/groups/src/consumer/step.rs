@@ -1,4 +1,4 @@
-//! The steps that only consumer groups take: subscriptions by name and expression, static members, assignors that are voted for.
+//! State changes specific to consumer groups: subscription updates, assignment and reconciliation.
 
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
@@ -6,10 +6,10 @@ use super::change::{Change, Consumer, MemberMetadata};
 use super::request::ConsumerConfig;
 use crate::modern::{self, Aim, Lost, Partitions, RebalanceTimer, Sender, Taken, Topics};
 
-/// One step of a consumer group.
+/// One atomic update of a consumer group.
 pub type Step = modern::Step<Consumer>;
 
-/// A member that has not said anything of itself yet.
+/// Returns the metadata of a new member, with no subscription.
 pub(crate) fn new_member() -> MemberMetadata {
     MemberMetadata {
         instance_id: None,
@@ -24,16 +24,17 @@ pub(crate) fn new_member() -> MemberMetadata {
 /// How a member's subscription differs from the one before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subscribes {
-    /// Not at all.
+    /// The subscription is unchanged.
     AsBefore,
-    /// To an expression that nobody has looked at yet: until then it stands for nothing, and nobody is assigned anew.
+    /// It has a new, unresolved regular expression, which matches nothing and triggers no assignment until it
+    /// is resolved.
     ToUnresolved,
-    /// To other topics.
+    /// It covers different topics.
     ToOthers,
 }
 
 impl Taken<'_, Consumer> {
-    /// Stores what a member says of itself.
+    /// Updates a member's metadata from its heartbeat.
     pub(super) fn describe_member(
         &mut self,
         sender: Sender<'_>,
@@ -90,7 +91,7 @@ impl Taken<'_, Consumer> {
         subscribes
     }
 
-    /// Computes new targets, if that is due and not done elsewhere.
+    /// Computes the target assignment inline, if it is due and not offloaded.
     pub(super) fn assign_partitions(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ConsumerConfig) {
         let group = &*self.group;
         if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
@@ -101,7 +102,7 @@ impl Taken<'_, Consumer> {
         }
     }
 
-    /// Brings the member closer to its target.
+    /// Reconciles the member with its target assignment.
     pub(super) fn follow_target(
         &mut self,
         id: &str,
@@ -110,7 +111,7 @@ impl Taken<'_, Consumer> {
         topics: &dyn Topics,
     ) -> Result<RebalanceTimer, Lost> {
         let group = &self.group;
-        let member = group.members.get(id).expect("GROUPS-28 a member that was reconciled is there");
+        let member = group.members.get(id).expect("GROUPS-28 a reconciled member exists");
         let subscribed = group.subscribed_by(member, topics);
         let mut target = group.targets.get(id).cloned().unwrap_or_default();
         target.retain(|topic, _| subscribed.contains(topic));

@@ -1,4 +1,5 @@
-//! Members on one group, as clients behave; every step is also read from the log, and taken back once.
+//! Tests one consumer group with realistic clients. Every step is also rolled back once and replayed from the
+//! log.
 
 mod random;
 
@@ -12,7 +13,7 @@ use uuid::Uuid;
 
 use super::*;
 
-/// Topics `t1`, `t2` ... with so many partitions.
+/// Topics `t1`, `t2`, ... with their partition counts.
 #[derive(Debug, Clone, Default)]
 struct Cluster(BTreeMap<String, i32>);
 
@@ -34,7 +35,7 @@ impl Topics for Cluster {
     }
 }
 
-/// A group, the same group as its log has it, and what the log has got since the last look.
+/// A group, a copy replayed from its records, and the records written since the last check.
 struct Stage {
     group: ConsumerGroup,
     replayed: ConsumerGroup,
@@ -56,7 +57,7 @@ impl Stage {
         }
     }
 
-    /// Takes a step, after having taken it back once.
+    /// Runs a step, rolls it back, and runs it again.
     fn step<T>(
         &mut self,
         mut act: impl FnMut(&mut ConsumerGroup, &Cluster, &ConsumerConfig) -> Result<Step, T>,
@@ -94,7 +95,7 @@ impl Stage {
             .map_err(|refused| refused.error)
     }
 
-    /// Epoch and assignment of the answer: `2 0,1`, or `2 -` when it keeps what it has.
+    /// Returns the response's epoch and assignment: `2 0,1`, or `2 -` if the assignment is unchanged.
     fn beat(&mut self, request: &ConsumerGroupHeartbeatRequest) -> String {
         match self.send(request) {
             Err(error) => error.name().to_owned(),
@@ -143,7 +144,7 @@ fn of_instance(request: ConsumerGroupHeartbeatRequest, instance: &str) -> Consum
     ConsumerGroupHeartbeatRequest { instance_id: Some(instance.into()), ..request }
 }
 
-/// What Apache Kafka 4.3.1 answered and wrote.
+/// The expected responses and records are those of Apache Kafka 4.3.1.
 #[test]
 fn a_second_member_gets_its_half_when_the_first_has_given_it_up() {
     let mut stage = Stage::new(&[("t", 4)]);
@@ -189,7 +190,7 @@ fn who_subscribes_to_nothing_is_a_member_all_the_same() {
     };
     assert_eq!(stage.beat(&request), "2 [0,1,2,3]");
     assert!(stage.group.is_subscribed_to("gone") && !stage.group.is_subscribed_to("u"));
-    // Dropped topics are given up ahead of the next target.
+    // Unsubscribed topics are revoked before the next target assignment.
     stage.now_ms += 10;
     let request =
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(vec![]), ..heartbeat("m1", 2) };
@@ -216,7 +217,7 @@ fn epochs_tell_who_is_behind_and_who_lost_an_answer() {
         "it has what it was not given"
     );
     assert_eq!(stage.beat(&owning("m1", 2, "t", &[0, 1])), "3 -");
-    // Joining again changes nothing, and tells it all.
+    // Rejoining changes nothing and returns the full assignment.
     stage.written();
     assert_eq!(stage.beat(&join("m1", &["t"])), "3 [0,1,2]");
     assert_eq!(stage.written(), "");
@@ -255,7 +256,7 @@ fn an_expression_stands_for_nothing_until_somebody_has_looked() {
     assert_eq!(stage.written(), "16+ 3+");
     assert!(stage.group.unresolved().is_empty() && stage.group.is_subscribed_to("t"));
     assert_eq!(stage.beat(&heartbeat("m1", 1)), "2 [0,1]");
-    // Who asks for the same has it at once; when nobody asks any more it is forgotten.
+    // A second subscriber reuses the resolved expression. It is deleted with its last subscriber.
     stage.now_ms += 1_000;
     assert_eq!(stage.beat(&expression(join("m2", &["u"]))), "3 [0]");
     for member in ["m1", "m2"] {

@@ -1,7 +1,8 @@
-//! Assignments. Each is computed from a copy of what it goes by, so that a large one can be computed while its group goes on.
+//! Target assignment computation. It works on a snapshot, so a large group can be assigned in the background.
 //!
-//! Targets that come back are those of the epoch in which the copy was made, and count as if they had been noted then: who has joined
-//! since waits for the next ones. So they are good as long as nobody has been given other targets, and no step was taken back.
+//! The result belongs to the snapshot's epoch and is treated as if it had been stored then; members that
+//! joined since wait for the next one. It stays valid unless a target assignment was changed or a step was
+//! rolled back in the meantime.
 
 use std::sync::Arc;
 
@@ -11,13 +12,14 @@ use super::kind::Kind;
 use super::step::{Taken, is_within};
 use super::topics::Topics;
 
-/// The members and partitions together from which on a group is assigned elsewhere. Fewer take less than a millisecond.
+/// The sum of members and partitions at which assignment is offloaded. Smaller groups take less than a
+/// millisecond.
 pub const OFFLOAD_FROM: usize = 1_000;
 
-/// A member, and what it was to have until now.
+/// A member id and its previous target assignment.
 pub(crate) type Before<P> = (String, Option<Partitions<P>>);
 
-/// Says what each member is to have, in their order.
+/// A function that computes each member's target assignment, in member order.
 type Assignor<P> = dyn Fn(&[Before<P>]) -> Vec<Partitions<P>> + Send + Sync;
 
 /// An assignment that is still to be computed.
@@ -27,14 +29,14 @@ pub(crate) struct Assignment<K: Kind> {
     assignor: Box<Assignor<K::AssignmentKey>>,
 }
 
-/// What came of it.
+/// A computed target assignment.
 pub(crate) struct Targets<K: Kind> {
     epoch: i32,
-    /// Those that are not what they were, in the order of the members.
+    /// The targets that changed, in member order.
     changed: Vec<(String, Partitions<K::AssignmentKey>)>,
 }
 
-/// Tells one assignment from all others, also from those of the coordinator before.
+/// Identifies one offloaded assignment, even across coordinator reloads.
 #[derive(Debug, Clone)]
 pub(crate) struct Ticket(Arc<()>);
 
@@ -44,11 +46,11 @@ impl PartialEq for Ticket {
     }
 }
 
-/// The assignment of a group that is being computed elsewhere. There is one at a time.
+/// A group's offloaded assignment in progress. There is at most one.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Assigning {
     ticket: Ticket,
-    /// It goes by what is not true any more.
+    /// Whether its snapshot is stale.
     is_void: bool,
 }
 
@@ -61,7 +63,7 @@ impl<K: Kind> Assignment<K> {
 }
 
 impl<K: Kind> Targets<K> {
-    /// What a member of the group is to have by them.
+    /// Returns a member's target assignment under this result.
     pub(crate) fn of<'a>(
         &'a self,
         group: &'a ModernGroup<K>,
@@ -73,20 +75,21 @@ impl<K: Kind> Targets<K> {
 }
 
 impl<K: Kind> ModernGroup<K> {
-    /// Whether the group has changed since the targets were computed, these are old enough, and no others are on their way.
+    /// Returns whether the target assignment is outdated, the assignment interval has passed, and none is
+    /// being computed.
     pub(crate) fn is_assignment_due(&self, wall_ms: i64, interval_ms: i64) -> bool {
         self.epoch() > self.target_epoch()
             && self.assigning.is_none()
             && !is_within(self.targeted.assignment_timestamp, interval_ms, wall_ms)
     }
 
-    /// Whether it has fewer members and partitions than so many.
+    /// Returns whether the sum of members and partitions is below `size`.
     pub(crate) fn is_smaller_than(&self, size: usize, topics: &dyn Topics) -> bool {
         let partitions = || self.subscribed(topics).values().map(|it| it.partitions as usize).sum::<usize>();
         self.members.len() < size && self.members.len() + partitions() < size
     }
 
-    /// The assignment of the group as it is now.
+    /// Takes a snapshot of the group for `assignor` to run on.
     pub(crate) fn assignment_by(
         &self,
         assignor: impl Fn(&[Before<K::AssignmentKey>]) -> Vec<Partitions<K::AssignmentKey>>
@@ -98,19 +101,20 @@ impl<K: Kind> ModernGroup<K> {
         Assignment { epoch: self.epoch(), members: members.collect(), assignor: Box::new(assignor) }
     }
 
-    /// Its assignment is computed elsewhere from now on.
+    /// Marks an offloaded assignment as started.
     pub(crate) fn begin_assigning(&mut self) -> Ticket {
         let ticket = Ticket(Arc::new(()));
         self.assigning = Some(Assigning { ticket: ticket.clone(), is_void: false });
         ticket
     }
 
-    /// An assignment is back: whether it is still good. `None` if the group does not wait for this one.
+    /// Ends an offloaded assignment and returns whether its result is still valid, or `None` if the ticket is
+    /// not the current one.
     pub(crate) fn end_assigning(&mut self, ticket: &Ticket) -> Option<bool> {
         self.assigning.take_if(|it| it.ticket == *ticket).map(|it| !it.is_void)
     }
 
-    /// What is being computed elsewhere is of no use any more.
+    /// Invalidates the offloaded assignment in progress.
     pub(super) fn void_assigning(&mut self) {
         if let Some(assigning) = &mut self.assigning {
             assigning.is_void = true;
@@ -119,7 +123,7 @@ impl<K: Kind> ModernGroup<K> {
 }
 
 impl<K: Kind> Taken<'_, K> {
-    /// Notes new targets, of those that are members still.
+    /// Stores new target assignments, skipping members that have left.
     pub(crate) fn assign(&mut self, wall_ms: i64, targets: Targets<K>) {
         for (id, target) in targets.changed {
             if self.group.has_member(&id) {

@@ -1,5 +1,5 @@
-//! What the records of a group say of it, taken apart and put together: five of the same meaning for every kind, and those that only
-//! one kind has.
+//! Converts between records and [`Change`]s: five record types common to all group types, plus type-specific
+//! ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,29 +11,29 @@ use super::kind::Kind;
 use crate::api::Record;
 use crate::record::{Parsed, ReplayError, of_group, parse, read_optional};
 
-/// Partitions by what they belong to, which is a topic or a task's subtopology; nothing stands there without partitions.
+/// Partitions by topic id, or tasks by subtopology. No entry is empty.
 pub type Partitions<P = Uuid> = BTreeMap<P, BTreeSet<i32>>;
-/// Partitions that a member has, with the member epoch in which it got each.
+/// A member's partitions, each with the member epoch in which it was assigned.
 pub type Held<P = Uuid> = BTreeMap<P, BTreeMap<i32, i32>>;
-/// The epoch of the targets, and when they were computed. Groups of every kind write it the same way.
+/// The epoch and timestamp of the target assignment. All group types use the same format.
 pub type TargetEpoch = ConsumerGroupTargetAssignmentMetadataValue;
 
-/// How far a member has followed its target.
+/// A member's reconciliation state (Kafka's `MemberState`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MemberState {
-    /// It has what it is to have.
+    /// The member has its target assignment.
     #[default]
     Stable,
-    /// It has been told to give partitions up, and has not said yet that it did.
+    /// The member must revoke partitions and has not acknowledged that yet.
     UnrevokedPartitions,
-    /// It waits for partitions that others have still to give up.
+    /// The member is waiting for partitions that other members have not revoked yet.
     UnreleasedPartitions,
-    /// A later release knows what this means.
+    /// A state written by a newer release.
     Unknown,
 }
 
 impl MemberState {
-    /// By its code in a record, where the states are numbered from `first` on.
+    /// Decodes a state from a record in which the codes start at `first`.
     pub(crate) fn of(code: i8, first: i8) -> MemberState {
         match i16::from(code) - i16::from(first) {
             0 => MemberState::Stable,
@@ -53,18 +53,19 @@ impl MemberState {
     }
 }
 
-/// Where a member is on the way to its target.
+/// A member's current assignment and reconciliation state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Current<P: Ord = Uuid> {
-    /// Its epoch: that of the target it follows; 0 for one that joins, -2 for a static member that will be back.
+    /// The member epoch: that of the target assignment it has reached, 0 when joining, or -2 for a static
+    /// member that has left temporarily.
     pub epoch: i32,
-    /// The epoch before, which it may still send when an answer was lost.
+    /// The previous member epoch, which the member may still send if a response was lost.
     pub previous_epoch: i32,
-    /// How far it is.
+    /// The reconciliation state.
     pub state: MemberState,
-    /// What it has.
+    /// The assigned partitions.
     pub assigned: Held<P>,
-    /// What it has to give up first.
+    /// The partitions pending revocation.
     pub revoking: Held<P>,
 }
 
@@ -80,28 +81,29 @@ impl<P: Ord> Default for Current<P> {
     }
 }
 
-/// What one record says of a group; `None` is its tombstone. All that a group is, it is by such changes.
+/// The change that one record makes to a group; `None` is a tombstone. All persistent group state is built
+/// from these.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Change<K: Kind> {
-    /// The group itself: its epoch, and the hash of the topics that it reads.
+    /// The group metadata: the group epoch and the hash of the subscribed topics.
     Group(Option<K::Metadata>),
-    /// What a member says of itself.
+    /// A member's metadata.
     Member(String, Option<K::Member>),
-    /// The epoch of the targets, and when they were computed.
+    /// The epoch and timestamp of the target assignment.
     TargetEpoch(Option<TargetEpoch>),
-    /// What a member is to have.
+    /// A member's target assignment.
     Target(String, Option<Partitions<K::AssignmentKey>>),
-    /// What a member has.
+    /// A member's current assignment.
     Current(String, Option<Current<K::AssignmentKey>>),
-    /// What only groups of this kind know.
+    /// A record specific to this group type.
     Own(K::Own),
 }
 
 impl<K: Kind> Change<K> {
-    /// The group and what the record says of it; `None` for records of anything else.
+    /// Parses a record into its group id and change. Returns `None` if it does not belong to this group type.
     ///
     /// # Errors
-    /// Bytes that are no such record.
+    /// Fails if the key or value is malformed.
     pub fn parse(bytes: &[u8], value: Option<&[u8]>) -> Result<Option<(String, Change<K>)>, ReplayError> {
         let Parsed::Other { record_type, group, part } = parse(bytes, value)? else { return Ok(None) };
         let part = part.unwrap_or_default();
@@ -124,7 +126,7 @@ impl<K: Kind> Change<K> {
         Ok(Some((group, change)))
     }
 
-    /// The record that says so of `group`.
+    /// Encodes the change as a record of `group`.
     pub fn record(&self, group: &str) -> Record {
         match self {
             Change::Group(metadata) => of_group(K::Metadata::KEY, group, None, metadata.as_ref()),
@@ -143,7 +145,7 @@ impl<K: Kind> Change<K> {
     }
 }
 
-/// Partitions as a message lists them; what is listed without any is left out.
+/// Collects partitions from a message, dropping empty entries.
 pub(crate) fn collected<P: Ord>(listed: impl IntoIterator<Item = (P, Vec<i32>)>) -> Partitions<P> {
     let mut all = Partitions::new();
     for (place, partitions) in listed.into_iter().filter(|(_, partitions)| !partitions.is_empty()) {
@@ -152,17 +154,17 @@ pub(crate) fn collected<P: Ord>(listed: impl IntoIterator<Item = (P, Vec<i32>)>)
     all
 }
 
-/// Partitions, to be listed in a message.
+/// Lists partitions for a message.
 pub(crate) fn listed<P: Clone>(all: &Partitions<P>) -> impl Iterator<Item = (P, Vec<i32>)> {
     all.iter().map(|(place, partitions)| (place.clone(), partitions.iter().copied().collect()))
 }
 
-/// Partitions without the epochs in which they were given.
+/// Returns the partitions without their assignment epochs.
 pub(crate) fn plain<P: Ord + Clone>(held: &Held<P>) -> Partitions<P> {
     held.iter().map(|(place, partitions)| (place.clone(), partitions.keys().copied().collect())).collect()
 }
 
-/// Whether all these partitions are held.
+/// Returns whether `partitions` is a subset of `held`.
 pub(crate) fn is_part<P: Ord>(partitions: &Partitions<P>, held: &Held<P>) -> bool {
     partitions.iter().all(|(place, partitions)| {
         let has = held.get(place);

@@ -1,4 +1,4 @@
-//! Whose offsets a group takes, and who may ask for them.
+//! Member validation for OffsetCommit and OffsetFetch.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
@@ -6,10 +6,10 @@ use ottla_records::mutant;
 use super::group::ModernGroup;
 use super::kind::Kind;
 
-/// The first version of OffsetCommit that knows member epochs.
+/// The first version of OffsetCommit that carries a member epoch.
 const MEMBER_EPOCHS_FROM: i16 = 9;
 
-/// Who commits, and by which request.
+/// The sender of an offset commit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Committer<'a> {
     pub(crate) member: &'a str,
@@ -23,7 +23,7 @@ impl<K: Kind> ModernGroup<K> {
         self.members.get(member).is_some_and(|member| K::classic_session_ms(member).is_some())
     }
 
-    /// What somebody is told who is not in the epoch that the group knows him in: classic members know generations only.
+    /// Returns the error for a wrong member epoch. Classic members only understand ILLEGAL_GENERATION.
     fn wrong_epoch(&self, member: &str) -> ErrorCode {
         match self.is_classic(member) {
             true => ErrorCode::IllegalGeneration,
@@ -31,9 +31,10 @@ impl<K: Kind> ModernGroup<K> {
         }
     }
 
-    /// Whether a commit is allowed: from a member in its epoch, or from outside of an empty group. A member that is behind may
-    /// still commit what it read when it was given the partition, and has it still. `partitions` are those of the request, each
-    /// with what it belongs to, if that is known.
+    /// Validates an offset commit. It must come from a member with its current epoch, or from a non-member if
+    /// the group is empty. An older epoch is accepted if the member still owns each partition and already did
+    /// in that epoch. `partitions` lists the request's partitions, each with its topic id or subtopology if
+    /// known.
     pub(crate) fn check_commit(
         &self,
         of: Committer<'_>,
@@ -66,7 +67,7 @@ impl<K: Kind> ModernGroup<K> {
         })
     }
 
-    /// Whether who says that he is a member may see the offsets.
+    /// Validates the member id and epoch of an OffsetFetch, if it has them.
     pub(crate) fn check_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         let Some(member) = member.or((epoch >= 0).then_some("")) else { return Ok(()) };
         if !self.has_member(member) {

@@ -1,4 +1,4 @@
-//! What a group is: all that its records say, and what follows from them.
+//! [`ModernGroup`]: the state stored in a group's records, and the queries on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::request::{Refused, refuse};
 use super::step::{RebalanceTimer, is_within};
 use super::topics::{Topic, Topics, group_hash};
 
-/// A group whose coordinator says who does what.
+/// A group with server-side assignment (Kafka's `ModernGroup`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModernGroup<K: Kind> {
     pub(crate) id: String,
@@ -20,16 +20,16 @@ pub struct ModernGroup<K: Kind> {
     pub(crate) members: BTreeMap<String, K::Member>,
     pub(crate) targets: BTreeMap<String, Partitions<K::AssignmentKey>>,
     pub(crate) currents: BTreeMap<String, Current<K::AssignmentKey>>,
-    /// What only groups of this kind know.
+    /// State specific to this group type.
     pub(crate) own: K,
-    /// Whether topics have changed since the hash was computed, or may have.
+    /// Whether topic metadata may have changed since the hash was computed.
     pub(crate) doubts_topics: bool,
-    /// Its assignment, while that is computed elsewhere.
+    /// The offloaded assignment in progress.
     pub(crate) assigning: Option<Assigning>,
 }
 
 impl<K: Kind> ModernGroup<K> {
-    /// A group without members, of which nothing is stored.
+    /// Creates an empty group that has no records yet.
     pub fn new(id: impl Into<String>) -> ModernGroup<K> {
         ModernGroup {
             id: id.into(),
@@ -44,42 +44,42 @@ impl<K: Kind> ModernGroup<K> {
         }
     }
 
-    /// Its id.
+    /// Returns the group id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Its epoch: each change of its members, of what they want or of the topics raises it.
+    /// Returns the group epoch, which increases whenever members, subscriptions or topic metadata change.
     pub fn epoch(&self) -> i32 {
         self.metadata.epoch()
     }
 
-    /// The epoch of the targets.
+    /// Returns the epoch of the target assignment.
     pub fn target_epoch(&self) -> i32 {
         self.targeted.assignment_epoch
     }
 
-    /// Whether it has no members.
+    /// Returns whether the group has no members.
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// How many members it has.
+    /// Returns the number of members.
     pub fn member_count(&self) -> usize {
         self.members.len()
     }
 
-    /// Whether it has this one.
+    /// Returns whether `member` is in the group.
     pub fn has_member(&self, member: &str) -> bool {
         self.members.contains_key(member)
     }
 
-    /// The epoch of a member; 0 if there is none of that name.
+    /// Returns a member's epoch, or 0 if it is unknown.
     pub fn member_epoch(&self, member: &str) -> i32 {
         self.currents.get(member).map_or(0, |current| current.epoch)
     }
 
-    /// Kafka's name of its state.
+    /// Returns Kafka's name for the group state.
     pub fn state(&self) -> &'static str {
         let is_there = |member: &String| {
             let current = self.currents.get(member);
@@ -98,29 +98,30 @@ impl<K: Kind> ModernGroup<K> {
         }
     }
 
-    /// Whether members read a topic.
+    /// Returns whether the group subscribes to `topic`.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.own.reads(&self.members, topic)
     }
 
-    /// Topics of the cluster have changed: if the group needs one of them, its next heartbeat looks.
+    /// Reports changed topics. If the group uses one of them, its next heartbeat refreshes the topic
+    /// metadata.
     pub fn topics_changed<'a>(&mut self, changed: impl IntoIterator<Item = &'a str>) {
         let needs = |topic: &str| self.own.topic_names(&self.members).any(|name| name == topic);
         self.doubts_topics = self.doubts_topics || changed.into_iter().any(needs);
     }
 
-    /// The topics that matter to it, as far as they exist.
+    /// Returns the existing topics that the group uses.
     pub(crate) fn subscribed(&self, topics: &dyn Topics) -> BTreeMap<&str, Topic> {
         let names: BTreeSet<&str> = self.own.topic_names(&self.members).collect();
         names.into_iter().filter_map(|name| Some((name, topics.topic(name)?))).collect()
     }
 
-    /// Their hash.
+    /// Computes the metadata hash of the group's topics.
     pub(crate) fn hash(&self, topics: &dyn Topics) -> i64 {
         group_hash(&self.subscribed(topics))
     }
 
-    /// Makes `change` true, whether it is read from the log or on its way there. Gives the change that takes it back.
+    /// Applies `change`, whether replayed or about to be written, and returns the change that undoes it.
     pub fn apply(&mut self, change: Change<K>) -> Change<K> {
         if matches!(change, Change::Target(_, Some(_)) | Change::TargetEpoch(_)) {
             self.void_assigning();
@@ -150,18 +151,18 @@ impl<K: Kind> ModernGroup<K> {
         }
     }
 
-    /// Takes a step back that the log has refused.
+    /// Rolls back a step whose write failed.
     pub fn take_back(&mut self, undo: Vec<Change<K>>) {
         if !undo.is_empty() {
             self.void_assigning();
         }
         undo.into_iter().for_each(|change| drop(self.apply(change)));
-        // The step may have been the one that looked at them.
+        // The step may have been the one that refreshed the topic metadata.
         self.doubts_topics = true;
         self.own.step_taken_back();
     }
 
-    /// The group as its log has it, without what no record says.
+    /// Returns a copy of the group with only its persistent state.
     pub(crate) fn logged(&self) -> ModernGroup<K> {
         let mut group = self.clone();
         group.take_back(Vec::new());
@@ -170,7 +171,8 @@ impl<K: Kind> ModernGroup<K> {
         group
     }
 
-    /// What takes the whole group back, in an order in which it can be read at any point: members before the group.
+    /// Returns the tombstones that delete the group. Members come first, so that every prefix can be
+    /// replayed.
     pub fn tombstones(&self) -> Vec<Change<K>> {
         let [before, behind] = self.own.tombstones();
         let mut all: Vec<Change<K>> = Vec::new();
@@ -184,14 +186,14 @@ impl<K: Kind> ModernGroup<K> {
         all
     }
 
-    /// Whether a member has been told to give partitions up, and has not said yet that it did.
+    /// Returns whether a member has a revocation that it has not acknowledged.
     pub(crate) fn is_revoking(&self, member: &str) -> bool {
         self.currents.get(member).is_some_and(|current| current.state == MemberState::UnrevokedPartitions)
     }
 
-    /// In how many milliseconds a member is to be heard again, if that is sooner than usual: when there may be something for it that it
-    /// waits for, since members often come and go one after the other, or when one of them `is_missing`. `apart_ms` is the shortest time
-    /// between two assignments.
+    /// Returns a shortened heartbeat interval for a member, if one applies: while it waits for an assignment,
+    /// shortly after an assignment (members often join or leave in succession), or when another member
+    /// `is_missing`. `apart_ms` is the assignment interval.
     pub(crate) fn next_heartbeat_ms(
         &self,
         member: &str,
@@ -210,7 +212,7 @@ impl<K: Kind> ModernGroup<K> {
                 soonest_ms
             });
         }
-        // What takes longer may never come: members then ask as seldom as ever.
+        // After this long the wait may be indefinite, so members return to the normal interval.
         let is_new = is_within(since_ms, usual_ms.saturating_mul(6), wall_ms);
         let current = self.currents.get(member);
         let waits = current.is_some_and(|current| current.state == MemberState::UnreleasedPartitions);
@@ -220,7 +222,7 @@ impl<K: Kind> ModernGroup<K> {
         }
     }
 
-    /// All members, each with how long it may be silent if it has said so itself, and the timer that it has besides its session's.
+    /// Returns every member with its own session timeout, if it has one, and its rebalance timer.
     pub(crate) fn waited_for(&self) -> impl Iterator<Item = (&str, Option<i32>, RebalanceTimer)> {
         self.members.iter().map(|(id, member)| {
             let classic_ms = K::classic_session_ms(member);
@@ -232,7 +234,7 @@ impl<K: Kind> ModernGroup<K> {
         })
     }
 
-    /// Checks that somebody is a member.
+    /// Checks that `member` is in the group.
     pub(crate) fn check_known(&self, member: &str) -> Result<(), Refused> {
         if self.has_member(member) {
             return Ok(());
@@ -240,7 +242,7 @@ impl<K: Kind> ModernGroup<K> {
         refuse(ErrorCode::UnknownMemberId, format!("Member {member} is not a member of group {}.", self.id))
     }
 
-    /// Checks that there is room for one more member.
+    /// Checks that the group can take another member.
     pub(crate) fn check_size(&self, most: usize) -> Result<(), Refused> {
         if self.members.len() < most {
             return Ok(());
@@ -251,7 +253,8 @@ impl<K: Kind> ModernGroup<K> {
         )
     }
 
-    /// Checks that a member is in the epoch that it says, or `lost` the answer that told it of the next one.
+    /// Checks a member's epoch. The previous epoch is accepted if `lost` confirms that the member missed the
+    /// last response.
     pub(crate) fn check_epoch(
         &self,
         member: &str,

@@ -1,4 +1,5 @@
-//! Static members (KIP-345): one keeps its place while it is away, and comes back under another id.
+//! Static membership (KIP-345): a member keeps its assignment while it is away and rejoins with a new member
+//! id.
 
 use ottla_protocol::error_code::ErrorCode;
 
@@ -8,12 +9,12 @@ use super::kind::Kind;
 use super::request::{Refused, refuse};
 use super::step::Taken;
 
-/// The epoch of a static member that has left and will be back.
+/// The epoch of a static member that has left temporarily (Kafka's `LEAVE_GROUP_STATIC_MEMBER_EPOCH`).
 pub(crate) const PAUSED: i32 = -2;
 
 impl<K: Kind> ModernGroup<K> {
-    /// Whether `member` may join as an instance that `holder` is by now. It is the same one, or the holder is away: then that is given,
-    /// and is to be replaced.
+    /// Checks that `member` may join with an instance id owned by `holder`: either they are the same, or
+    /// `holder` has left temporarily. In the second case, returns `holder` as the member to replace.
     pub(crate) fn check_released(
         &self,
         holder: &str,
@@ -34,7 +35,7 @@ impl<K: Kind> ModernGroup<K> {
         )
     }
 
-    /// Checks that `member` is still the one of an instance.
+    /// Checks that `member` still owns the instance id.
     pub(crate) fn check_holder(
         &self,
         holder: Option<&str>,
@@ -53,7 +54,7 @@ impl<K: Kind> ModernGroup<K> {
 }
 
 impl<K: Kind> Taken<'_, K> {
-    /// A static member is back under another id, and has what it had.
+    /// Moves a static member's state and assignment to its new member id.
     pub(crate) fn replace(&mut self, old: &str, new: &str) {
         let member = self.group.members.get(old).cloned();
         let target = self.group.targets.get(old).cloned().unwrap_or_default();
@@ -65,7 +66,7 @@ impl<K: Kind> Taken<'_, K> {
         self.write(Change::Current(new.to_owned(), Some(current)));
     }
 
-    /// A static member leaves, and will be back.
+    /// Marks a static member as having left temporarily.
     pub(crate) fn pause(&mut self, member: &str) {
         let mut paused = self.group.currents.get(member).cloned().unwrap_or_default();
         (paused.epoch, paused.revoking) = (PAUSED, Held::new());

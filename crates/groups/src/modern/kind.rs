@@ -1,4 +1,4 @@
-//! What differs from one kind of group to another.
+//! The [`Kind`] trait, which defines the differences between group types.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -9,95 +9,95 @@ use super::change::{Current, Partitions};
 use crate::api::Record;
 use crate::record::ReplayError;
 
-/// The value of a group's own record.
+/// The value of a group's metadata record.
 pub trait GroupMetadata: Message + Debug + Clone + PartialEq + Send + Sync + 'static {
-    /// Its epoch.
+    /// Returns the group epoch.
     fn epoch(&self) -> i32;
 
-    /// The hash of the topics that it reads.
+    /// Returns the metadata hash of the subscribed topics.
     fn metadata_hash(&self) -> i64;
 
-    /// The same group in another epoch, or with other topics.
+    /// Returns a copy with the given epoch and metadata hash.
     #[must_use]
     fn in_epoch(&self, epoch: i32, metadata_hash: i64) -> Self;
 }
 
-/// A kind of group. Its values have what only groups of that kind know.
+/// A group type. A value of the implementing type holds a group's type-specific state.
 pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     /// Kafka's name of the type.
     const NAME: &'static str;
-    /// The type of the record that has the epoch of the targets; those of the others are their messages' own.
+    /// The record type of the target assignment metadata. The other record types come from their messages.
     const TARGET_EPOCH: i16;
-    /// Whether the topics that a group reads hang on its members.
+    /// Whether the group's topics depend on its members' subscriptions.
     const IS_READ_FOR_MEMBERS: bool = true;
-    /// Whether a group that everybody has left counts as assigned.
+    /// Whether the assignment epoch advances to the group epoch when the last member leaves.
     const IS_ASSIGNED_WHEN_EMPTY: bool = false;
 
-    /// The group's own record.
+    /// The group metadata record.
     type Metadata: GroupMetadata;
-    /// What a member says of itself.
+    /// The member metadata record.
     type Member: Message + Debug + Clone + PartialEq + Send + Sync + 'static;
-    /// What the partitions that members have belong to.
+    /// The key that partitions are grouped by: a topic id or a subtopology.
     type AssignmentKey: Ord + Debug + Clone + Send + Sync + 'static;
-    /// The record of what a member is to have.
+    /// The record of a member's target assignment.
     type TargetValue: Message;
-    /// The record of what it has.
+    /// The record of a member's current assignment.
     type CurrentValue: Message;
-    /// What a record says that only groups of this kind have.
+    /// The change made by a type-specific record.
     type Own: Debug + Clone + PartialEq + Send + Sync + 'static;
-    /// The answer to a heartbeat.
+    /// The heartbeat response.
     type Response: Debug + Clone + PartialEq + Default + Send + 'static;
-    /// What a step wants done outside of the group.
+    /// Follow-up work that a step requires outside the group.
     type Errand: Debug + Clone + PartialEq + Default + Send + 'static;
 
-    /// What a member is to have, as its record says.
+    /// Converts a record to a target assignment.
     fn target_of(value: Self::TargetValue) -> Partitions<Self::AssignmentKey>;
 
-    /// The record that says so.
+    /// Converts a target assignment to a record.
     fn target_value(target: &Partitions<Self::AssignmentKey>) -> Self::TargetValue;
 
-    /// What a member has, as its record says.
+    /// Converts a record to a current assignment.
     fn current_of(value: Self::CurrentValue) -> Current<Self::AssignmentKey>;
 
-    /// The record that says so.
+    /// Converts a current assignment to a record.
     fn current_value(current: &Current<Self::AssignmentKey>) -> Self::CurrentValue;
 
-    /// What a record of another type says; `None` if it is of no such group.
+    /// Parses a type-specific record. Returns `None` if it does not belong to this group type.
     ///
     /// # Errors
-    /// Bytes that are no such record.
+    /// Fails if the value is malformed.
     fn own_of(record_type: i16, part: String, value: Option<&[u8]>)
     -> Result<Option<Self::Own>, ReplayError>;
 
-    /// The record that says so.
+    /// Encodes a type-specific change as a record.
     fn own_record(own: &Self::Own, group: &str) -> Record;
 
-    /// Makes it true. Gives what takes it back.
+    /// Applies a type-specific change and returns the change that undoes it.
     fn apply(&mut self, own: Self::Own) -> Self::Own;
 
-    /// Tombstones of its own: those that stand in front of the group's, and those behind it.
+    /// Returns the type-specific tombstones to write before and after the group's tombstone.
     fn tombstones(&self) -> [Vec<Self::Own>; 2];
 
-    /// The topics whose number of partitions matters to the group, existing or not; some may come twice.
+    /// Returns the topics whose partition counts affect the group. They may not exist, and may repeat.
     fn topic_names<'a>(
         &'a self,
         members: &'a BTreeMap<String, Self::Member>,
     ) -> impl Iterator<Item = &'a str>;
 
-    /// Whether members read a topic: its offsets are kept then.
+    /// Returns whether the group consumes `topic`, which protects its offsets from expiry and deletion.
     fn reads(&self, members: &BTreeMap<String, Self::Member>, topic: &str) -> bool {
         self.topic_names(members).any(|name| name == topic)
     }
 
-    /// Kafka's name of the state of a group with members, where it does not go by epochs.
+    /// Returns Kafka's name for the state of a non-empty group, if it does not follow from the epochs.
     fn state(&self, _metadata: &Self::Metadata) -> Option<&'static str> {
         None
     }
 
-    /// A member says something else of itself than before, is new, or is gone.
+    /// Called when a member is added, updated or removed.
     fn member_changed(&mut self, _id: &str, _old: Option<&Self::Member>, _new: Option<&Self::Member>) {}
 
-    /// A member has something else than before.
+    /// Called when a member's current assignment changes.
     fn current_changed(
         &mut self,
         _id: &str,
@@ -106,49 +106,50 @@ pub trait Kind: Debug + Clone + PartialEq + Default + Send + Sync + 'static {
     ) {
     }
 
-    /// What the next record of the group's epoch makes superfluous.
+    /// Returns the tombstone of an obsolete record, to write with the next group epoch.
     fn outdated(&self) -> Option<Self::Own> {
         None
     }
 
-    /// What nobody needs any more, now that members have changed.
+    /// Returns tombstones for the state that no member needs any more.
     fn unused(&self, _members: &BTreeMap<String, Self::Member>) -> Vec<Self::Own> {
         Vec::new()
     }
 
-    /// Forgets what no record says.
+    /// Clears the state that is not persisted.
     fn forget_unlogged(&mut self) {}
 
-    /// Forgets as much of that as may have come of a step that was taken back.
+    /// Clears the non-persistent state that a rolled-back step may have changed.
     fn step_taken_back(&mut self) {
         self.forget_unlogged();
     }
 
-    /// What is noted with a partition that is given in this epoch, as far as records have room for it.
+    /// Returns the assignment epoch to keep for a partition assigned in `epoch`, as far as the record can
+    /// store one.
     fn given_in(_place: &Self::AssignmentKey, epoch: i32) -> i32 {
         epoch
     }
 
-    /// How long a member may take to give partitions up.
+    /// Returns how long a member may take to revoke partitions.
     fn rebalance_timeout_ms(_member: &Self::Member) -> i32 {
         0
     }
 
-    /// Whether a member keeps its place over restarts (KIP-345).
+    /// Returns whether a member is static (KIP-345).
     fn is_static(_member: &Self::Member) -> bool {
         false
     }
 
-    /// The time until the next heartbeat, as an answer tells it.
+    /// Returns the heartbeat interval field of a response.
     fn heartbeat_interval_ms(response: &mut Self::Response) -> &mut i32;
 
-    /// Whether topics are being made ready for the group, so that members have more to do soon. `None`: something is wrong with them,
-    /// and nobody is at work on that.
+    /// Returns whether topics are being prepared for the group, so that an assignment will follow soon.
+    /// `None` means that the topics have a problem that is not being fixed.
     fn prepares(&self) -> Option<bool> {
         Some(false)
     }
 
-    /// How long a member that speaks the classic protocol may be silent; `None` for others.
+    /// Returns the session timeout of a classic-protocol member, or `None` for other members.
     fn classic_session_ms(_member: &Self::Member) -> Option<i32> {
         None
     }

@@ -1,7 +1,8 @@
-//! How a member gets from what it has to what it is to have, without two members having the same partition.
+//! Reconciliation: moves a member to its target assignment without a partition ever having two owners
+//! (Kafka's `CurrentAssignmentBuilder`).
 //!
-//! What it has to give up is taken out of what it is told to have; what it is to get follows when it has shown that the former
-//! is gone, and when whoever has the latter gave it up, too.
+//! Partitions to revoke are removed from the member's assignment first. It receives new partitions once it
+//! has acknowledged the revocation and their previous owners have released them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,24 +11,26 @@ use ottla_records::mutant;
 use super::change::{Current, Held, MemberState, Partitions};
 use super::kind::Kind;
 
-/// What a member is measured against.
+/// The input for reconciling one member.
 pub(crate) struct Aim<'a, K: Kind> {
-    /// The epoch of the targets.
+    /// The epoch of the target assignment.
     pub(crate) epoch: i32,
-    /// What the member is to have, as far as it wants it.
+    /// The member's target assignment, limited to its subscription.
     pub(crate) target: &'a Partitions<K::AssignmentKey>,
-    /// What it wants, if that is something else than before: the rest is given up at once, ahead of the next target.
+    /// The new subscription, if it changed. Other topics are revoked without waiting for the next target
+    /// assignment.
     pub(crate) wants_anew: Option<&'a BTreeSet<K::AssignmentKey>>,
-    /// What it says that it has, if it says so.
+    /// The partitions that the member reports as owned, if it does.
     pub(crate) owned: Option<&'a Partitions<K::AssignmentKey>>,
 }
 
-/// Its state is none that this release knows: it has to join anew, without partitions.
+/// The member's state is unknown to this release, so it must rejoin without partitions.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Lost;
 
 impl<K: Kind> Aim<'_, K> {
-    /// Whether a member stays where it is: it is there, or others wait for what it still has.
+    /// Returns whether the member cannot advance: it is up to date, or still owns partitions that it must
+    /// revoke.
     pub(crate) fn stays(&self, current: &Current<K::AssignmentKey>) -> Result<bool, Lost> {
         match current.state {
             MemberState::Stable => Ok(current.epoch == self.epoch),
@@ -38,7 +41,8 @@ impl<K: Kind> Aim<'_, K> {
         }
     }
 
-    /// Where a member is after this heartbeat. `is_free` says whether nobody else has a partition.
+    /// Computes the member's state after this heartbeat. `is_free` returns whether no other member owns a
+    /// partition.
     pub(crate) fn next(
         &self,
         current: &Current<K::AssignmentKey>,
@@ -54,7 +58,7 @@ impl<K: Kind> Aim<'_, K> {
         Ok(self.advance(current, epoch, is_free))
     }
 
-    /// Whether the client may still have one of these partitions.
+    /// Returns whether the client may still own one of the `revoked` partitions.
     fn still_has(&self, revoked: &Held<K::AssignmentKey>) -> bool {
         let has = |(place, partitions): (&K::AssignmentKey, &BTreeSet<i32>)| {
             let revoked = revoked.get(place);
@@ -95,7 +99,7 @@ impl<K: Kind> Aim<'_, K> {
         Current { epoch: self.epoch, previous_epoch: current.epoch, state, assigned, revoking: Held::new() }
     }
 
-    /// What it does not want any more is given up at once, ahead of the next target.
+    /// Revokes the partitions of unsubscribed topics without waiting for the next target assignment.
     fn without_others(
         &self,
         current: &Current<K::AssignmentKey>,
@@ -117,7 +121,7 @@ impl<K: Kind> Aim<'_, K> {
     }
 }
 
-/// What of `held` is wanted, and what is not.
+/// Splits `held` into the partitions to keep and those to revoke.
 fn split<P: Ord + Clone>(held: &Held<P>, is_wanted: impl Fn(&P, &i32) -> bool) -> (Held<P>, Held<P>) {
     let (mut kept, mut gone) = (Held::new(), Held::new());
     for (place, partitions) in held {

@@ -1,11 +1,11 @@
-//! Who sends heartbeats, and why they are refused.
+//! The sender of a heartbeat, and the error that rejects one.
 
 use ottla_protocol::error_code::ErrorCode;
 
-/// The epoch of a member that leaves.
+/// The epoch of a leaving member (Kafka's `LEAVE_GROUP_MEMBER_EPOCH`).
 pub(crate) const LEAVING: i32 = -1;
 
-/// Who sends a heartbeat, and when.
+/// The client that sent a heartbeat, and the time it arrived.
 #[derive(Debug, Clone, Copy)]
 pub struct Sender<'a> {
     /// `client_id` of the request's header.
@@ -16,12 +16,12 @@ pub struct Sender<'a> {
     pub wall_ms: i64,
 }
 
-/// Why a request is refused.
+/// An error code and message that reject a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// For the client.
+    /// The response's error code.
     pub error: ErrorCode,
-    /// For who reads its log.
+    /// The response's error message.
     pub message: String,
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<
     Err(Refused { error, message: message.into() })
 }
 
-/// Whether an id is given, and has nothing in it.
+/// Returns whether an id is present but blank.
 pub(crate) fn is_blank(text: Option<&String>) -> bool {
     text.is_some_and(|text| text.trim().is_empty())
 }

@@ -1,4 +1,4 @@
-//! One step of a group: what a heartbeat or a clock changes in it.
+//! [`Step`]: the atomic update that a heartbeat or timer makes to a group.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
@@ -11,43 +11,44 @@ use super::request::Refused;
 use super::topics::Topics;
 use crate::api::Record;
 
-/// When a member that has to give partitions up is thrown out.
+/// An update to a member's rebalance timer, which removes the member if it does not revoke partitions in
+/// time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RebalanceTimer {
-    /// As it was before.
+    /// Leave the timer as it is.
     Unchanged,
-    /// So many milliseconds from now, as it has asked for.
+    /// Start or restart the timer.
     Start {
-        /// So many.
+        /// The member's rebalance timeout.
         timeout_ms: i32,
     },
-    /// Not any more.
+    /// Cancel the timer.
     Stop,
 }
 
-/// One step of a group. The group has taken it already.
+/// One atomic update of a group, already applied in memory (compare Kafka's `CoordinatorResult`).
 #[derive(Debug, Clone, PartialEq)]
 pub struct Step<K: Kind> {
-    /// What goes into the log, as one batch; the answer waits for it.
+    /// The records to write as one batch. The response must wait until they are committed.
     pub records: Vec<Record>,
-    /// For [`ModernGroup::take_back`], should the log refuse the step.
+    /// The changes to pass to [`ModernGroup::take_back`] if the write fails.
     pub undo: Vec<Change<K>>,
-    /// The answer to a heartbeat.
+    /// The heartbeat response.
     pub response: K::Response,
-    /// For the member that the heartbeat is of.
+    /// The update to the rebalance timer of the member that sent the heartbeat.
     pub rebalance_timer: RebalanceTimer,
-    /// What is to be done outside of the group then.
+    /// Follow-up work outside the group.
     pub errand: K::Errand,
 }
 
-/// Whether no more than `interval_ms` have passed since something was done; 0 for never. What lies ahead was written by a clock
-/// that was wrong, here or at the coordinator before: nobody waits until that time comes.
+/// Returns whether less than `interval_ms` has passed since `since_ms`, where 0 means never. A future
+/// timestamp comes from a wrong clock, on this or the previous coordinator, and is not waited for.
 pub(crate) fn is_within(since_ms: i64, interval_ms: i64, wall_ms: i64) -> bool {
     let has_begun = since_ms <= wall_ms || mutant::is("clock-believed");
     since_ms != 0 && has_begun && wall_ms < since_ms.saturating_add(interval_ms)
 }
 
-/// A step that is being taken.
+/// A step under construction. It applies each change and collects the record and the undo entry.
 pub(crate) struct Taken<'a, K: Kind> {
     pub(crate) group: &'a mut ModernGroup<K>,
     records: Vec<Record>,
@@ -64,7 +65,7 @@ impl<'a, K: Kind> Taken<'a, K> {
         self.undo.push(self.group.apply(change));
     }
 
-    /// The step, without an answer.
+    /// Finishes the step with a default response.
     pub(crate) fn done(mut self) -> Step<K> {
         self.undo.reverse();
         Step {
@@ -76,7 +77,7 @@ impl<'a, K: Kind> Taken<'a, K> {
         }
     }
 
-    /// Leaves it off, since nobody here knows the state that a member is in: the group is what it was.
+    /// Rolls the step back because a member is in an unknown state, and returns the error that fences it.
     pub(crate) fn give_up(mut self) -> Refused {
         self.undo.reverse();
         self.group.take_back(self.undo);
@@ -87,14 +88,14 @@ impl<'a, K: Kind> Taken<'a, K> {
         Refused { error: ErrorCode::FencedMemberEpoch, message }
     }
 
-    /// A member is gone. What it had is free at once.
+    /// Removes a member, which releases its partitions immediately.
     pub(crate) fn remove(&mut self, member: &str) {
         self.write(Change::Current(member.to_owned(), None));
         self.write(Change::Target(member.to_owned(), None));
         self.write(Change::Member(member.to_owned(), None));
     }
 
-    /// Forgets what nobody needs any more.
+    /// Deletes the state that no member needs any more.
     pub(crate) fn forget_unused(&mut self) {
         for unused in self.group.own.unused(&self.group.members) {
             self.write(Change::Own(unused));
@@ -113,7 +114,7 @@ impl<'a, K: Kind> Taken<'a, K> {
         self.write(Change::Group(Some(metadata)));
     }
 
-    /// Other wishes, or other topics behind the same ones, begin a new epoch.
+    /// Bumps the group epoch if subscriptions or the metadata of subscribed topics changed.
     pub(crate) fn follow_topics(&mut self, has_new_wishes: bool, topics: &dyn Topics) {
         if !has_new_wishes && !self.group.doubts_topics {
             return;
@@ -125,7 +126,7 @@ impl<'a, K: Kind> Taken<'a, K> {
         }
     }
 
-    /// Brings a member closer to its target. `is_free` says whether nobody else has a partition.
+    /// Reconciles a member with its target. `is_free` returns whether no other member owns a partition.
     pub(crate) fn reconcile(
         &mut self,
         id: &str,
@@ -139,7 +140,7 @@ impl<'a, K: Kind> Taken<'a, K> {
         Ok(self.put_current(id, next))
     }
 
-    /// Notes where a member is by now.
+    /// Stores a member's current assignment if it changed.
     pub(crate) fn put_current(&mut self, id: &str, next: Current<K::AssignmentKey>) -> RebalanceTimer {
         let group = &self.group;
         if group.currents.get(id) == Some(&next) {
@@ -156,12 +157,12 @@ impl<'a, K: Kind> Taken<'a, K> {
 }
 
 impl<K: Kind> ModernGroup<K> {
-    /// A member leaves, or has not done in time what it had to. `None` when it is gone already.
+    /// Removes a member that left or timed out. Returns `None` if it is not in the group.
     pub fn expel(&mut self, member: &str, topics: &dyn Topics) -> Option<Step<K>> {
         self.has_member(member).then(|| self.expel_all([member], topics))
     }
 
-    /// Members leave, and begin one new epoch together.
+    /// Removes several members with a single epoch bump.
     pub(crate) fn expel_all<'a>(
         &mut self,
         members: impl IntoIterator<Item = &'a str>,

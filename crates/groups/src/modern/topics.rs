@@ -1,24 +1,24 @@
-//! The topics of the cluster, as a group that reads them sees them.
+//! The topic metadata that groups need, and its hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use twox_hash::XxHash3_64;
 use uuid::Uuid;
 
-/// Topics by their names.
+/// A lookup of topic metadata by name.
 pub trait Topics {
     /// The topic of this name, if it exists.
     fn topic(&self, name: &str) -> Option<Topic>;
 }
 
-/// What a group knows of a topic.
+/// The metadata of one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Topic {
-    /// Its id.
+    /// The topic id.
     pub id: Uuid,
-    /// How many partitions it has.
+    /// The partition count.
     pub partitions: i32,
-    /// [`topic_hash`]: another one has the group assigned anew.
+    /// The [`topic_hash`]. A change triggers a new assignment.
     pub hash: i64,
 }
 
@@ -44,7 +44,7 @@ pub fn topic_hash(id: Uuid, name: &str, racks: &[BTreeSet<&str>]) -> i64 {
     XxHash3_64::oneshot(&bytes) as i64
 }
 
-/// The hash of all topics that a group reads; 0 if there are none.
+/// Computes the combined hash of a group's topics, or 0 if there are none.
 pub(crate) fn group_hash(topics: &BTreeMap<&str, Topic>) -> i64 {
     let bytes: Vec<u8> = topics.values().flat_map(|topic| topic.hash.to_le_bytes()).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes) as i64 }
@@ -56,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// What Apache Kafka 4.3.1 stored for topics of these names, ids and numbers of partitions.
+    /// The expected hashes were stored by Apache Kafka 4.3.1 for the same topics.
     #[test]
     fn hashes_are_those_of_kafka() {
         let hash = |name, id: &str, partitions| {

@@ -16,7 +16,7 @@ use crate::classic::{Classic, State};
 use crate::member::Member;
 use crate::offsets::GroupPartition;
 
-/// The first version of DescribeGroups that may say GROUP_ID_NOT_FOUND (KIP-1043).
+/// The first version of DescribeGroups that may return GROUP_ID_NOT_FOUND (KIP-1043).
 const NOT_FOUND_FROM: i16 = 6;
 
 fn described(group: &Classic) -> DescribedGroup {
@@ -75,7 +75,7 @@ impl Shard {
         match self.groups.get(id) {
             None => Err(ErrorCode::GroupIdNotFound),
             Some(group) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),
-            // The share coordinator would be left behind with what it knows, and nobody to tell it to forget.
+            // Deleting the group now would orphan its state in the share coordinator.
             Some(Group::Share(group)) if group.is_known_to_coordinator() => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
@@ -110,7 +110,7 @@ impl Shard {
         self.context.reply_after(append, token, Response::DeleteGroups(results));
     }
 
-    /// Everything under which a group has an offset, or an open transaction has one.
+    /// Returns every partition for which the group has an offset, including pending transactional ones.
     pub(super) fn places_of(&self, id: &str) -> Vec<GroupPartition> {
         let group: Arc<str> = id.into();
         let latest = self.offsets.all_latest(id).map(|(topic, partition, _)| (topic.clone(), partition));
@@ -124,7 +124,7 @@ impl Shard {
         places
     }
 
-    /// Takes an empty group out, with tombstones for what is in the log of it.
+    /// Removes an empty group and adds tombstones for its records.
     pub(super) fn remove_group(&mut self, id: &str, tombstones: &mut Vec<Record>) -> Option<Undo> {
         let (id, group) = self.groups.remove_entry(id)?;
         if let Group::Classic(group) = &group {

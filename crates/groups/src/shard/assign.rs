@@ -1,4 +1,4 @@
-//! Assignments of large groups: they leave the shard as errands, and other groups are served until they are back.
+//! Offloads the assignment of large groups to background tasks, so that the shard keeps serving other groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::settings::Settings;
 use crate::share::Share;
 use crate::streams::Streams;
 
-/// The assignment of a group, with a copy of all that it goes by.
+/// A task that computes a group's target assignment from a snapshot.
 #[derive(Clone)]
 pub struct Assign {
     group: Arc<str>,
     run: Arc<dyn Fn() -> Assigned + Send + Sync>,
 }
 
-/// What came of an [`Assign`], for [`Shard::assigned`].
+/// The result of an [`Assign`] task. Pass it to [`Shard::assigned`].
 pub struct Assigned(Box<dyn FnOnce(&mut Shard) + Send>);
 
 impl Assign {
-    /// Computes it.
+    /// Computes the assignment.
     pub fn run(&self) -> Assigned {
         (self.run)()
     }
@@ -48,7 +48,7 @@ impl fmt::Debug for Assigned {
     }
 }
 
-/// A kind of group as it is assigned elsewhere.
+/// A group type whose assignment can be offloaded.
 pub(super) trait Offloaded: Kept {
     fn assignment(group: &ModernGroup<Self>, wall_ms: i64, settings: &Settings) -> Assignment<Self>;
 
@@ -81,18 +81,19 @@ impl Offloaded for Streams {
 }
 
 impl Shard {
-    /// What [`Errand::Assign`] has computed. Any shard may be told: one that does not wait for it passes it over.
+    /// Applies the result of an [`Errand::Assign`]. A shard that is not waiting for this result ignores it.
     pub fn assigned(&mut self, now_ms: i64, assigned: Assigned) {
         self.context.now_ms = now_ms;
         assigned.0(self);
     }
 
-    /// Has a group assigned elsewhere, if that is still due after a step that would have assigned a small one. Whether it does.
+    /// Offloads a group's assignment if it is still due after a step, which assigns small groups inline.
+    /// Returns whether it did.
     pub(super) fn assign_elsewhere<K: Offloaded>(&mut self, id: &Arc<str>) -> bool {
         let Shard { groups, context, is_classic_only: false, .. } = self else { return false };
         let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return false };
         let (settings, wall_ms) = (&context.settings, context.wall_ms());
-        // Where topics are in doubt, the next heartbeat looks at them first.
+        // If the topic metadata may be stale, the next heartbeat refreshes it first.
         if group.epoch() == group.target_epoch()
             || group.is_empty()
             || group.doubts_topics

@@ -1,5 +1,5 @@
-//! Classic members in consumer groups: JoinGroup, SyncGroup, Heartbeat and LeaveGroup to a group of the other protocol, and groups
-//! that change theirs.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup for classic members of a consumer group, and the downgrade
+//! to a classic group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::member::{Parked, protocols_of};
 use crate::{migration, subscription};
 
 impl Shard {
-    /// A classic member joins a consumer group that has members. It is answered without waiting for the others.
+    /// Handles a JoinGroup for a non-empty consumer group. The response does not wait for other members.
     pub(super) fn join_consumer_group(
         &mut self,
         client: Client<'_>,
@@ -146,7 +146,8 @@ impl Shard {
         })
     }
 
-    /// Has a consumer group of classic members alone assigned, if that is due: none of them joins again before there are new targets.
+    /// Computes a due assignment for a consumer group with only classic members, which do not rejoin until
+    /// there is a new target.
     fn assign_for_classics(&mut self, id: &Arc<str>) {
         let Shard { groups, context, is_classic_only: false, .. } = self else { return };
         let Some(Group::Consumer(group)) = groups.get_mut(id) else { return };
@@ -180,7 +181,7 @@ impl Shard {
         Ok(())
     }
 
-    /// Members leave a consumer group by the classic protocol, or are removed by an administrator, all in one new epoch.
+    /// Handles a LeaveGroup for a consumer group, from members or an administrator, with a single epoch bump.
     pub(super) fn leave_consumer_group(
         &mut self,
         id: &str,
@@ -217,8 +218,8 @@ impl Shard {
         (answers, append)
     }
 
-    /// Has a consumer group go on as a classic one if, without `leaving`, nobody in it speaks the protocol of consumers. `step` is
-    /// what the group did just now, and is taken if it does.
+    /// Downgrades a consumer group to a classic group if only classic members remain after `leaving`. If it
+    /// does, it takes `step`, the group's latest update, and writes it in the same batch.
     pub(super) fn downgrade(
         &mut self,
         id: &Arc<str>,
@@ -250,8 +251,10 @@ impl Shard {
         classic.records_on_the_way += 1;
         let of = Some((id.clone(), classic.incarnation));
         if !is_settled {
-            context
-                .prepare_rebalance(&mut classic, "the group is one of the classic protocol again".to_owned());
+            context.prepare_rebalance(
+                &mut classic,
+                "the group was downgraded to the classic protocol".to_owned(),
+            );
         }
         let before = groups.insert(id.clone(), Group::Classic(Box::new(classic))).map(Box::new);
         let (mut records, mut undo) = (Vec::new(), Vec::new());
@@ -266,7 +269,7 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// A classic member was told to join again, and has so much time for it. Telling it twice gives no more.
+    /// Starts the timer within which a classic member must rejoin. Repeated calls do not extend it.
     fn await_rejoin(&mut self, group: &Arc<str>, member: &Arc<str>, ms: i32) {
         let timer = Timer::MemberJoin { group: group.clone(), member: member.clone() };
         if !self.timers.is_set(&timer) {

@@ -21,7 +21,7 @@ use crate::modern::Committer;
 use crate::offsets::{Committed, GroupPartition};
 use crate::record;
 
-/// The first version that may say GROUP_ID_NOT_FOUND.
+/// The first version that may return GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 9;
 /// The first version that names topics by their ids.
 const TOPIC_IDS_FROM: i16 = 10;
@@ -31,12 +31,12 @@ pub(super) fn is_too_long(metadata: &str, limit: usize) -> bool {
     metadata.len() > limit && metadata.encode_utf16().count() > limit
 }
 
-/// Offsets and the records that carry them, on their way into one append.
+/// Offsets and their records, collected for one append.
 #[derive(Debug, Default)]
 pub(super) struct Issue {
     pub(super) records: Vec<Record>,
     pub(super) values: Vec<(GroupPartition, Option<Committed>)>,
-    /// About how large the tombstones are.
+    /// The approximate size of the tombstones.
     pub(super) bytes: usize,
 }
 
@@ -56,8 +56,7 @@ impl Issue {
 }
 
 impl Shard {
-    /// Issues an append of offsets (and whatever records follow them in `records`). Nothing is issued when
-    /// there are no records.
+    /// Appends the offsets and any records that follow them. Returns `None` if there are no records.
     pub(super) fn issue(&mut self, issue: Issue, undo: Vec<Undo>) -> Option<AppendId> {
         if issue.records.is_empty() {
             return None;
@@ -70,7 +69,7 @@ impl Shard {
         Some(id)
     }
 
-    /// Checks that the commit is allowed, and counts it as a sign of life.
+    /// Validates the commit, and renews the session of a classic member.
     fn check_commit(&mut self, api_version: i16, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         match self.groups.get(&*request.group_id) {
@@ -149,7 +148,7 @@ impl Shard {
         }
         let mut undo = Vec::new();
         if !issue.records.is_empty() && !self.groups.contains_key(&group) {
-            // Nobody joined it: a group made by the offsets committed under its name.
+            // Create a simple group, which has offsets but no members.
             let incarnation = self.create(&group).incarnation;
             undo.push(Undo::Uncreate(group, incarnation));
         }
@@ -202,7 +201,7 @@ impl Shard {
         self.context.reply_after(append, token, Response::OffsetDelete(response));
     }
 
-    /// Whether offsets of a topic outlive their retention because the group reads it.
+    /// Returns whether a topic's offsets are exempt from expiry because the group subscribes to it.
     pub(super) fn protects(&self, group: &str, topic: &str) -> bool {
         self.is_subscribed(group, topic)
     }

@@ -1,4 +1,4 @@
-//! Consumer groups on their shard: groups that change their protocol, and regular expressions, which are matched elsewhere.
+//! The shard's handling of consumer groups: heartbeats, upgrades from classic groups and regex resolution.
 
 use std::sync::Arc;
 
@@ -15,8 +15,9 @@ use crate::modern::{LEAVING, Refused, refuse};
 use crate::{answer, migration};
 
 impl Shard {
-    /// Takes in a ConsumerGroupHeartbeat, as [`Shard::handle`] does other requests. A client of version 0 may leave its member id
-    /// to the caller. `visible` is what the client may see of the topics that a regular expression stands for.
+    /// Handles a ConsumerGroupHeartbeat, with the same contract as [`Shard::handle`]. For version 0 the
+    /// caller generates the member id if the client sent none. `visible` limits the topics that a regular
+    /// expression may match.
     pub fn consumer_group_heartbeat(
         &mut self,
         now_ms: i64,
@@ -81,7 +82,7 @@ impl Shard {
         Ok((append, response))
     }
 
-    /// Has a classic group with members become one of consumers, if it may, for the first member that speaks their protocol.
+    /// Upgrades a non-empty classic group, if allowed, when the first consumer-protocol member joins.
     fn upgrade(&mut self, id: &Arc<str>, epoch: i32) -> Result<Option<Opened>, Refused> {
         let settings = &self.context.settings;
         let Some(Group::Classic(group)) = self.groups.get(id) else { return Ok(None) };
@@ -104,7 +105,7 @@ impl Shard {
         Ok(Some(Opened { replaced: Some(before.map(Box::new)), records }))
     }
 
-    /// Has the regular expressions of a group matched anew, if it is time for that.
+    /// Starts a task that resolves the group's regular expressions, if that is due.
     fn match_expressions(&mut self, id: &Arc<str>, visible: VisibleTopics) {
         let Some(group) = self.groups.get(id).and_then(Consumer::of) else { return };
         let settings = &self.context.settings;
@@ -116,7 +117,7 @@ impl Shard {
         }
     }
 
-    /// What [`Errand::Resolve`] has found for a group.
+    /// Applies the result of an [`Errand::Resolve`].
     pub fn resolved(&mut self, now_ms: i64, id: &str, found: Vec<(String, Resolved)>) {
         self.context.now_ms = now_ms;
         self.matching.remove(id);
@@ -127,7 +128,7 @@ impl Shard {
         self.write_step(&id, Opened::default(), step, Vec::new());
     }
 
-    /// Takes in a ConsumerGroupDescribe, as far as the groups live on this shard.
+    /// Handles a ConsumerGroupDescribe for the groups that belong to this shard.
     pub fn consumer_group_describe(&mut self, token: Token, groups: Vec<String>) {
         let settings = &self.context.settings;
         let usual = settings.consumer.usual_assignor();

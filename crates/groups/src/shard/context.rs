@@ -1,4 +1,4 @@
-//! Where decisions about a group are written down: effects, timers, appends on their way.
+//! [`ShardContext`]: the effect queue, timers and in-flight writes that all request handlers share.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,43 +17,44 @@ use crate::member::{Member, Parked, Protocol};
 use crate::offsets::{Committed, GroupPartition};
 use crate::settings::Settings;
 
-/// What goes off.
+/// The key of a timer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Timer {
-    /// A member's session, or the time a pending member has to come back.
+    /// A member's session timeout, or the time within which a pending member must rejoin.
     Session { group: Arc<str>, member: Arc<str> },
-    /// The time that a member has to give partitions up.
+    /// The time within which a member must revoke partitions.
     Rebalance { group: Arc<str>, member: Arc<str> },
-    /// The end of the time in which a new streams group waits for more members.
+    /// The initial rebalance delay of a new streams group.
     InitialRebalance { group: Arc<str> },
-    /// The time that a classic member of a consumer group has to join again, once it was told to.
+    /// The time within which a classic member of a consumer group must rejoin after REBALANCE_IN_PROGRESS.
     MemberJoin { group: Arc<str>, member: Arc<str> },
-    /// The time that it has to ask for its partitions, once it has joined.
+    /// The time within which such a member must sync after joining.
     MemberSync { group: Arc<str>, member: Arc<str> },
     /// The end of a join phase.
     Join { group: Arc<str> },
     /// The end of a sync phase.
     Sync { group: Arc<str> },
-    /// A reply has waited long enough for its records.
+    /// The timeout of the responses that wait for an append.
     Write { append: AppendId },
-    /// A fetch has waited long enough for the commits before it.
+    /// The timeout of an OffsetFetch that waits for earlier commits.
     Fetch { token: Token },
-    /// Time to look for expired offsets.
+    /// The periodic check for expired offsets.
     Expiry,
 }
 
-/// What the outcome of an append decides about a group, besides its replies.
+/// The action to take on a classic group when its append completes.
 #[derive(Debug)]
 pub(super) enum Then {
     Nothing,
-    /// The group was new: without its record it is taken back.
+    /// The group is new. It is removed if the write fails.
     Created,
-    /// The leader's assignment for a generation: it is handed out, or the group rebalances.
+    /// The leader's assignment for a generation. It is sent to the members, or the group rebalances if the
+    /// write fails.
     Assigned {
         generation: i32,
         assignments: BTreeMap<String, Bytes>,
     },
-    /// A static member came back under a new id: it is answered, or has its old id again.
+    /// A static member rejoined with a new id. The old id is restored if the write fails.
     Renamed(Box<Renamed>),
 }
 
@@ -62,40 +63,40 @@ pub(super) struct Renamed {
     pub(super) generation: i32,
     pub(super) old: Arc<str>,
     pub(super) new: Arc<str>,
-    /// Who led the group before.
+    /// The group leader before the replacement.
     pub(super) leader: Option<Arc<str>>,
     pub(super) protocols: Vec<Protocol>,
     pub(super) rebalance_timeout_ms: i32,
     pub(super) session_timeout_ms: i32,
 }
 
-/// What a failed append puts back.
+/// The rollback to apply if an append fails.
 #[derive(Debug)]
 pub(super) enum Undo {
-    /// The group was to be deleted.
+    /// Restores a deleted group.
     Restore(Arc<str>, Group),
-    /// Another group began under the id, in the place of this one.
+    /// Restores the group that a new group with the same id replaced.
     Replaced(Arc<str>, Option<Box<Group>>),
-    /// A group took a step. `gone` are the members that it took out.
+    /// Rolls back a step. `gone` lists the members that it removed.
     Step { group: Arc<str>, step: TakeBack, gone: Vec<Arc<str>> },
-    /// The group was made only to hold the offsets of this append.
+    /// Removes a simple group that was created for this append's offsets.
     Uncreate(Arc<str>, u64),
 }
 
-/// An append without an outcome.
+/// An in-flight append.
 #[derive(Debug)]
 pub(super) struct Write {
     /// The classic group (and its incarnation) whose record is in it.
     pub(super) group: Option<(Arc<str>, u64)>,
     /// The offsets in it, with the positions of their records.
     pub(super) offsets: Vec<(GroupPartition, usize)>,
-    /// The transaction it belongs to, and the offsets of that.
+    /// The transaction it belongs to. `in_transaction` holds its offsets.
     pub(super) transaction: Option<InTransaction>,
     pub(super) in_transaction: Vec<(GroupPartition, Committed)>,
     pub(super) then: Then,
     pub(super) undo: Vec<Undo>,
     pub(super) replies: Vec<(Token, GroupResponse)>,
-    /// Its replies have gone out as errors: whoever waits for it from now on has a time of his own.
+    /// Whether it has timed out. A response that starts to wait for it afterwards gets a new timeout.
     pub(super) is_late: bool,
 }
 
@@ -114,7 +115,7 @@ impl Default for Write {
     }
 }
 
-/// What is to be done, in this order.
+/// An entry in the shard's effect queue.
 #[derive(Debug)]
 pub(super) enum ShardEffect {
     Append(Append),
@@ -127,10 +128,11 @@ pub(super) enum ShardEffect {
 pub(crate) struct ShardContext {
     pub(super) settings: Settings,
     pub(super) now_ms: i64,
-    /// What the wall clock is ahead of `now_ms`.
+    /// The wall clock minus `now_ms`.
     pub(super) wall_ahead_ms: i64,
     pub(super) timers: Timers<Timer>,
-    /// Groups of which a member may be gone, until that is known: the others are to hear of it soon.
+    /// Groups with a disconnected member, each with that member's deadline. The other members heartbeat
+    /// sooner until then.
     pub(super) missed: BTreeMap<Arc<str>, i64>,
     pub(super) effects: VecDeque<ShardEffect>,
     pub(super) writes: BTreeMap<AppendId, Write>,
@@ -177,7 +179,7 @@ impl ShardContext {
         self.now_ms.saturating_add(ms.into())
     }
 
-    /// Issues an append. Its offsets are to be issued with the id that is returned.
+    /// Queues an append. The caller must register its offsets under the returned id.
     pub(super) fn append(&mut self, records: Vec<Record>, write: Write) -> AppendId {
         let transaction = write.transaction;
         let is_marker = transaction.is_some_and(|transaction| transaction.marker.is_some());
@@ -191,7 +193,7 @@ impl ShardContext {
         id
     }
 
-    /// Issues an append with the record of `group`.
+    /// Queues an append that contains the record of `group`.
     pub(super) fn append_group(&mut self, group: &mut Classic, records: Vec<Record>, then: Then) -> AppendId {
         group.records_on_the_way += 1;
         let group = Some((group.id.clone(), group.incarnation));
@@ -214,8 +216,8 @@ impl ShardContext {
         }
     }
 
-    /// As [`ShardContext::reply_after`]; without an append of its own the answer waits for those before it, so that nobody is
-    /// told of what may still be taken back.
+    /// Like [`ShardContext::reply_after`], but without an append of its own the response waits for the
+    /// earlier ones. Clients thus never see state that may still be rolled back.
     pub(super) fn reply_behind(
         &mut self,
         id: Option<AppendId>,
@@ -238,7 +240,7 @@ impl ShardContext {
         self.timers.set(Timer::Session { group: group.id.clone(), member: member.clone() }, deadline);
     }
 
-    /// A sign of life: the member's session begins anew.
+    /// Restarts a member's session timer.
     pub(super) fn renew_session(&mut self, group: &Classic, id: &str) {
         if let Some(member) = group.member(id) {
             self.set_session(group, &member.id, member.session_timeout_ms);
@@ -249,7 +251,7 @@ impl ShardContext {
         self.timers.cancel(&Timer::Session { group: group.id.clone(), member: member.clone() });
     }
 
-    /// Answers what a removed member has parked.
+    /// Fails the pending JoinGroup and SyncGroup of a removed member.
     pub(super) fn dismiss(&mut self, member: &Member, member_id: &str, error: ErrorCode) {
         if let Some(parked) = member.joining {
             self.refuse_join(parked, member_id, error);
@@ -259,8 +261,8 @@ impl ShardContext {
         }
     }
 
-    /// Takes a member out of its group. What it waits for is answered with UNKNOWN_MEMBER_ID and no member
-    /// id, so that a client that is alive after all joins as a new member.
+    /// Removes a member. Its pending requests fail with UNKNOWN_MEMBER_ID and an empty member id, so that a
+    /// client that is still alive rejoins as a new member.
     pub(super) fn remove_member(&mut self, group: &mut Classic, id: &Arc<str>, reason: &'static str) {
         self.end_session(group, id);
         if let Some(member) = group.remove(id) {
@@ -269,7 +271,7 @@ impl ShardContext {
         }
     }
 
-    /// The cancelled timers of a group that goes away.
+    /// Cancels all timers of a classic group.
     pub(super) fn end_timers(&mut self, group: &Classic) {
         self.timers.cancel(&Timer::Join { group: group.id.clone() });
         self.timers.cancel(&Timer::Sync { group: group.id.clone() });

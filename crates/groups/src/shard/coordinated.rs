@@ -1,4 +1,4 @@
-//! The shard as what runs every coordinator sees it.
+//! The [`CoordinatorShard`] implementation of the group coordinator.
 
 use ottla_coordinator::{CoordinatorShard, Effect, Logged, Moment, Said};
 use ottla_protocol::error_code::ErrorCode;

@@ -1,5 +1,5 @@
-//! Members whose connection has ended. A process that is gone says nothing any more, and its partitions have no reader until its
-//! session is over; one that lives comes back by another connection, and by its next heartbeat.
+//! Shortens the session of a member whose connection has closed. If its process died, its partitions are not
+//! consumed until the session expires; if it is alive, it reconnects by its next heartbeat.
 
 use std::sync::Arc;
 
@@ -8,17 +8,19 @@ use super::modern::Kept;
 use super::{Group, Shard};
 use crate::modern::ModernGroup;
 
-/// The answer to a SyncGroup waits for the log, and a session begins with it: one that began so soon after a member was heard came of
-/// the same request.
+/// The allowance for a delayed response. A SyncGroup response waits for the log and then restarts the
+/// session, so a session that started within this time of a request is attributed to that request.
 const ANSWERED_MS: i64 = 1_000;
 
 /// `heartbeat.interval.ms` of classic clients that do not set it.
 const CLASSIC_INTERVAL_MS: i32 = 3_000;
 
 impl Shard {
-    /// A client has ended the connection on which a member was heard last, at `heard_ms`, and `apart_ms` before that. It has two fifths of
-    /// its session to be heard by another one, and at least the time of two heartbeats. Static members keep all of it: they are expected
-    /// back.
+    /// Reports that the client closed the connection that carried a member's last request.
+    ///
+    /// `heard_ms` is the time of that request and `apart_ms` the interval since the one before. The member
+    /// gets two fifths of its session timeout, and at least two heartbeat intervals, to reconnect. Static
+    /// members keep their full session, because they are expected to return.
     pub fn member_disconnected(
         &mut self,
         now_ms: i64,
@@ -43,7 +45,7 @@ impl Shard {
         let timer = Timer::Session { group: id.clone(), member: Arc::from(member) };
         let Some(deadline) = self.context.timers.deadline(&timer) else { return };
         let sooner = self.context.after(interval_ms.saturating_mul(2).max(session_ms * 2 / 5));
-        // Somebody who was heard since, by another connection, has a later deadline than this one has given it.
+        // A member that has since used another connection has a later deadline, and keeps it.
         if deadline <= heard_ms.saturating_add(session_ms + ANSWERED_MS) && sooner < deadline {
             self.context.timers.set(timer, sooner);
             self.context.missed.retain(|_, until_ms| *until_ms >= now_ms);
@@ -53,7 +55,7 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// How long a member may be silent, and how long it usually is, if it is no static one.
+    /// Returns the session timeout and heartbeat interval of a dynamic member.
     fn times_of<K: Kept>(&self, group: &ModernGroup<K>, member: &str) -> Option<(i32, i32)> {
         let said = group.members.get(member).filter(|member| !K::is_static(member))?;
         let (settings, id) = (&self.settings, group.id());

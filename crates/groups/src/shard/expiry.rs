@@ -1,4 +1,4 @@
-//! Offsets that have outlived their retention, groups that hold nothing any more, topics that are gone.
+//! Offset expiration, deletion of empty groups, and cleanup after topic deletion.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::api::Notice;
 use crate::classic::{Classic, State};
 use crate::offsets::{Committed, GroupPartition};
 
-/// Tombstones go out in appends of about this many bytes, well below the smallest sensible batch limit.
+/// Tombstones are split into appends of about this size, well below any sensible batch size limit.
 const APPEND_BYTES: usize = 256 * 1024;
 
-/// From when on the retention of a group's offsets counts (KIP-211).
+/// The point from which offset retention is measured (KIP-211).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Since {
     /// From each offset's commit.
@@ -29,7 +29,7 @@ fn retention_of(group: &Classic) -> Option<Since> {
     }
     match group.state {
         State::Empty => Some(group.state_since_ms.map_or(Since::Commit, Since::Emptied)),
-        // Consumers keep the offsets of what they subscribe to; the others age.
+        // Offsets of subscribed topics are kept; the others expire.
         State::Stable if group.is_of_consumers() && group.subscribed.is_some() => Some(Since::Commit),
         _ => None,
     }
@@ -54,7 +54,7 @@ impl ShardContext {
 }
 
 impl Shard {
-    /// Looks for what has expired, and plans the next look.
+    /// Deletes expired offsets and empty groups, and schedules the next check.
     pub(super) fn expire(&mut self) {
         let mut issue = Issue::default();
         let (mut offsets, mut groups) = (0, 0);
@@ -112,8 +112,8 @@ impl Shard {
         (over, holds_more)
     }
 
-    /// Topics were deleted, by name and id: their offsets go. An offset stored without a topic id goes with
-    /// the name.
+    /// Deletes the offsets of deleted topics, given by name and id. An offset without a topic id is matched
+    /// by name.
     pub fn topics_deleted(&mut self, now_ms: i64, topics: &[(&str, Uuid)]) {
         self.context.now_ms = now_ms;
         let gone = |name: &str, id: Uuid| topics.iter().any(|t| t.0 == name && (id.is_nil() || t.1 == id));

@@ -1,4 +1,4 @@
-//! OffsetFetch: what is committed; with `require_stable` not before everything on its way has arrived.
+//! OffsetFetch. With `require_stable`, the response waits for in-flight commits.
 
 use std::collections::HashMap;
 
@@ -47,7 +47,7 @@ impl Shard {
         self.context.reply(token, Response::OffsetFetch(answer));
     }
 
-    /// Answers the fetches whose appends all have an outcome.
+    /// Completes the fetches whose preceding appends have all finished.
     pub(super) fn release_fetches(&mut self) {
         let oldest = self.context.writes.keys().next().copied().unwrap_or(AppendId::MAX);
         while self.fetches.front().is_some_and(|fetch| fetch.after < oldest) {
@@ -58,7 +58,8 @@ impl Shard {
         }
     }
 
-    /// A waiting fetch gives up. Consumers before 3.9 do not retry on any kinder error.
+    /// Times out a waiting fetch with NOT_COORDINATOR, because consumers before 3.9 do not retry on a milder
+    /// error.
     pub(super) fn fetch_time_over(&mut self, token: Token) {
         let at = self.fetches.iter().position(|fetch| fetch.token == token);
         if let Some(fetch) = at.and_then(|at| self.fetches.remove(at)) {
@@ -128,7 +129,7 @@ impl Shard {
                             true => self.offsets.latest(group, &topic.name, *partition),
                             false => self.offsets.stable(group, &topic.name, *partition),
                         };
-                        // Committed for an earlier topic of the same name: not an offset of this one.
+                        // Ignore an offset committed for a deleted topic of the same name.
                         let is_of_another =
                             |committed: &&Committed| is_other(committed.topic_id, topic.topic_id);
                         give(&topic.name, *partition, committed.filter(|c| !is_of_another(c)))

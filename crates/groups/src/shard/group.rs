@@ -1,4 +1,4 @@
-//! A group of one protocol or another, and what is asked of all of them.
+//! [`Group`]: a group of any type, and the operations common to all types.
 
 use ottla_protocol::error_code::ErrorCode;
 use uuid::Uuid;
@@ -11,7 +11,7 @@ use crate::record;
 use crate::share::{Share, ShareGroup};
 use crate::streams::{Streams, StreamsGroup};
 
-/// A group of one protocol or another.
+/// A group of any type.
 #[derive(Debug, Clone)]
 pub(crate) enum Group {
     Classic(Box<Classic>),
@@ -20,7 +20,7 @@ pub(crate) enum Group {
     Streams(Box<StreamsGroup>),
 }
 
-/// Asks a group: the same of every kind whose coordinator assigns, something else of classic ones.
+/// Evaluates one expression for the modern group types and another for classic groups.
 macro_rules! ask {
     ($group:expr, $modern:ident => $answer:expr, $classic:ident => $other:expr) => {
         match $group {
@@ -51,19 +51,19 @@ impl Group {
         ask!(self, group => group.is_empty(), classic => classic.is_empty())
     }
 
-    /// Share groups have no offsets, and give way to nobody.
+    /// Returns whether this is a share group. These have no offsets and are never replaced by another type.
     pub(super) fn is_share(&self) -> bool {
         matches!(self, Group::Share(_))
     }
 
     /// Whether offsets of a topic are kept because members read it.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
-        // What a share group reads is no business of offsets.
+        // A share group's subscription does not affect offsets.
         !self.is_share()
             && ask!(self, group => group.is_subscribed_to(topic), classic => classic.is_subscribed_to(topic))
     }
 
-    /// Whether a member has still to give partitions up.
+    /// Returns whether a member has partitions pending revocation.
     pub(super) fn is_revoking(&self, member: &str) -> bool {
         ask!(self, group => group.is_revoking(member), _classic => false)
     }
@@ -83,12 +83,12 @@ impl Group {
         }
     }
 
-    /// These topics of the cluster have changed.
+    /// Reports changed topics to the group.
     pub(super) fn topics_changed<'a>(&mut self, changed: impl Iterator<Item = &'a str>) {
         ask!(self, group => group.topics_changed(changed), _classic => {});
     }
 
-    /// Nobody waits for an assignment that is being computed elsewhere.
+    /// Abandons the offloaded assignment in progress.
     pub(super) fn forget_assigning(&mut self) {
         ask!(self, group => group.assigning = None, _classic => {});
     }

@@ -1,4 +1,4 @@
-//! JoinGroup: who may come in, under which id, and whether that begins a rebalance.
+//! JoinGroup: admits members, assigns member ids and triggers rebalances.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ use crate::record;
 
 /// From this version on a new dynamic member is given an id first, and joins with it (KIP-394).
 pub(super) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-/// From this version on a returning static leader can be told to lead without assigning (KIP-814).
+/// From this version on, a rejoining static leader can be told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// A join, with what is needed of its request.
+/// The fields of a JoinGroup request that the handlers need.
 struct Join<'a> {
     parked: Parked,
     client: Client<'a>,
@@ -56,7 +56,7 @@ impl Shard {
             _ if !is_new_member => {
                 return self.context.refuse_join(parked, &request.member_id, ErrorCode::UnknownMemberId);
             }
-            // An empty group of another protocol gives way, like one that was never there.
+            // An empty group of another type is replaced.
             _ => replaced = self.groups.remove_entry(&*request.group_id),
         }
         let is_new_group = !self.groups.contains_key(&*request.group_id);
@@ -74,7 +74,7 @@ impl Shard {
             protocol_type: request.protocol_type,
             protocols: protocols_of(request.protocols),
             session_timeout_ms: request.session_timeout_ms,
-            // Version 0 has no rebalance timeout; the session's served as both.
+            // Version 0 has no rebalance timeout and uses the session timeout for both.
             rebalance_timeout_ms: match client.api_version {
                 0 => request.session_timeout_ms,
                 _ => request.rebalance_timeout_ms,
@@ -90,7 +90,7 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// A group is in the log before its first generation is, so that its offsets have somewhere to hang.
+    /// Writes a new group's record before its first generation, so that its offsets belong to a stored group.
     fn record_new_group(&mut self, group: &mut Classic, replaced: Option<(Arc<str>, Group)>) {
         let mut records = Vec::new();
         if let Some((_, other)) = &replaced {
@@ -128,9 +128,8 @@ impl ShardContext {
         }
     }
 
-    /// Whether the group takes the member in under `group.max.size`. While a group rebalances the members
-    /// that have joined count, not those that were there before: so a group that is too large (the limit was
-    /// lowered) keeps the members that come first.
+    /// Returns whether `group.max.size` admits the member. During a rebalance only members that have rejoined
+    /// count, so a group that exceeds a lowered limit keeps the first to rejoin.
     fn has_room(&self, group: &Classic, id: &str) -> bool {
         match group.state {
             State::Empty => true,
@@ -151,7 +150,7 @@ impl ShardContext {
         let prefix = join.instance.as_deref().unwrap_or(join.client.id);
         let id: Arc<str> = format!("{prefix}-{}", join.fresh).into();
         if id.len() > i16::MAX as usize {
-            // No version of any message or record could carry it.
+            // The id is too long for any message or record.
             return self.refuse_join(join.parked, "", ErrorCode::InvalidRequest);
         }
         let holder = join.instance.as_deref().and_then(|instance| group.static_member(instance)).cloned();
@@ -196,7 +195,7 @@ impl ShardContext {
         self.rebalance_or_complete(group, reason);
     }
 
-    /// A join under an id that the client has from us.
+    /// Handles a JoinGroup that carries a member id.
     fn join_again(&mut self, group: &mut Classic, join: Join<'_>) {
         let id = join.member_id.clone();
         if !group.accepts(&join.protocol_type, &join.protocols) {
@@ -204,7 +203,7 @@ impl ShardContext {
         }
         if let Some((pending, _)) = group.pending.get_key_value(&*id) {
             if join.instance.is_some() {
-                // Ids are only given out in advance to dynamic members.
+                // Only dynamic members can be pending.
                 return self.refuse_join(join.parked, "", ErrorCode::UnknownServerError);
             }
             let pending = pending.clone();
@@ -215,13 +214,13 @@ impl ShardContext {
         }
         let is_unchanged = group.member(&id).is_some_and(|member| member.protocols == join.protocols);
         let reason = match group.state {
-            // Nobody is a member of an empty group.
+            // An empty group has no members.
             State::Empty => return self.refuse_join(join.parked, &id, ErrorCode::UnknownMemberId),
             State::PreparingRebalance => format!("Member {id} is joining"),
-            // The leader starts a rebalance by joining, for reasons that its own metadata does not show
-            // (a topic has got more partitions).
+            // The leader rejoins to trigger a rebalance for changes that its metadata does not show, such as
+            // new partitions.
             State::Stable if group.is_leader(&id) => format!("Leader {id} is joining again"),
-            // It may have missed the answer to the join before.
+            // The member may have missed the previous JoinGroup response.
             State::CompletingRebalance | State::Stable if is_unchanged => {
                 let response = self.current_generation(group, &id);
                 return self.reply_join(join.parked, response);
@@ -234,17 +233,17 @@ impl ShardContext {
         self.rebalance_or_complete(group, reason);
     }
 
-    /// Parks a join. One that waited there already belongs to a connection the client has given up; it is
-    /// told to try again.
+    /// Stores a pending JoinGroup. An earlier one belongs to an abandoned connection and gets a retriable
+    /// error.
     fn park_join(&mut self, group: &mut Classic, id: &str, parked: Parked) {
         if let Some(earlier) = group.park_join(id, parked) {
             self.refuse_join(earlier, id, ErrorCode::CoordinatorLoadInProgress);
         }
     }
 
-    /// A static member came back without its member id: it gets the new id `id` in the place of `holder`, and
-    /// whoever still uses the old one is fenced. If the group need not choose another protocol because of it,
-    /// there is no rebalance: it goes on with the assignment it had.
+    /// Handles a static member that rejoins without a member id. It replaces `holder` under the new `id`, and
+    /// the old id is fenced. Unless the group's protocol changes, it keeps its assignment without a
+    /// rebalance.
     fn return_of_static(&mut self, group: &mut Classic, holder: &Arc<str>, id: Arc<str>, join: Join<'_>) {
         let leader = group.leader.clone();
         self.end_session(group, holder);
@@ -267,7 +266,7 @@ impl ShardContext {
             session_timeout_ms: member.session_timeout_ms,
         };
         let instance = join.instance.as_deref().unwrap_or_default();
-        let reason = join.reason(&format!("static member {id} with instance id {instance} came back"));
+        let reason = join.reason(&format!("static member {id} with instance id {instance} rejoined"));
         group.update(&id, join.protocols, join.rebalance_timeout_ms, join.session_timeout_ms);
         self.park_join(group, &id, join.parked);
         self.renew_session(group, &id);
@@ -278,15 +277,15 @@ impl ShardContext {
                 let record = record::group(group, assignments);
                 self.append_group(group, vec![record], Then::Renamed(Box::new(before)));
             }
-            // The leader may have been told of the old id already, and would assign to that one.
+            // The leader may already have the old id and would assign partitions to it.
             State::Stable | State::CompletingRebalance => drop(self.prepare_rebalance(group, reason)),
             State::PreparingRebalance => drop(self.complete_if_everyone_joined(group)),
             State::Empty => panic!("GROUPS-21 the empty group {} has a static member", group.id),
         }
     }
 
-    /// The new id of a static member is stored, or could not be stored. If the group has begun a rebalance in
-    /// the meantime, that answers the join and stores the id.
+    /// Completes the write of a static member's new id. If a rebalance has started since, that rebalance
+    /// sends the response and stores the id instead.
     pub(super) fn static_returned(
         &mut self,
         group: &mut Classic,
@@ -320,8 +319,8 @@ impl ShardContext {
         if parked.api_version >= SKIP_ASSIGNMENT_FROM {
             response.skip_assignment = group.is_leader(&new);
         } else {
-            // Named as its own leader it would assign, and its assignment would be ignored: the group is
-            // stable. So it is told of the leader that was, which it does not recognize as itself.
+            // If it saw itself as the leader it would compute an assignment, which the stable group ignores.
+            // Report the previous leader id, which it does not recognize as its own.
             response.leader = leader;
             response.members = Vec::new();
         }

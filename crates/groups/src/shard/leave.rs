@@ -1,4 +1,4 @@
-//! LeaveGroup: members that go, and static members that are removed by an administrator.
+//! LeaveGroup, from members or from an administrator removing static members.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ impl Shard {
         };
         let mut response = LeaveGroupResponse { members, ..Default::default() };
         if api_version < BATCHED_FROM {
-            // The old answer has one error, that of its one member.
+            // Older versions have a single member and report its error at the top level.
             response.error_code = response.members.remove(0).error_code;
         }
         self.context.reply_after(append, token, Response::LeaveGroup(response));

@@ -1,6 +1,7 @@
-//! Groups whose coordinator assigns, on their shard: which group a heartbeat is for, what goes into the log, and the members' timers.
+//! The shard's handling of consumer, share and streams groups: group lookup, writing steps, and member
+//! timers.
 //!
-//! A group takes one step at a time: what the log refuses of it is taken back before the next one.
+//! A group takes one step at a time: a step that the log rejects is rolled back before the next one.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,12 +21,12 @@ use crate::settings::Settings;
 use crate::share::Share;
 use crate::streams::Streams;
 
-/// A member that is gone, but not for the log, is thrown out after this time.
+/// The delay before removing a member is retried after a failed write.
 const RETRY_MS: i32 = 500;
 
-/// A kind of group as a shard keeps it.
+/// A group type that the shard stores in a [`Group`].
 pub(super) trait Kept: Kind {
-    /// Whether an empty classic group gives way to it.
+    /// Whether it may replace an empty classic group.
     const REPLACES_CLASSIC: bool;
 
     fn of(group: &Group) -> Option<&ModernGroup<Self>>;
@@ -34,10 +35,10 @@ pub(super) trait Kept: Kind {
 
     fn kept(group: ModernGroup<Self>) -> Group;
 
-    /// How long members may be silent.
+    /// Returns the session timeout.
     fn session_timeout_ms(settings: &Settings, group: &str) -> i32;
 
-    /// The time between their heartbeats.
+    /// Returns the heartbeat interval.
     fn usual_interval_ms(settings: &Settings, group: &str) -> i32;
 
     /// The shortest time between two assignments.
@@ -80,16 +81,16 @@ kept!(Consumer, of_consumer_group, true);
 kept!(Share, of_share_group, false);
 kept!(Streams, of_streams_group, true);
 
-/// What a step takes along when another group, or none, was there under the id.
+/// The result of [`Shard::open`]: the extra state that a step needs when its group was just created.
 #[derive(Debug, Default)]
 pub(super) struct Opened {
-    /// What was there, if the group is new.
+    /// Set if the group is new, to the group it replaced, if any.
     pub(super) replaced: Option<Option<Box<Group>>>,
-    /// What goes into the log in front of the step's own records.
+    /// Records to write before the step's own.
     pub(super) records: Vec<Record>,
 }
 
-/// Takes a step of a group back.
+/// A type-erased rollback of one step.
 pub(super) struct TakeBack(Box<dyn FnOnce(&mut Group) + Send + Sync>);
 
 impl TakeBack {
@@ -108,16 +109,16 @@ impl fmt::Debug for TakeBack {
     }
 }
 
-/// The append that an answer waits for, the answer, and what the step says besides.
+/// The append that a heartbeat response waits for, the response, and the follow-up work.
 type Beat<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
 
 impl Shard {
-    /// The id of a group as its key has it.
+    /// Returns the group id as an `Arc`, shared with the group table if the group exists.
     pub(super) fn key_of(&self, id: &str) -> Arc<str> {
         self.groups.get_key_value(id).map_or_else(|| id.into(), |(key, _)| key.clone())
     }
 
-    /// Makes sure that there is a group of this kind under the id, for a member of this epoch: only who joins may make one.
+    /// Ensures that a group of type `K` exists under `id`. Only a joining member (epoch 0) may create one.
     pub(super) fn open<K: Kept>(&mut self, id: &Arc<str>, epoch: i32) -> Result<Opened, Refused> {
         let refuse = |message: String| refuse(ErrorCode::GroupIdNotFound, message);
         let records = match self.groups.get(id) {
@@ -133,7 +134,7 @@ impl Shard {
         Ok(Opened { replaced: Some(before.map(Box::new)), records })
     }
 
-    /// A group that is to be described, or why it cannot be.
+    /// Looks up a group for a describe request.
     pub(super) fn described<K: Kept>(
         &self,
         id: &str,
@@ -151,8 +152,8 @@ impl Shard {
         Err((ErrorCode::GroupIdNotFound, Some(message)))
     }
 
-    /// Has a group that was [opened](Shard::open) take the step of a heartbeat, and writes it down. Gives the append that the answer
-    /// waits for, and what the step says besides.
+    /// Runs a heartbeat step on a group from [`Shard::open`], updates the member's timers and writes the
+    /// records.
     pub(super) fn beat<K: Offloaded>(
         &mut self,
         id: &Arc<str>,
@@ -188,7 +189,7 @@ impl Shard {
                 let session_ms = K::session_timeout_ms(&context.settings, id);
                 context.begin_session(id, &member, session_ms);
             }
-            // Who pauses has what is left of its session to come back.
+            // A static member that left temporarily has the rest of its session to rejoin.
             _ => {}
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
@@ -201,13 +202,14 @@ impl Shard {
         let gone = if epoch == LEAVING { vec![member] } else { Vec::new() };
         let append = self.write_step(id, opened, step, gone);
         if epoch >= 0 && self.assign_elsewhere::<K>(id) && hurries {
-            // Only this one: were all told so, an assignment that takes long would have them ask all the time.
+            // Only this member gets the short interval. If all did, a slow assignment would make them poll
+            // constantly.
             *K::heartbeat_interval_ms(&mut response) = (usual_ms / 100).max(1);
         }
         Ok((append, response, errand))
     }
 
-    /// Has a step written down, and says how it is taken back. `gone` are the members that it takes out.
+    /// Appends a step's records and registers its rollback. `gone` lists the members that it removes.
     pub(super) fn write_step<K: Kept>(
         &mut self,
         id: &Arc<str>,
@@ -226,7 +228,7 @@ impl Shard {
         Some(self.context.append(records, Write { undo, ..Write::default() }))
     }
 
-    /// Takes a step back that the log has refused.
+    /// Rolls back a step whose write failed.
     pub(super) fn undo_step(&mut self, id: &Arc<str>, step: TakeBack, gone: Vec<Arc<str>>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         step.0(group);
@@ -235,7 +237,7 @@ impl Shard {
         }
     }
 
-    /// A member of a group that is no classic one has not done in time what it had to.
+    /// Removes a member of a non-classic group after a timeout.
     pub(super) fn throw_out(&mut self, id: &Arc<str>, member: &Arc<str>, reason: &'static str) {
         match self.groups.get(id) {
             Some(Group::Consumer(_)) => self.throw_out_of::<Consumer>(id, member, reason),
@@ -264,7 +266,7 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// A classic group has become one of another kind: who waits for its next generation joins that instead.
+    /// Cleans up a replaced classic group: cancels its timers and tells waiting members to rejoin.
     fn leave_behind(&mut self, group: &mut Classic) {
         self.end_timers(group);
         for id in group.member_ids() {
@@ -301,7 +303,7 @@ impl ShardContext {
         }
     }
 
-    /// Has a member send its next heartbeat sooner, if there may be something for it.
+    /// Shortens a member's heartbeat interval if an assignment change is likely.
     fn hurry<K: Kept>(&self, id: &Arc<str>, group: &ModernGroup<K>, member: &str, interval_ms: &mut i32) {
         let (apart_ms, usual_ms) = (K::assignment_interval_ms(&self.settings, id), i64::from(*interval_ms));
         let is_missing = self.missed.get(id).is_some_and(|until_ms| *until_ms >= self.now_ms);
@@ -312,7 +314,7 @@ impl ShardContext {
         *interval_ms = i32::try_from(soon_ms.max(delay_ms).min(usual_ms)).unwrap_or(*interval_ms);
     }
 
-    /// As [`ShardContext::begin_sessions`], of a group of any kind but the classic one.
+    /// Calls [`ShardContext::begin_sessions`] for any non-classic group.
     pub(super) fn begin_sessions_of(&mut self, id: &Arc<str>, group: &Group) {
         match group {
             Group::Classic(_) => {}
@@ -322,7 +324,7 @@ impl ShardContext {
         }
     }
 
-    /// All members of a group have their full time: it was just read from the log, or is one of another kind since now.
+    /// Starts the timers of all members, after the group was loaded or converted.
     pub(super) fn begin_sessions<K: Kept>(&mut self, id: &Arc<str>, group: &ModernGroup<K>) {
         let usual_ms = K::session_timeout_ms(&self.settings, id);
         for (member, classic_ms, rebalance_timer) in group.waited_for() {

@@ -1,4 +1,4 @@
-//! From one generation to the next: the join phase, the sync phase, and the timers that end them.
+//! The classic rebalance: the join phase, the sync phase and their timeouts.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use crate::api::{AppendId, Notice, Response};
 use crate::classic::{Classic, JoinTimer, State};
 use crate::record;
 
-/// A join phase that nobody came to is looked at again no sooner, whatever the members asked for: a rebalance
-/// timeout of 0 must not keep the coordinator busy.
+/// The minimum delay before a join phase that no member joined is checked again. It keeps a rebalance timeout
+/// of 0 from causing a busy loop.
 const SHORTEST_RETRY_MS: i32 = 1_000;
 
 impl ShardContext {
-    /// A change among the members: begins a rebalance, or ends the join phase if that was all it waited for.
-    /// Returns the append that this caused, if any.
+    /// Handles a membership change: starts a rebalance, or completes the join phase if all members have
+    /// joined. Returns the resulting append, if any.
     pub(super) fn rebalance_or_complete(&mut self, group: &mut Classic, reason: String) -> Option<AppendId> {
         if group.state == State::PreparingRebalance {
             self.complete_if_everyone_joined(group)
@@ -27,7 +27,7 @@ impl ShardContext {
         }
     }
 
-    /// Begins a join phase. A group that was empty first gives more members time to come.
+    /// Starts the join phase. A previously empty group first waits for the initial rebalance delay.
     pub(super) fn prepare_rebalance(&mut self, group: &mut Classic, reason: String) -> Option<AppendId> {
         if group.state == State::CompletingRebalance {
             self.withdraw_assignment(group, ErrorCode::RebalanceInProgress);
@@ -61,13 +61,13 @@ impl ShardContext {
         self.timers.set(Timer::Join { group: group.id.clone() }, deadline);
     }
 
-    /// Ends the join phase if nobody is missing; the initial delay, though, runs its time.
+    /// Completes the join phase if all members have joined, except during the initial rebalance delay.
     pub(super) fn complete_if_everyone_joined(&mut self, group: &mut Classic) -> Option<AppendId> {
         let is_joining = group.state == State::PreparingRebalance && group.previous != State::Empty;
         if is_joining && group.everyone_joined() { self.complete_join(group) } else { None }
     }
 
-    /// The join timer of a group went off.
+    /// Handles the expiry of a group's join timer.
     pub(super) fn join_time_over(&mut self, group: &mut Classic) {
         if group.state != State::PreparingRebalance {
             return;
@@ -85,9 +85,9 @@ impl ShardContext {
         }
     }
 
-    /// Ends the join phase. Dynamic members that have not come back are out; static ones keep their place
-    /// until their session ends. With members left the next generation begins and every parked join is
-    /// answered; without any the group is empty, which is recorded.
+    /// Completes the join phase. Dynamic members that have not rejoined are removed; static ones stay until
+    /// their session expires. If members remain, the next generation starts and all pending joins are
+    /// answered. Otherwise the empty group is written to the log.
     pub(super) fn complete_join(&mut self, group: &mut Classic) -> Option<AppendId> {
         self.timers.cancel(&Timer::Join { group: group.id.clone() });
         for id in group.member_ids() {
@@ -97,7 +97,7 @@ impl ShardContext {
             }
         }
         if !group.elect_joined_leader() && group.member_count() > 0 {
-            // Only static members are left, and none of them has come: wait for them or for their sessions.
+            // Only static members remain and none has rejoined. Wait until one does or their sessions expire.
             let again_ms = group.rebalance_timeout_ms().max(SHORTEST_RETRY_MS);
             self.set_join_timer(group, again_ms, JoinTimer::Complete);
             return None;
@@ -128,7 +128,7 @@ impl ShardContext {
         None
     }
 
-    /// What JoinGroup says of the generation a group is in; the leader is told the members.
+    /// Builds the JoinGroup response for the current generation. Only the leader gets the member list.
     pub(super) fn current_generation(&self, group: &Classic, id: &str) -> JoinGroupResponse {
         JoinGroupResponse {
             generation_id: group.generation,
@@ -141,7 +141,7 @@ impl ShardContext {
         }
     }
 
-    /// The sync timer of a group went off: members that never asked for their assignment are out.
+    /// Handles the expiry of a group's sync timer by removing the members that have not synced.
     pub(super) fn sync_time_over(&mut self, group: &mut Classic) {
         let waits = matches!(group.state, State::CompletingRebalance | State::Stable);
         if !waits || group.unsynced.is_empty() {
@@ -155,7 +155,7 @@ impl ShardContext {
         self.prepare_rebalance(group, reason);
     }
 
-    /// A member's session, or a pending member's time, is over.
+    /// Handles the session expiry of a member or pending member.
     pub(super) fn session_over(&mut self, group: &mut Classic, id: &Arc<str>) {
         if group.pending.contains_key(id) {
             group.remove(id);
@@ -170,22 +170,22 @@ impl ShardContext {
         }
     }
 
-    /// Like [`ShardContext::complete_if_everyone_joined`], also in the initial delay: what expired there was the last
-    /// one anybody could have waited for.
+    /// Like [`ShardContext::complete_if_everyone_joined`], but also during the initial delay, because the
+    /// expired member was the last one to wait for.
     fn complete_if_all_joined_now(&mut self, group: &mut Classic) {
         if group.state == State::PreparingRebalance && group.everyone_joined() {
             self.complete_join(group);
         }
     }
 
-    /// Takes every member's assignment back and answers the parked syncs with `error`.
+    /// Clears every member's assignment and fails the pending SyncGroup requests with `error`.
     pub(super) fn withdraw_assignment(&mut self, group: &mut Classic, error: ErrorCode) {
         group.assign(|_| Bytes::new());
         self.answer_syncs(group, error);
     }
 
-    /// Answers all parked syncs: with the assignments, or with an error. Sessions begin anew, because they
-    /// may have run out, unheeded, during the wait.
+    /// Completes all pending SyncGroup requests with the assignment or an error. It restarts the sessions,
+    /// whose expiry was ignored during the wait.
     pub(super) fn answer_syncs(&mut self, group: &mut Classic, error: ErrorCode) {
         for id in group.member_ids() {
             let Some(token) = group.expect_member(&id).syncing.take() else { continue };
@@ -195,7 +195,7 @@ impl ShardContext {
         }
     }
 
-    /// The SyncGroup answer for a member.
+    /// Builds a member's SyncGroup response.
     pub(super) fn assignment_of(&self, group: &Classic, id: &str, error: ErrorCode) -> Response {
         let is_good = error == ErrorCode::None;
         Response::SyncGroup(SyncGroupResponse {

@@ -1,4 +1,4 @@
-//! Reading the log: every record of the partition, in order, before the shard is served.
+//! Loading: replays the partition's records in order before the shard becomes active.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,9 +22,12 @@ use crate::share::Share;
 use crate::streams::Streams;
 
 impl Shard {
-    /// Takes in a record of the log. Records of unknown types are passed over; they stay in the log.
+    /// Replays a record during loading. Unknown record types are ignored.
     ///
-    /// Records appended by this shard come back as [`Shard::appended`] only, not through here.
+    /// The shard's own appends are not replayed; report them with [`Shard::appended`].
+    ///
+    /// # Errors
+    /// Fails if the record is malformed or inconsistent. The shard must not serve requests after that.
     pub fn replay(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
         match parse(record.key, record.value)? {
             Parsed::Offset { group, topic, partition, value } => {
@@ -34,7 +37,7 @@ impl Shard {
                 };
                 let place = GroupPartition { group: id.clone(), topic: topic.into(), partition };
                 if value.is_some() && !self.groups.contains_key(&id) {
-                    // Nobody joined it, or the record of those who did is still to come.
+                    // Either a simple group, or its group record comes later.
                     self.create(&id);
                 }
                 match value.map(|value| Committed::of_record(value, record.offset)) {
@@ -54,17 +57,17 @@ impl Shard {
         Ok(())
     }
 
-    /// Begins a batch of the log that is above the high watermark: the next calls of
-    /// [`Shard::replay_uncommitted`] bring its records. It counts as an append of this shard; its outcome is
-    /// reported with [`Shard::appended`] when the high watermark has passed it.
+    /// Starts replaying a batch above the high watermark; pass its records to [`Shard::replay_uncommitted`].
+    /// The batch counts as an append of this shard, so call [`Shard::appended`] when the high watermark
+    /// passes it.
     pub fn begin_uncommitted(&mut self) -> AppendId {
         self.context.issued += 1;
         self.context.writes.insert(self.context.issued, Write::default());
         self.context.issued
     }
 
-    /// Takes in a record of batch `id` of [`Shard::begin_uncommitted`], which begins at offset `base`. As with what this
-    /// shard appends itself, groups change at once, and offsets show when they are committed.
+    /// Replays a record of batch `id` from [`Shard::begin_uncommitted`], whose base offset is `base`. As with
+    /// the shard's own appends, group changes apply immediately and offsets become visible on commit.
     pub fn replay_uncommitted(
         &mut self,
         id: AppendId,
@@ -74,7 +77,7 @@ impl Shard {
         let parsed = parse(record.key, record.value)?;
         let Parsed::Offset { group, topic, partition, value } = parsed else { return self.replay(record) };
         if record.producer_id != NO_PRODUCER_ID {
-            // Hidden until the marker, which is behind it in the log.
+            // It stays hidden until its transaction marker, which comes later in the log.
             return self.replay(record);
         }
         let place = GroupPartition { group: group.into(), topic: topic.into(), partition };
@@ -87,8 +90,8 @@ impl Shard {
         Ok(())
     }
 
-    /// The end of `producer_id`'s transaction: its offsets count from here on, or never did. Also while the
-    /// shard is active, when the marker is committed.
+    /// Applies the transaction marker of `producer_id`, which makes its offsets visible or drops them. An
+    /// active shard also uses this when a marker is committed.
     pub fn replay_marker(&mut self, producer_id: ProducerId, committed: bool) {
         self.offsets.end_transaction(producer_id, committed || mutant::is("aborted-offsets-count"));
     }
@@ -130,7 +133,8 @@ impl Shard {
             if record.value.is_none() {
                 return Ok(());
             }
-            // What the group was before, its log has ended with tombstones, or it was simple and had no record of its own.
+            // Any earlier group with this id was either deleted by tombstones or a simple group without a
+            // record.
             self.groups.insert(id.as_str().into(), K::kept(ModernGroup::new(id.as_str())));
         }
         let is_over = change == Change::Group(None);
@@ -143,8 +147,8 @@ impl Shard {
         Ok(())
     }
 
-    /// What the log says of this shard, one line per group and offset, in a fixed order: two shards that have
-    /// read the same log have the same lines, and so has the one that wrote it, once it is at rest.
+    /// Returns the persistent state, one line per group and offset, in a fixed order. Shards that replayed
+    /// the same log return the same lines, and so does the shard that wrote it once it is idle.
     pub fn dump(&self) -> Vec<String> {
         let mut lines: Vec<String> = self.groups.iter().map(|(id, group)| dump_group(id, group)).collect();
         lines.extend(self.offsets.dump());

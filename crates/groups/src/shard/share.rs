@@ -1,4 +1,4 @@
-//! Share groups on their shard: what the share coordinator and administrators ask of them.
+//! The shard's handling of share groups: heartbeats, admin requests and share coordinator results.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
@@ -12,7 +12,7 @@ use crate::modern::Refused;
 use crate::share::{Share, ShareGroup, ShareRequest, ShareResponse, Step, check};
 
 impl Shard {
-    /// Takes in whatever is about share groups, as [`Shard::handle`] does other requests.
+    /// Handles a share group request, with the same contract as [`Shard::handle`].
     pub fn share_group(&mut self, now_ms: i64, client: Client<'_>, token: Token, request: ShareRequest) {
         self.context.now_ms = now_ms;
         if let Some(error) = self.absent() {
@@ -80,7 +80,7 @@ impl Shard {
         if self.shared(id)?.is_empty() { Ok(()) } else { Err(ErrorCode::NonEmptyGroup) }
     }
 
-    /// Has a group take a step, and writes it down.
+    /// Runs a step on a share group and writes its records.
     fn share_step<R>(
         &mut self,
         id: &str,
@@ -110,7 +110,7 @@ impl Shard {
         Ok((append, ShareResponse::Heartbeat(response, begin)))
     }
 
-    /// Topics are gone, and with them what share groups knew of their partitions.
+    /// Removes deleted topics from the state partition metadata of all share groups.
     pub(super) fn forget_shared_topics(&mut self, topics: &[Uuid]) {
         if self.phase != Phase::Active {
             return;
@@ -135,7 +135,7 @@ impl Shard {
     }
 }
 
-/// The append that an answer waits for, and the answer.
+/// Splits a result into the append to wait for and the response.
 fn parted<R>(done: Result<(Option<AppendId>, R), ErrorCode>) -> (Option<AppendId>, Result<R, ErrorCode>) {
     match done {
         Ok((append, done)) => (append, Ok(done)),

@@ -1,4 +1,4 @@
-//! Streams groups on their shard: a new one waits for more members before it gives them tasks.
+//! The shard's handling of streams groups, including the initial rebalance delay.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ use crate::api::{AppendId, Client, GroupResponse, Token};
 use crate::modern::Refused;
 use crate::streams::{Streams, check};
 
-/// An answer, what it waits for, and the topics that are to be created.
+/// The append to wait for, the response, and the internal topics to create.
 type Beaten = (Option<AppendId>, StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
 impl Shard {
-    /// Takes in a StreamsGroupHeartbeat, as [`Shard::handle`] does other requests.
+    /// Handles a StreamsGroupHeartbeat, with the same contract as [`Shard::handle`].
     pub fn streams_group_heartbeat(
         &mut self,
         now_ms: i64,
@@ -67,7 +67,7 @@ impl Shard {
             self.context.timers.cancel(&delay);
         }
         let (append, mut response, missing) = beaten?;
-        // Version 0 does not know that status.
+        // Version 0 has no MISSING_CLIENT_TAGS status.
         if client.api_version > 0 && epoch >= 0 {
             let group = self.groups.get(&id).and_then(Streams::of);
             let lacks = group.and_then(|group| group.missing_tags(member, &config));
@@ -76,7 +76,7 @@ impl Shard {
         Ok((append, response, missing))
     }
 
-    /// A group has waited for more members: those that came get their tasks.
+    /// Assigns tasks when the initial rebalance delay ends.
     pub(super) fn initial_delay_over(&mut self, id: &Arc<str>) {
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(id).and_then(Streams::of_mut) else { return };
@@ -86,7 +86,7 @@ impl Shard {
         self.assign_elsewhere::<Streams>(id);
     }
 
-    /// Takes in a StreamsGroupDescribe, as far as the groups live on this shard.
+    /// Handles a StreamsGroupDescribe for the groups that belong to this shard.
     pub fn streams_group_describe(&mut self, token: Token, groups: Vec<String>) {
         let described = groups.into_iter().map(|id| match self.described::<Streams>(&id) {
             Ok(group) => group.describe(),

@@ -1,4 +1,4 @@
-//! SyncGroup and Heartbeat: what members of a generation ask.
+//! SyncGroup and Heartbeat for classic groups.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ impl Shard {
     }
 }
 
-/// Both say which, and not the same.
+/// Returns whether both values are present and differ.
 fn contradicts(asked: Option<&str>, known: Option<&str>) -> bool {
     matches!((asked, known), (Some(asked), Some(known)) if asked != known)
 }
@@ -73,16 +73,16 @@ impl ShardContext {
             return self.reply(token, response);
         }
         if let Some(earlier) = group.expect_member(id).syncing.replace(token) {
-            // It belongs to a connection that the client has given up.
+            // The earlier request belongs to an abandoned connection.
             self.reply(earlier, answer::sync_error(ErrorCode::RebalanceInProgress));
         }
-        // A leader that asks twice gets the answer to what it said first: that is what the log will hold.
+        // If the leader syncs twice, its first assignment wins, because that is the one being written.
         if group.is_leader(id) && !group.is_assigning {
             self.store_assignment(group, request);
         }
     }
 
-    /// The leader has assigned: the generation goes to the log, and to the members when it is there.
+    /// Writes the leader's assignment to the log. Members receive it once it is committed.
     fn store_assignment(&mut self, group: &mut Classic, request: SyncGroupRequest) {
         // Copied for the same reason as the members' metadata: they outlive the request.
         let copied = |assignment: Bytes| Bytes::copy_from_slice(&assignment);
@@ -97,8 +97,7 @@ impl ShardContext {
         self.append_group(group, vec![record], Then::Assigned { generation, assignments });
     }
 
-    /// The assignment of a generation is stored, or could not be stored. A group that has gone on to the next
-    /// rebalance does not care any more.
+    /// Completes the write of a generation's assignment. Does nothing if the next rebalance has started.
     pub(super) fn assigned(
         &mut self,
         group: &mut Classic,
@@ -119,7 +118,7 @@ impl ShardContext {
             }
             Err(error) => {
                 self.withdraw_assignment(group, error);
-                let reason = format!("{error} when the assignment was to be stored");
+                let reason = format!("failed to store the assignment: {error}");
                 self.rebalance_or_complete(group, reason);
             }
         }

@@ -1,4 +1,5 @@
-//! Offsets that a producer commits in its transaction: they lie in the log from the commit on, and count from the marker on.
+//! TxnOffsetCommit and transaction markers. Transactional offsets are written on commit and become visible
+//! with the marker.
 
 use std::sync::Arc;
 
@@ -18,13 +19,13 @@ use crate::modern::Committer;
 use crate::offsets::{Committed, GroupPartition};
 use crate::record;
 
-/// The first version of TxnOffsetCommit that names topics by id, and whose clients know the errors of groups with epochs.
+/// The first version of TxnOffsetCommit with topic ids and the error codes for member epochs.
 const EPOCHS_FROM: i16 = 6;
 /// The version of OffsetCommit with the same errors.
 const AS_OFFSET_COMMIT: i16 = 10;
 
 impl Shard {
-    /// Whether the commit is allowed. Older versions of the request do not say which member commits; then nobody is asked.
+    /// Validates the commit. Older versions carry no member id, so their member is not checked.
     fn check_commit_in_transaction(
         &self,
         version: i16,
@@ -88,7 +89,7 @@ impl Shard {
                         metadata: metadata.into(),
                         commit_ms: self.context.wall_ms(),
                         expire_ms: None,
-                        // None where the request names topics: so it is in Kafka.
+                        // Nil if the request uses topic names, as in Kafka.
                         topic_id: topic.topic_id,
                         record_offset: -1,
                     };
@@ -128,8 +129,8 @@ impl Shard {
         self.context.append(records, write);
     }
 
-    /// The end of a transaction goes into the log like any other record, so that its place there says which offsets it is
-    /// about.
+    /// Appends a transaction marker in order with the other records. Its position in the log determines which
+    /// offsets it covers.
     pub(super) fn write_marker(
         &mut self,
         token: Token,
@@ -145,7 +146,7 @@ impl Shard {
         self.context.append(Vec::new(), write);
     }
 
-    /// Offsets of a transaction, or its marker, are committed; the batch begins at `base`.
+    /// Applies committed transactional offsets or a marker. `base` is the batch's base offset.
     pub(super) fn transaction_written(
         &mut self,
         transaction: InTransaction,

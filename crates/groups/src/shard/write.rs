@@ -1,4 +1,4 @@
-//! What becomes of appends: committed, lost, or too slow to wait for.
+//! Append completion: commit, rollback on failure, and write timeouts.
 
 use std::sync::Arc;
 
@@ -11,17 +11,20 @@ use crate::api::{AppendId, GroupResponse, Notice, Token};
 use crate::classic::{Classic, State};
 
 impl Shard {
-    /// Append `id` has an outcome: its records are committed, the first at this offset of the log, or they
-    /// are lost for this reason, and will not show up in the log.
+    /// Reports the outcome of append `id`: its base offset once committed, or the error if the records will
+    /// never appear in the log.
     ///
-    /// Outcomes come in the order of the appends. After [`Shard::unload`] they are ignored.
+    /// Outcomes must be reported in append order. They are ignored after [`Shard::unload`].
+    ///
+    /// # Panics
+    /// Panics if `id` is not in flight.
     pub fn appended(&mut self, now_ms: i64, id: AppendId, outcome: Result<i64, ErrorCode>) {
         if self.phase == Phase::Unloaded {
             return;
         }
         self.context.now_ms = now_ms;
         let Some(mut write) = self.context.writes.remove(&id) else {
-            panic!("GROUPS-22 append {id} has one outcome");
+            panic!("GROUPS-22 append {id} is unknown or was already completed");
         };
         self.context.timers.cancel(&Timer::Write { append: id });
         let mut touched = Vec::new();
@@ -46,7 +49,7 @@ impl Shard {
             for undo in write.undo.into_iter().rev() {
                 self.undo(undo);
             }
-            // Offsets that came back, or were committed meanwhile, need a group to belong to.
+            // Offsets that were restored or committed in the meantime need a group.
             for group in &touched {
                 self.ensure_group(group);
             }
@@ -92,7 +95,7 @@ impl Shard {
         }
     }
 
-    /// A new group did not get into the log. Unless a later record of it may still, it never was.
+    /// Removes a new group whose record failed to be written, unless a later write for it is in flight.
     fn uncreate(&mut self, id: &str, error: ErrorCode) {
         let Shard { groups, context, .. } = self;
         let Some(Group::Classic(group)) = groups.get_mut(id) else { return };
@@ -129,10 +132,10 @@ impl Shard {
         }
     }
 
-    /// Has under an id what was there before.
+    /// Restores the previous group under `id`.
     pub(super) fn put_back(&mut self, id: &Arc<str>, before: Option<Box<Group>>) {
         let Some(mut group) = before else { return drop(self.groups.remove(id)) };
-        // It may have come back while the group was away.
+        // The assignment task may have finished while the group was removed.
         group.forget_assigning();
         match &*group {
             Group::Classic(group) => self.context.begin_again(group),
@@ -141,15 +144,15 @@ impl Shard {
         self.groups.insert(id.clone(), *group);
     }
 
-    /// Offsets always belong to a group; one that nobody joined is made for those that have none.
+    /// Creates a simple group if `id` has offsets but no group.
     pub(super) fn ensure_group(&mut self, id: &Arc<str>) {
         if !self.groups.contains_key(id) && self.offsets.has_any(id) {
             self.create(id);
         }
     }
 
-    /// An append takes longer than a client should wait. Its outcome is still to come and counts then; only
-    /// the answers go out, as errors. A generation whose assignment is that late is given up.
+    /// Times out an append. Its waiting responses fail, but its outcome still applies when it arrives. If it
+    /// carries a generation's assignment, the group rebalances.
     pub(super) fn write_time_over(&mut self, id: AppendId) {
         let error = answer::of_write(ErrorCode::RequestTimedOut);
         let Shard { groups, context, .. } = self;
@@ -175,7 +178,7 @@ impl Shard {
 }
 
 impl ShardContext {
-    /// The timers of a classic group that is there again.
+    /// Restarts the timers of a restored classic group.
     fn begin_again(&mut self, group: &Classic) {
         for (pending, ms) in group.pending.clone() {
             self.set_session(group, &pending, ms);

@@ -1,4 +1,4 @@
-//! What the share coordinator and administrators do to a group: which of its partitions are known, and where they begin.
+//! Updates to a share group's state partition metadata: initialization, offset resets and deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use super::step::Step;
 use crate::modern::{GroupMetadata, Taken};
 
 impl ShareGroup {
-    /// The share coordinator has been told of partitions: it knows them, or it `failed` and they are tried again.
+    /// Applies the result of InitializeShareGroupState. `known` partitions are initialized; `failed` ones are
+    /// retried later.
     pub fn initialized_by(&mut self, known: &[(Uuid, i32)], failed: &[(Uuid, i32)]) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
         for (topic, partition) in known.iter().chain(failed) {
@@ -31,7 +32,7 @@ impl ShareGroup {
         self.with_state(state)
     }
 
-    /// Partitions are to begin at these offsets. Only while it has no members.
+    /// Starts resetting partitions to these start offsets. The group must be empty.
     pub fn begin_at(&mut self, wall_ms: i64, offsets: &BTreeMap<(Uuid, i32), (String, i64)>) -> Step {
         let mut fresh: BTreeMap<Uuid, TopicState> = BTreeMap::new();
         for ((topic, partition), (name, _)) in offsets {
@@ -54,8 +55,8 @@ impl ShareGroup {
         Step { errand, ..step.done() }
     }
 
-    /// What is known of these topics is to be forgotten; of all, without a list. Gives the partitions that the share coordinator
-    /// is to forget; [`ShareGroup::deleted`] comes next.
+    /// Starts deleting the share state of `topics`, or of all topics if `None`. Returns the partitions to
+    /// delete in the share coordinator; call [`ShareGroup::deleted`] afterwards.
     pub fn begin_delete(&mut self, topics: Option<&BTreeSet<Uuid>>) -> (Step, Vec<(Uuid, i32)>) {
         let mut state = self.own.state.clone().unwrap_or_default();
         let mut gone = Vec::new();
@@ -69,14 +70,14 @@ impl ShareGroup {
         (self.with_state(state), gone)
     }
 
-    /// The share coordinator has forgotten these topics.
+    /// Records that the share coordinator has deleted the state of these topics.
     pub fn deleted(&mut self, topics: &BTreeSet<Uuid>) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
         state.deleting.retain(|topic, _| !topics.contains(topic));
         self.with_state(state)
     }
 
-    /// Topics are gone: the share coordinator forgets them by itself.
+    /// Removes deleted topics. The share coordinator cleans up its own state for them.
     pub fn topics_deleted(&mut self, topics: &[Uuid]) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
         state.initializing.retain(|topic, _| !topics.contains(topic));

@@ -1,4 +1,5 @@
-//! The assignor `simple`: every partition has a reader, every member has something to read, and none has more than others.
+//! The `simple` share assignor: every partition has a member, every member has a partition, and the load is
+//! balanced.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +7,17 @@ use uuid::Uuid;
 
 use crate::modern::Partitions;
 
-/// A member, as the assignor sees it.
+/// A member, as input to the assignor.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Subscriber<'a> {
-    /// What it wants to read.
+    /// The subscribed topic ids.
     pub(super) topics: &'a BTreeSet<Uuid>,
-    /// What it was to read until now.
+    /// The previous target assignment.
     pub(super) target: &'a Partitions,
 }
 
-/// What each member is to read, in the order of `members`. Members that want the same topics are seen to over all of them
-/// together, else topic by topic.
+/// Computes each member's target assignment, in the order of `members`. A homogeneous subscription is
+/// balanced across all topics; otherwise each topic is balanced separately.
 pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Partitions) -> Vec<Partitions> {
     let mut assigned = vec![Partitions::new(); members.len()];
     let everybody: Vec<usize> = (0..members.len()).collect();
@@ -36,7 +37,8 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Partitions) -> Vec
     assigned
 }
 
-/// Gives `places`, which are in order, to `readers`: each of the more numerous is with one of the others.
+/// Distributes the sorted `places` over `readers`. Each element of the larger set is paired with one of the
+/// smaller.
 fn spread(
     members: &[Subscriber<'_>],
     readers: &[usize],
@@ -47,7 +49,7 @@ fn spread(
     else {
         return;
     };
-    // Who had which, from either side.
+    // Index the previous assignment in both directions.
     let (mut readers_of, mut places_of) = (vec![Vec::new(); places.len()], vec![Vec::new(); readers.len()]);
     for (reader, member) in readers.iter().enumerate() {
         for (topic, all) in members[*member].target.range(*first..=*last) {
@@ -69,7 +71,8 @@ fn spread(
     }
 }
 
-/// Puts each thing into one of `bins`, as many into each, and leaves what can be left where it is: `were_in` has the bins of each.
+/// Distributes items evenly over `bins`, moving as few as possible. `were_in` lists each item's previous
+/// bins.
 fn balanced(were_in: &[Vec<usize>], bins: usize) -> Vec<usize> {
     let count = were_in.len();
     let (quota, mut extra) = (count / bins, count % bins);

@@ -1,4 +1,4 @@
-//! What only share groups have, and their records (types 10 to 15 of `__consumer_offsets`).
+//! State specific to share groups, and their records (types 10 to 15 of `__consumer_offsets`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,34 +22,34 @@ use crate::api::Record;
 use crate::modern::{self, Current, GroupMetadata, Kind, MemberState, Partitions, collected, listed, plain};
 use crate::record::{ReplayError, of_group, read_optional};
 
-/// What a record says of a share group.
+/// The change that one record makes to a share group.
 pub type Change = modern::Change<Share>;
 
-/// The partitions of a topic that the share coordinator knows, or is being told of.
+/// The partitions of one topic whose share state is initialized or initializing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicState {
-    /// The name it had.
+    /// The topic name at the time.
     pub name: String,
-    /// Those partitions.
+    /// The partition indexes.
     pub partitions: BTreeSet<i32>,
 }
 
-/// What the share coordinator knows of a group's partitions.
+/// The status of a group's partitions in the share coordinator (Kafka's `ShareGroupStatePartitionMetadata`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatePartitions {
-    /// It is being told of these.
+    /// Partitions whose state is being initialized.
     pub initializing: BTreeMap<Uuid, TopicState>,
-    /// It knows these.
+    /// Partitions whose state is initialized.
     pub initialized: BTreeMap<Uuid, TopicState>,
-    /// It is to forget these topics, by their names.
+    /// Topics whose state is being deleted, with their names.
     pub deleting: BTreeMap<Uuid, String>,
 }
 
-/// What only share groups have: what the share coordinator knows of their partitions.
+/// State specific to share groups: the status of their partitions in the share coordinator.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Share {
     pub(super) state: Option<StatePartitions>,
-    /// When the share coordinator was told of new partitions last; 0 for whoever had the group before.
+    /// When initialization was last requested; 0 if that was before the group was loaded.
     pub(super) initializing_since_ms: i64,
 }
 
@@ -156,7 +156,7 @@ impl Kind for Share {
         self.initializing_since_ms = 0;
     }
 
-    /// Its records have no room for it.
+    /// Share group records do not store assignment epochs.
     fn given_in(_: &Uuid, _: i32) -> i32 {
         0
     }

@@ -1,4 +1,4 @@
-//! A share group: its settings, what is known of its partitions, and how it is shown.
+//! Share group configuration, queries and ShareGroupDescribe.
 
 use ottla_protocol::messages::share_group_describe_response as describe;
 use uuid::Uuid;
@@ -11,18 +11,18 @@ use crate::modern::{ModernGroup, OFFLOAD_FROM, Partitions, listed, plain};
 pub struct ShareConfig {
     /// `group.share.max.size`.
     pub max_size: usize,
-    /// `share.session.timeout.ms`: a member that is silent for so long is thrown out.
+    /// `share.session.timeout.ms`: a member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
-    /// `share.heartbeat.interval.ms`: what members are told.
+    /// `share.heartbeat.interval.ms`: the interval sent to members.
     pub heartbeat_interval_ms: i32,
     /// `share.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
-    /// `share.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    /// `share.assignor.offload.enable`: whether large groups are assigned in a background task.
     pub offloads: bool,
-    /// With so many members and partitions together a group is large.
+    /// The sum of members and partitions at which a group counts as large.
     pub offload_from: usize,
-    /// `group.share.initialize.retry.interval.ms`: after this time the share coordinator is told again of partitions that it
-    /// said nothing about.
+    /// `group.share.initialize.retry.interval.ms`: how long to wait for the share coordinator before retrying
+    /// an initialization.
     pub initialize_retry_interval_ms: i64,
 }
 
@@ -44,7 +44,7 @@ impl Default for ShareConfig {
 pub type ShareGroup = ModernGroup<Share>;
 
 impl ShareGroup {
-    /// Whether the share coordinator knows partitions of it, or may, that it was not told to forget.
+    /// Returns whether the group has initialized or initializing partitions in the share coordinator.
     pub fn is_known_to_coordinator(&self) -> bool {
         self.own
             .state
@@ -52,13 +52,13 @@ impl ShareGroup {
             .is_some_and(|state| !state.initializing.is_empty() || !state.initialized.is_empty())
     }
 
-    /// The partitions that the share coordinator knows.
+    /// Returns the partitions whose share state is initialized.
     pub fn initialized(&self) -> Partitions {
         let known = self.own.state.iter().flat_map(|state| &state.initialized);
         known.map(|(topic, state)| (*topic, state.partitions.clone())).collect()
     }
 
-    /// The group as ShareGroupDescribe shows it. `name` knows the topics by their ids; those that are gone are left out.
+    /// Builds the ShareGroupDescribe entry. `name` resolves topic ids; deleted topics are omitted.
     pub fn describe(&self, name: impl Fn(Uuid) -> Option<String>) -> describe::DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
             let current = self.currents.get(id).cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat: members join, are told what to read, and leave. One heartbeat is one step of the group.
+//! ShareGroupHeartbeat: members join, receive assignments and leave. Each heartbeat is one [`Step`].
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -10,13 +10,13 @@ use super::group::{ShareConfig, ShareGroup};
 use super::step::Step;
 use crate::modern::{LEAVING, Refused, Sender, Taken, Topics, is_blank, listed, plain, refuse};
 
-/// The longest id of a member.
+/// The maximum length of a member id.
 const LONGEST_ID: usize = 36;
 
-/// Whether a heartbeat can be one, whatever its group is.
+/// Validates a heartbeat request without looking at its group.
 ///
 /// # Errors
-/// INVALID_REQUEST, in Kafka's words.
+/// Returns INVALID_REQUEST with Kafka's error message.
 pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
     let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
     if request.member_id.trim().is_empty() {
@@ -41,11 +41,13 @@ pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
 }
 
 impl ShareGroup {
-    /// A heartbeat that [`check`] has found right. Who joins a group that does not exist is the first of a
-    /// [new one](ShareGroup::new); anybody else is told GROUP_ID_NOT_FOUND by the caller.
+    /// Handles a heartbeat that has passed [`check`].
+    ///
+    /// If the group does not exist, the caller [creates it](ShareGroup::new) for a joining member and returns
+    /// GROUP_ID_NOT_FOUND to any other.
     ///
     /// # Errors
-    /// The member is not, or not any more, who it takes itself for; nothing has changed.
+    /// Fails if the member is unknown or fenced, or the group is full. The group is then unchanged.
     pub fn heartbeat(
         &mut self,
         sender: Sender<'_>,
@@ -61,7 +63,7 @@ impl ShareGroup {
                 member_epoch: LEAVING,
                 ..Default::default()
             };
-            let step = self.expel(id, topics).expect("GROUPS-32 it was found just now");
+            let step = self.expel(id, topics).expect("GROUPS-32 a validated member exists");
             return Ok(Step { response, ..step });
         }
         self.admit(request, config)?;
@@ -69,7 +71,7 @@ impl ShareGroup {
         let epoch_before = self.epoch();
         let mut step = Taken::of(self);
         let has_new_subscription = step.describe_member(sender, request);
-        // Partitions that nobody reads yet begin a new epoch, too.
+        // Unassigned partitions also bump the group epoch.
         let begins_anew = has_new_subscription || step.has_unread(topics);
         step.follow_topics(begins_anew, topics);
         step.assign_partitions(sender.wall_ms, topics, config);
@@ -77,7 +79,7 @@ impl ShareGroup {
         let has_new_epoch = step.group.epoch() != epoch_before;
         step.follow_target(id, has_new_epoch, topics);
         let errand = step.begin_new(sender.wall_ms, topics, config);
-        let current = step.group.currents.get(id).expect("GROUPS-33 a member that was reconciled is there");
+        let current = step.group.currents.get(id).expect("GROUPS-33 a reconciled member exists");
         let reads = plain(&current.assigned);
         let tells = request.member_epoch == 0 || request.subscribed_topic_names.is_some() || reads != before;
         let assignment = tells.then(|| {
@@ -94,7 +96,7 @@ impl ShareGroup {
         Ok(Step { response, errand, ..step.done() })
     }
 
-    /// Whether the sender is a member, or may be one.
+    /// Checks that the sender is a member or may join.
     fn admit(&self, request: &ShareGroupHeartbeatRequest, config: &ShareConfig) -> Result<(), Refused> {
         if !self.has_member(&request.member_id) {
             self.check_size(config.max_size)?;
@@ -102,7 +104,7 @@ impl ShareGroup {
         if request.member_epoch == 0 {
             return Ok(());
         }
-        // The answer that told it of its new epoch may have been lost.
+        // The response with the new epoch may have been lost.
         self.check_epoch(&request.member_id, request.member_epoch, |_| true)
     }
 }

@@ -1,4 +1,4 @@
-//! What is asked of share groups, and answered.
+//! Share group requests and responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,66 +11,67 @@ use uuid::Uuid;
 use super::step::Begin;
 use crate::modern::Partitions;
 
-/// A request about share groups. What the share coordinator is to be told of them, the caller tells it.
+/// A share group request. The caller makes any resulting calls to the share coordinator.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShareRequest {
     /// ShareGroupHeartbeat.
     Heartbeat(ShareGroupHeartbeatRequest),
-    /// ShareGroupDescribe, as far as the groups live on this shard.
+    /// ShareGroupDescribe, for the groups that belong to this shard.
     Describe(Vec<String>),
-    /// Which partitions of a group the share coordinator knows.
+    /// Returns a group's initialized partitions.
     Known(String),
-    /// The share coordinator has been told of partitions.
+    /// Reports the result of InitializeShareGroupState.
     Initialized {
         /// The group.
         group: String,
-        /// It knows these.
+        /// The partitions that were initialized.
         known: Vec<(Uuid, i32)>,
-        /// It could not be told of these.
+        /// The partitions that failed to initialize.
         failed: Vec<(Uuid, i32)>,
     },
-    /// AlterShareGroupOffsets: partitions, by the names of their topics, begin at these offsets. Makes the group if there is none.
+    /// AlterShareGroupOffsets: resets start offsets, creating the group if necessary.
     BeginAt {
         /// The group.
         group: String,
-        /// Where they begin.
+        /// The topic name and new start offset of each partition.
         offsets: BTreeMap<(Uuid, i32), (String, i64)>,
     },
-    /// DeleteShareGroupOffsets, or the first step of DeleteGroups: the share coordinator is to forget these topics, or all.
+    /// DeleteShareGroupOffsets, or the first step of DeleteGroups: starts deleting the share state of some or
+    /// all topics.
     BeginDelete {
         /// The group.
         group: String,
         /// `None` for all.
         topics: Option<BTreeSet<Uuid>>,
     },
-    /// It has forgotten them.
+    /// Reports that the share coordinator has deleted the state.
     Deleted {
         /// The group.
         group: String,
-        /// Those topics.
+        /// The topics whose state was deleted.
         topics: BTreeSet<Uuid>,
     },
 }
 
-/// The answer to a [`ShareRequest`].
+/// The response to a [`ShareRequest`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShareResponse {
-    /// To Heartbeat, and what the share coordinator is to be told then.
+    /// The ShareGroupHeartbeat response, and the partitions to initialize in the share coordinator.
     Heartbeat(ShareGroupHeartbeatResponse, Begin),
-    /// To Describe.
+    /// The ShareGroupDescribe results.
     Describe(Vec<DescribedGroup>),
-    /// To Known.
+    /// The response to `Known`: the initialized partitions.
     Known(Result<Partitions, ErrorCode>),
-    /// To BeginAt: what the share coordinator is to be told.
+    /// The response to `BeginAt`: the partitions to initialize in the share coordinator.
     Begin(Result<Begin, ErrorCode>),
-    /// To BeginDelete: what it is to forget.
+    /// The response to `BeginDelete`: the partitions to delete in the share coordinator.
     Gone(Result<Vec<(Uuid, i32)>, ErrorCode>),
-    /// To Initialized and Deleted.
+    /// The response to `Initialized` and `Deleted`.
     Done(Result<(), ErrorCode>),
 }
 
 impl ShareRequest {
-    /// The answer to a request that is refused as a whole.
+    /// Builds the response that rejects the whole request with `error`.
     pub(crate) fn refused(&self, error: ErrorCode) -> ShareResponse {
         match self {
             ShareRequest::Heartbeat(_) => ShareResponse::heartbeat_refused(error, None),
@@ -99,7 +100,7 @@ impl ShareResponse {
         ShareResponse::Heartbeat(response, Begin::default())
     }
 
-    /// What becomes of an answer whose records could not be stored.
+    /// Turns the response into an error response after its records failed to be written.
     pub(crate) fn spoiled(self, error: ErrorCode) -> ShareResponse {
         match self {
             ShareResponse::Heartbeat(..) => ShareResponse::heartbeat_refused(error, None),

@@ -1,4 +1,4 @@
-//! One step of a share group: what a heartbeat, a clock or an administrator changes in it.
+//! State changes specific to share groups: member updates, assignment and share state initialization.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,20 @@ use super::change::{Change, Share, StatePartitions, TopicState};
 use super::group::{ShareConfig, ShareGroup};
 use crate::modern::{self, Aim, Assignment, Partitions, Sender, Taken, Topics, is_within};
 
-/// Partitions that the share coordinator is to be told of.
+/// Partitions to initialize in the share coordinator with InitializeShareGroupState.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Begin {
-    /// The group's epoch, which goes with them.
+    /// The group epoch, sent as the state epoch.
     pub state_epoch: i32,
-    /// The partitions, and where each begins; -1 where the group's configuration decides.
+    /// Topic id, partition and start offset. With -1, the group's configuration decides the start offset.
     pub partitions: Vec<(Uuid, i32, i64)>,
 }
 
-/// One step of a share group.
+/// One atomic update of a share group.
 pub type Step = modern::Step<Share>;
 
 impl Taken<'_, Share> {
-    /// Stores what a member says of itself. Whether it subscribes to other topics than before.
+    /// Updates a member's metadata from its heartbeat. Returns whether its subscription changed.
     pub(super) fn describe_member(
         &mut self,
         sender: Sender<'_>,
@@ -52,7 +52,7 @@ impl Taken<'_, Share> {
         is_new
     }
 
-    /// Whether there are partitions to read that no target has, and none is on its way that would have them.
+    /// Returns whether an assignable partition is in no target assignment and no new assignment is pending.
     pub(super) fn has_unread(&self, topics: &dyn Topics) -> bool {
         if self.group.epoch() > self.group.target_epoch() {
             return false;
@@ -67,7 +67,7 @@ impl Taken<'_, Share> {
         unread.values().any(|all| !all.is_empty())
     }
 
-    /// Computes new targets, if that is due and not done elsewhere.
+    /// Computes the target assignment inline, if it is due and not offloaded.
     pub(super) fn assign_partitions(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ShareConfig) {
         let group = &*self.group;
         if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
@@ -78,7 +78,7 @@ impl Taken<'_, Share> {
         }
     }
 
-    /// Gives the member its whole target: nobody has to give anything up first.
+    /// Gives the member its whole target assignment; share groups need no revocation step.
     pub(super) fn follow_target(&mut self, id: &str, has_new_epoch: bool, topics: &dyn Topics) {
         let group = &self.group;
         let wanted = group.members.get(id).map(|member| wanted(member, topics)).unwrap_or_default();
@@ -94,8 +94,8 @@ impl Taken<'_, Share> {
             .expect("GROUPS-34 a share group's member is in a known state");
     }
 
-    /// Has the share coordinator told of partitions that members subscribe to and that it does not know; again, if it said
-    /// nothing for long.
+    /// Returns the subscribed partitions that need initialization, including those whose initialization has
+    /// timed out.
     pub(super) fn begin_new(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ShareConfig) -> Begin {
         let since_ms = self.group.own.initializing_since_ms;
         let is_late = !is_within(since_ms, config.initialize_retry_interval_ms, wall_ms);
@@ -119,7 +119,7 @@ impl Taken<'_, Share> {
         self.begin(wall_ms, &mut state, fresh, |_, _| -1)
     }
 
-    /// Notes partitions as being made known.
+    /// Marks partitions as initializing.
     pub(super) fn begin(
         &mut self,
         wall_ms: i64,
@@ -147,7 +147,7 @@ impl Taken<'_, Share> {
 }
 
 impl ShareGroup {
-    /// The partitions that may be read: subscribed to, there, and known to the share coordinator.
+    /// Returns the assignable partitions: subscribed, existing and initialized.
     fn readable(&self, topics: &dyn Topics) -> Partitions {
         let known = self.initialized();
         let subscribed = self.subscribed(topics);
@@ -158,7 +158,7 @@ impl ShareGroup {
         there.filter(|(_, partitions)| !partitions.is_empty()).collect()
     }
 
-    /// Its next assignment.
+    /// Prepares the computation of the next target assignment.
     pub(crate) fn assignment(&self, topics: &dyn Topics) -> Assignment<Share> {
         let readable = self.readable(topics);
         let wanted: Vec<BTreeSet<Uuid>> = self.members.values().map(|it| wanted(it, topics)).collect();
@@ -173,7 +173,7 @@ impl ShareGroup {
     }
 }
 
-/// The topics that a member subscribes to, as far as they exist.
+/// Returns the ids of the existing topics that a member subscribes to.
 fn wanted(member: &ShareGroupMemberMetadataValue, topics: &dyn Topics) -> BTreeSet<Uuid> {
     let names = member.subscribed_topic_names.iter();
     names.filter_map(|name| topics.topic(name)).map(|topic| topic.id).collect()

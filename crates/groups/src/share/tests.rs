@@ -1,4 +1,4 @@
-//! Share groups against what was seen on Apache Kafka 4.3.1.
+//! Tests share groups against behaviour observed on Apache Kafka 4.3.1.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl World {
         World { group: ShareGroup::new("g"), cluster: cluster(2), now_ms: 1_000_000 }
     }
 
-    /// A heartbeat, and the types of its records; tombstones are negative.
+    /// Sends a heartbeat. Also returns the types of the records written, negated for tombstones.
     fn beat(&mut self, member: &str, epoch: i32) -> (Step, Vec<i16>) {
         let request = ShareGroupHeartbeatRequest {
             group_id: "g".into(),

@@ -1,7 +1,7 @@
-//! The assignor `sticky`: tasks stay where they are, or go to who has most of their state, as long as nobody has more than others;
-//! the rest goes to the process with the least to do.
+//! The `sticky` task assignor (Kafka's `StickyTaskAssignor`). Within each member's quota, a task stays with
+//! its owner or goes to the member with most of its state. Remaining tasks go to the least loaded process.
 //!
-//! It goes by the members' order, so that the same group gets the same assignment everywhere. Racks and tags count for nothing.
+//! It is deterministic for a given member order, and ignores racks and client tags.
 
 #[cfg(test)]
 mod tests;
@@ -17,14 +17,14 @@ use super::offsets::Progress;
 use crate::modern::Held;
 pub(super) use warmup::Warmups;
 
-/// A member, as the assignor sees it.
+/// A member, as input to the assignor.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Worker<'a> {
-    /// Members of one process never have two copies of a task.
+    /// The process id. A process never has the same task twice.
     pub(super) process: &'a str,
-    /// What it has by now.
+    /// The member's current tasks.
     pub(super) has: &'a Held<AssignedSubtopology>,
-    /// How far it says that it is with the state of tasks, whether it has them or not. Clients before 4.4 never say.
+    /// The task offsets it reported, also for tasks it does not own. Clients before 4.4 report none.
     pub(super) progress: Option<&'a Progress>,
 }
 
@@ -34,14 +34,15 @@ pub(super) struct Part<'a> {
     pub(super) id: &'a str,
     /// How many tasks it has.
     pub(super) tasks: i32,
-    /// Whether it has state that can be copied.
+    /// Whether it has changelog topics, and can therefore have standby tasks.
     pub(super) is_stateful: bool,
 }
 
-/// A task: its subtopology, by its place in the list, and its partition.
+/// A task id: the index of its subtopology, and its partition.
 type Task = (usize, i32);
 
-/// How many tasks members should have at most. Who has so many is out, and the others share what is left.
+/// The maximum number of tasks per member. When a member reaches it, it is recomputed for the remaining
+/// members and tasks.
 #[derive(Debug, Clone, Copy)]
 struct Quota {
     tasks: usize,
@@ -55,7 +56,7 @@ impl Quota {
         Quota { tasks, members, each }
     }
 
-    /// A member has so many tasks now.
+    /// Updates the quota after a member has reached `count` tasks.
     fn note(&mut self, count: usize) {
         if count == self.each && self.members > 0 {
             *self = Quota::new(self.tasks.saturating_sub(count), self.members - 1);
@@ -70,7 +71,7 @@ struct Process {
 }
 
 impl Process {
-    /// Tasks for each member, comparable between processes.
+    /// Returns the tasks per member, scaled for comparison between processes.
     fn load(&self) -> usize {
         self.tasks.len() * 1_000_000 / self.members.len()
     }
@@ -88,8 +89,8 @@ struct Dealt<'a> {
     total: Quota,
 }
 
-/// What each member is to do, in the order of `workers`. Of each task with state there are so many copies, as far as there are
-/// processes for them.
+/// Computes each member's tasks, in the order of `workers`. Each stateful task gets `copies` standby
+/// replicas, if there are enough processes.
 pub(super) fn assign(
     workers: &[Worker<'_>],
     parts: &[Part<'_>],
@@ -128,13 +129,13 @@ pub(super) fn assign(
     dealt.assigned
 }
 
-/// Who has what by now.
+/// The previous owners of each task.
 #[derive(Debug, Default)]
 struct Before {
     active: HashMap<Task, usize>,
-    /// Who warms up for a task.
+    /// The member that is warming up each task.
     warming: HashMap<Task, usize>,
-    /// Who has state of a task: first those whose standby task it is, and of them first who has most of it.
+    /// The members with state for each task: standby owners first, then by descending offset.
     heirs: HashMap<Task, Vec<usize>>,
 }
 
@@ -183,7 +184,7 @@ impl Dealt<'_> {
         self.processes[self.process_of[to]].tasks.insert(task);
     }
 
-    /// As [`Dealt::put`], and it counts against the member's share.
+    /// Like [`Dealt::put`], but counts the task against the member's quota.
     fn give(&mut self, to: usize, task: Task, role: TaskRole) {
         self.put(to, task, role);
         self.counts[to] += 1;
@@ -198,7 +199,7 @@ impl Dealt<'_> {
         self.processes[self.process_of[member]].tasks.contains(&task)
     }
 
-    /// The first of them, unless another one has less to do, and so has its process.
+    /// Returns the first member, unless a later one has both fewer tasks and a less loaded process.
     fn idlest(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
         let load = |member: usize| (self.processes[self.process_of[member]].load(), self.counts[member]);
         members.reduce(|first, other| {
@@ -207,7 +208,7 @@ impl Dealt<'_> {
         })
     }
 
-    /// Who is to have a copy of a task, because it has state of it already.
+    /// Picks a member for a standby task from those that already have its state.
     fn keeper(&self, before: &Before, task: Task) -> Option<usize> {
         let has_room = |member: &usize| self.counts[*member] < self.total.each;
         let active = before.active.get(&task).copied().filter(|member| !self.has(*member, task));
@@ -217,7 +218,7 @@ impl Dealt<'_> {
         })
     }
 
-    /// All tasks, partition by partition.
+    /// Returns the matching tasks, ordered by partition.
     fn tasks(&self, is_wanted: impl Fn(&Part<'_>) -> bool) -> BTreeSet<(i32, usize)> {
         let parts = self.parts.iter().enumerate().filter(|(_, part)| is_wanted(part));
         parts.flat_map(|(at, part)| (0..part.tasks).map(move |partition| (partition, at))).collect()
@@ -269,7 +270,7 @@ impl Dealt<'_> {
         left.sort_by(|one, other| other.cmp(one));
         let mut idle = self.by_load();
         for task in left {
-            // Without a process that has no copy yet there are fewer of them.
+            // If every process already has the task, it gets fewer standbys.
             self.give_idlest(&mut idle, task, TaskRole::Standby);
         }
     }
@@ -279,7 +280,7 @@ impl Dealt<'_> {
         processes.map(|(at, process)| Reverse((process.load(), at))).collect()
     }
 
-    /// Gives a task to the process with the least to do that does not have it.
+    /// Gives a task to the least loaded process that does not have it.
     fn give_idlest(&mut self, idle: &mut BinaryHeap<Reverse<(usize, usize)>>, task: Task, role: TaskRole) {
         let mut passed = Vec::new();
         while let Some(Reverse((load, process))) = idle.pop() {

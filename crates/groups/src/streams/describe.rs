@@ -1,4 +1,4 @@
-//! The group as StreamsGroupDescribe shows it.
+//! StreamsGroupDescribe.
 
 use ottla_protocol::coordinator_records::streams_group_member_metadata_value::KeyValue;
 use ottla_protocol::coordinator_records::streams_group_topology_value::{
@@ -12,7 +12,7 @@ use super::offsets::{Progress, listed};
 use crate::modern::plain;
 
 impl StreamsGroup {
-    /// The group as StreamsGroupDescribe shows it.
+    /// Builds the StreamsGroupDescribe entry.
     pub fn describe(&self) -> describe::DescribedGroup {
         let silent = Progress::default();
         let members = self.members.iter().map(|(id, member)| {
@@ -51,7 +51,7 @@ impl StreamsGroup {
         }
     }
 
-    /// The topology, with the partitions that its internal topics have once all of them are there.
+    /// Describes the topology, with the computed partition counts of its internal topics once they all exist.
     fn describe_topology(&self, topology: &StreamsGroupTopologyValue) -> describe::Topology {
         let configured = self.own.configured.as_ref().filter(|it| it.obstacle.is_none());
         let topics = |topics: &[TopicInfo]| {

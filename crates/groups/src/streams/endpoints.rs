@@ -1,4 +1,4 @@
-//! Who can be asked for the state of which partitions (interactive queries): members that have told an endpoint of their own.
+//! Interactive queries: maps each member's user endpoint to the partitions whose state it hosts.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ use super::topology::source_topics;
 use crate::modern::{Topics, plain};
 
 impl StreamsGroup {
-    /// Where a member can be asked.
+    /// Returns a member's user endpoint.
     pub(super) fn endpoint_of(&self, member: &str) -> Option<&MemberEndpoint> {
         self.members.get(member)?.user_endpoint.as_ref()
     }
 
-    /// All members that can be asked, and for what.
+    /// Returns every user endpoint with its active and standby partitions.
     pub(super) fn endpoints(&self, topics: &dyn Topics) -> Vec<EndpointToPartitions> {
         let mut sources: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (part, topic) in self.own.topology.iter().flat_map(source_topics) {
@@ -31,7 +31,7 @@ impl StreamsGroup {
                 let tasks = in_role(&has, role).flat_map(|(part, tasks)| {
                     let topics_of = sources.get(&*part).cloned().unwrap_or_default();
                     topics_of.into_iter().filter_map(move |name| {
-                        // A smaller topic has nothing for the last tasks.
+                        // A topic with fewer partitions has none for the higher task numbers.
                         let count = topics.topic(name)?.partitions;
                         let partitions = tasks.iter().copied().filter(|task| *task < count).collect();
                         Some(TopicPartition { topic: name.to_owned(), partitions })

@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: members join, are told which tasks they have and what hinders them, and leave. One heartbeat is one step of
-//! the group.
+//! StreamsGroupHeartbeat: members join, receive tasks and status codes, and leave. Each heartbeat is one
+//! [`Step`].
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
@@ -14,7 +14,7 @@ use super::step::owned;
 use super::{Step, StreamsGroup};
 use crate::modern::{Current, LEAVING, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, plain, refuse};
 
-/// What members are told besides their tasks; the topics' own codes lie between these.
+/// Status codes of the response. Codes 1 to 3 are defined in `internal_topics`.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
@@ -25,12 +25,15 @@ fn status(status_code: i8, detail: impl Into<String>) -> Status {
 }
 
 impl StreamsGroup {
-    /// A heartbeat that [`check`](super::check) has found right. Who joins a group that does not exist is the first of a [new
-    /// one](StreamsGroup::new); anybody else is told GROUP_ID_NOT_FOUND by the caller. `is_delayed` while a new group waits for more
-    /// members.
+    /// Handles a heartbeat that has passed [`check`](super::check). `is_delayed` is true during the initial
+    /// rebalance delay.
+    ///
+    /// If the group does not exist, the caller [creates it](StreamsGroup::new) for a joining member and
+    /// returns GROUP_ID_NOT_FOUND to any other.
     ///
     /// # Errors
-    /// The member is not, or not any more, who it takes itself for, or its topology is none of this group; nothing has changed.
+    /// Fails if the member is unknown or fenced, the group is full, or the topology or tasks do not match the
+    /// group's. The group is then unchanged.
     pub fn heartbeat(
         &mut self,
         sender: Sender<'_>,
@@ -46,7 +49,7 @@ impl StreamsGroup {
         let owned = owned(request);
         let replaced = self.admit(request, owned.as_ref(), config)?;
         if self.is_empty() {
-            // Who wanted the application to stop is gone with the last member.
+            // A shutdown request ends when the last member leaves.
             self.own.shutdown_by = None;
         }
         let who = replaced.as_deref().unwrap_or(id);
@@ -85,18 +88,19 @@ impl StreamsGroup {
             Err(Lost) => return Err(step.give_up()),
         };
         let group = &mut *step.group;
-        let current = group.currents.get(id).expect("GROUPS-37 a member that was reconciled is there");
+        let current = group.currents.get(id).expect("GROUPS-37 a reconciled member exists");
         let (member_epoch, has) = (current.epoch, plain(&current.assigned));
         if request.shutdown_application && group.own.shutdown_by.is_none() {
             group.own.shutdown_by = Some(id.to_owned());
         }
-        // Who says that it has something else has lost an answer. Kafka does not tell it again, and its tasks stand still.
+        // A member that reports different tasks has missed a response, so resend them. (Kafka does not, and
+        // the tasks stall.)
         let has_other = owned.as_ref().is_some_and(|it| *it != has);
         let tells = request.member_epoch == 0 || has != before || has_other;
         let tasks = |role| tells.then(|| task_ids(&has, role));
         let endpoint = group.endpoint_of(id);
         let has_moved = endpoint != endpoint_before.as_ref() || (endpoint.is_some() && has != before);
-        // As in Kafka, the first member of a group is told epoch 0.
+        // As in Kafka, the first member of a group gets endpoint epoch 0.
         if has_moved && !is_first {
             group.own.endpoint_epoch += 1;
         }
@@ -109,7 +113,7 @@ impl StreamsGroup {
             heartbeat_interval_ms: config.heartbeat_interval_ms,
             task_offset_interval_ms: config.task_offset_interval_ms,
             acceptable_recovery_lag_offsets: config.acceptable_recovery_lag,
-            // Null would leave what the client was told before standing.
+            // With null, the client would keep the previous status.
             status: Some(told),
             active_tasks: tasks(TaskRole::Active),
             standby_tasks: tasks(TaskRole::Standby),
@@ -121,7 +125,7 @@ impl StreamsGroup {
         Ok(Step { response, rebalance_timer, errand, ..step.done() })
     }
 
-    /// Whether the sender is a member, or may be one; gives the static member whose place it takes.
+    /// Checks that the sender is a member or may join. Returns the static member that it replaces, if any.
     fn admit(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -145,7 +149,7 @@ impl StreamsGroup {
         Ok(None)
     }
 
-    /// The member of a static id.
+    /// Returns the member id for an instance id.
     fn holder(&self, instance: &str) -> Option<&str> {
         let mut members = self.members.iter();
         let holder = members.find(|(_, member)| member.instance_id.as_deref() == Some(instance));
@@ -180,11 +184,11 @@ impl StreamsGroup {
             step.pause(id);
             return Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() });
         }
-        let step = self.expel(id, topics).expect("GROUPS-38 it was found just now");
+        let step = self.expel(id, topics).expect("GROUPS-38 a validated member exists");
         Ok(Step { response, ..step })
     }
 
-    /// A member whose topology is older than the group's is told so.
+    /// Returns the STALE_TOPOLOGY status if the member's topology is older than the group's.
     fn stale(&self, member: &str) -> Vec<Status> {
         let has = self.members.get(member).map_or(-1, |member| member.topology_epoch);
         let known = self.own.topology.as_ref().map(|topology| topology.epoch);
@@ -196,7 +200,8 @@ impl StreamsGroup {
         known.filter(|known| has < *known).map(detail).into_iter().collect()
     }
 
-    /// What a member is told that lacks tags in which the copies of a task shall differ.
+    /// Returns the MISSING_CLIENT_TAGS status if the member lacks tags needed for rack-aware standby
+    /// assignment.
     pub(crate) fn missing_tags(&self, member: &str, config: &StreamsConfig) -> Option<Status> {
         let has = &self.members.get(member)?.client_tags;
         let is_missing = |tag: &&String| !has.iter().any(|it| it.key == **tag);
@@ -209,7 +214,7 @@ impl StreamsGroup {
         (!missing.is_empty()).then(|| status(MISSING_CLIENT_TAGS, detail))
     }
 
-    /// What keeps the application from working: topics, or a member that wants it to stop.
+    /// Returns the statuses that block the application: topic problems and a shutdown request.
     fn hindrances(&self) -> Vec<Status> {
         let topics = self.own.configured.as_ref().and_then(|it| it.obstacle.clone());
         let stop = self.own.shutdown_by.as_ref().map(|member| {
@@ -221,7 +226,7 @@ impl StreamsGroup {
         topics.map(|(code, detail)| status(code, detail)).into_iter().chain(stop).collect()
     }
 
-    /// Checks that tasks exist which a member says it has.
+    /// Checks that the tasks a member reports exist in the topology.
     fn check_tasks(&self, owned: Option<&Tasks>) -> Result<(), Refused> {
         let Some(configured) = self.own.configured.as_ref().filter(|it| it.obstacle.is_none()) else {
             return Ok(());
@@ -241,7 +246,7 @@ impl StreamsGroup {
         Ok(())
     }
 
-    /// The time is over in which a new group waits for more members: those that came have something to do.
+    /// Assigns tasks at the end of the initial rebalance delay.
     pub fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) -> Step {
         let mut step = Taken::of(self);
         if !step.group.is_empty() && step.group.own.configured.is_some() {

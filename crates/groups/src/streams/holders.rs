@@ -1,4 +1,4 @@
-//! Who has a task by now, without a look at every member.
+//! An index from each task to its current owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::StreamsGroup;
 use super::kind::{AssignedSubtopology, TaskRole};
 use crate::modern::Current;
 
-/// The members that have each task, or have still to give it up, and in which role.
+/// The owners of each task with their roles, including tasks pending revocation.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Holders(BTreeMap<(String, i32), BTreeSet<(String, TaskRole)>>);
 
@@ -19,7 +19,7 @@ fn tasks(current: &Current<AssignedSubtopology>) -> impl Iterator<Item = ((Strin
 }
 
 impl Holders {
-    /// A member has something else than before.
+    /// Updates the index after a member's current assignment changed.
     pub(super) fn follow(
         &mut self,
         member: &str,
@@ -40,7 +40,8 @@ impl Holders {
 }
 
 impl StreamsGroup {
-    /// Whether a member may have a task in a role. Two members are never active for it, and a process has it only once.
+    /// Returns whether a member may take a task in a role. A task has at most one active owner and one owner
+    /// per process.
     pub(super) fn is_free_for(
         &self,
         member: &str,

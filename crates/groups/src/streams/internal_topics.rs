@@ -1,5 +1,5 @@
-//! The topics that a topology needs between its parts and for their state: how many partitions each is to have, and which are still
-//! to be created.
+//! Computes the partition counts of a topology's repartition and changelog topics, and finds the missing ones
+//! (Kafka's `InternalTopicManager`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,31 +12,31 @@ use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use super::topology::required_topics;
 use crate::modern::{Refused, Topics, refuse};
 
-/// What members are told of topics that are not as the topology needs them.
+/// Status codes for topics that do not match the topology.
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
 const MISSING_INTERNAL_TOPICS: i8 = 3;
-/// So many topics are named where there may be many.
+/// The maximum number of topic names in a status message.
 const NAMED: usize = 3;
 
-/// A topology with the topics that there are.
+/// A topology resolved against the cluster's topics (Kafka's `ConfiguredTopology`).
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Configured {
-    /// How many tasks each subtopology has; none while topics are wrong.
+    /// The task count of each subtopology; empty if it cannot be computed from the topics.
     pub(super) tasks: BTreeMap<String, i32>,
-    /// How many partitions the internal topics have, or are to have.
+    /// The actual or required partition count of each internal topic.
     pub(super) partitions: BTreeMap<String, i32>,
-    /// Those that are still to be created.
+    /// The internal topics to create.
     pub(super) missing: Vec<CreatableTopic>,
-    /// The status and its text, while nobody can work.
+    /// The status code and detail, while a topic problem blocks the assignment.
     pub(super) obstacle: Option<(i8, String)>,
 }
 
-/// Why there are no numbers.
+/// The reason that the partition counts cannot be computed.
 enum Wrong {
-    /// The topology cannot be right.
+    /// The topology is invalid.
     Topology(Refused),
-    /// Topics are not as it needs them.
+    /// The existing topics do not match the topology.
     Topics(i8, String),
 }
 
@@ -50,7 +50,7 @@ fn named<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> String {
     if more == 0 { first } else { format!("{first} and {more} additional topics") }
 }
 
-/// Looks a topology up in the topics that there are.
+/// Resolves a topology against the cluster's topics.
 pub(super) fn configure(
     topology: &StreamsGroupTopologyValue,
     topics: &dyn Topics,
@@ -70,12 +70,12 @@ pub(super) fn configure(
 struct Plan<'a> {
     parts: Vec<&'a Subtopology>,
     topics: &'a dyn Topics,
-    /// How many partitions internal topics are to have.
+    /// The partition counts computed for internal topics.
     decided: BTreeMap<&'a str, i32>,
 }
 
 impl<'a> Plan<'a> {
-    /// How many partitions a topic has, or else is to have.
+    /// Returns a topic's actual partition count, or else the computed one.
     fn partitions(&self, topic: &str) -> Option<i32> {
         let there = self.topics.topic(topic).map(|topic| topic.partitions);
         there.or_else(|| self.decided.get(topic).copied())
@@ -113,13 +113,14 @@ impl<'a> Plan<'a> {
         Err(Wrong::Topics(MISSING_SOURCE_TOPICS, detail))
     }
 
-    /// A topic between subtopologies has as many partitions as the topology says, or else as the largest source of the one that
-    /// writes it.
+    /// Sizes each repartition topic as the topology specifies, or else like the largest source topic of the
+    /// subtopology that writes it.
     fn size_repartition_topics(&mut self) -> Result<(), Wrong> {
         let read = self.parts.iter().flat_map(|part| &part.repartition_source_topics);
         let fixed = read.clone().filter(|topic| topic.partitions != 0);
         self.decided = fixed.map(|topic| (&*topic.name, topic.partitions)).collect();
-        // First from sources whose size is known; where parts feed each other in a circle, from those that are.
+        // First use subtopologies whose sources all have a known size. For cycles, then use the sources that
+        // are known.
         for takes_some in [false, true] {
             while let Some((topic, count)) = self.next_size(takes_some) {
                 self.decided.insert(topic, count);
@@ -127,11 +128,11 @@ impl<'a> Plan<'a> {
         }
         let mut written = self.parts.iter().flat_map(|part| &part.repartition_sink_topics);
         if !written.all(|topic| self.decided.contains_key(&**topic)) {
-            return invalid("The partitions of repartition topics cannot be computed: they feed each other.");
+            return invalid("Cannot compute the partition counts of repartition topics that form a cycle.");
         }
         let mut read = self.parts.iter().flat_map(|part| &part.repartition_source_topics);
         if !read.all(|topic| self.decided.contains_key(&*topic.name)) {
-            return invalid("A repartition topic is read that no subtopology writes.");
+            return invalid("A repartition source topic is not written by any subtopology.");
         }
         Ok(())
     }
@@ -148,7 +149,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Topics that are read together have as many partitions as one another.
+    /// Enforces equal partition counts for co-partitioned topics.
     fn copartition(&mut self, part: &'a Subtopology, group: &CopartitionGroup) -> Result<(), Wrong> {
         fn at<'t, T>(all: &'t [T], places: &[i16]) -> Vec<&'t T> {
             places.iter().filter_map(|place| all.get(usize::try_from(*place).ok()?)).collect()
@@ -171,14 +172,15 @@ impl<'a> Plan<'a> {
             all.extend(between.iter().map(|topic| format!("{}={}", topic.name, size(&topic.name))));
             all.sort();
             all.dedup();
-            let detail = format!("Topics that are read together differ in partitions: {}.", all.join(", "));
+            let detail =
+                format!("Co-partitioned topics have different partition counts: {}.", all.join(", "));
             return Err(Wrong::Topics(INCORRECTLY_PARTITIONED_TOPICS, detail));
         }
         self.decided.extend(between.into_iter().map(|topic| (&*topic.name, count)));
         Ok(())
     }
 
-    /// Which internal topics are still to be created; those that are there have to have the right size.
+    /// Finds the missing internal topics and checks the partition counts of the existing ones.
     fn compare(
         &self,
         topology: &StreamsGroupTopologyValue,

@@ -1,4 +1,4 @@
-//! What only streams groups have, and their records (types 17 to 23 of `__consumer_offsets`).
+//! State specific to streams groups, and their records (types 17 to 23 of `__consumer_offsets`).
 
 use std::collections::BTreeMap;
 
@@ -23,36 +23,36 @@ use crate::api::Record;
 use crate::modern::{Current, GroupMetadata, Held, Kind, MemberState, Partitions, collected, plain};
 use crate::record::{ReplayError, of_group, read_optional};
 
-/// What a member does with tasks.
+/// The role in which a member runs a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskRole {
-    /// It processes their records.
+    /// The member processes the task's records.
     Active,
-    /// It keeps a copy of their state.
+    /// The member keeps a replica of the task's state.
     Standby,
-    /// It fills its state, to be active later.
+    /// The member restores the task's state in order to become active.
     Warmup,
 }
 
-/// What tasks belong to: a subtopology by its id. Who has them has them in a role.
+/// The key that a member's tasks are grouped by: a role and a subtopology id.
 pub type AssignedSubtopology = (TaskRole, String);
 /// Tasks of several subtopologies and roles.
 pub type Tasks = Partitions<AssignedSubtopology>;
 
-/// The first state of members in their records; those of consumer groups begin with 0.
+/// The first member state code in streams records. Consumer groups start at 0.
 const FIRST_STATE: i8 = 1;
 
-/// What only streams groups have: their topology, and what follows from it.
+/// State specific to streams groups: the topology and the data derived from it.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Streams {
     pub(super) topology: Option<StreamsGroupTopologyValue>,
-    /// The topology with the topics that there were when somebody looked last.
+    /// The topology as last resolved against the cluster's topics.
     pub(super) configured: Option<Configured>,
-    /// The member that wants the whole application to stop.
+    /// The member that requested an application shutdown.
     pub(super) shutdown_by: Option<String>,
-    /// Goes up whenever a member with an endpoint has other tasks.
+    /// The endpoint information epoch, bumped when a member's endpoint or its tasks change.
     pub(super) endpoint_epoch: i32,
-    /// How far each member is with the state of tasks.
+    /// The task offsets that each member reported.
     pub(super) progress: BTreeMap<String, Progress>,
     pub(super) holders: Holders,
 }
@@ -71,7 +71,7 @@ impl GroupMetadata for StreamsGroupMetadataValue {
     }
 }
 
-/// The epoch that is noted with a task. Records have room for it with active tasks only: offsets are committed for those.
+/// Returns the assignment epoch to store. Records have one only for active tasks, which commit offsets.
 fn noted(role: TaskRole, epoch: i32) -> i32 {
     if role == TaskRole::Active { epoch } else { 0 }
 }
@@ -85,7 +85,7 @@ pub(super) fn in_role(tasks: &Tasks, role: TaskRole) -> impl Iterator<Item = (St
 impl Kind for Streams {
     const NAME: &'static str = "streams";
     const TARGET_EPOCH: i16 = 20;
-    /// It reads what its topology names, whoever is there.
+    /// The topology determines the topics, regardless of the members.
     const IS_READ_FOR_MEMBERS: bool = false;
     const IS_ASSIGNED_WHEN_EMPTY: bool = true;
 
@@ -129,7 +129,7 @@ impl Kind for Streams {
             for (role, tasks) in roles {
                 let tasks: Vec<HeldTaskIds> = tasks;
                 for of in tasks.into_iter().filter(|of| !of.partitions.is_empty()) {
-                    // Releases before 4.3 did not write them.
+                    // Kafka before 4.3 did not write assignment epochs.
                     let epochs = of.assignment_epochs.filter(|epochs| epochs.len() == of.partitions.len());
                     let epochs = epochs.unwrap_or_else(|| vec![epoch.max(0); of.partitions.len()]);
                     let epochs = epochs.into_iter().map(|epoch| noted(role, epoch));
@@ -226,7 +226,8 @@ impl Kind for Streams {
     }
 
     fn prepares(&self) -> Option<bool> {
-        // Clients give up after some intervals without the topics that they read.
+        // Clients fail after a few heartbeat intervals without their source topics, so the interval must not
+        // shrink then.
         let configured = self.configured.as_ref()?;
         let is_made = !configured.missing.is_empty();
         (is_made || configured.obstacle.is_none()).then_some(is_made)
@@ -252,7 +253,7 @@ impl Kind for Streams {
         self.holders.follow(id, old, new);
     }
 
-    /// What members have said stays said: they do not say it again.
+    /// Keeps the reported task offsets and shutdown requests, because members do not resend them.
     fn step_taken_back(&mut self) {
         self.configured = None;
     }

@@ -1,6 +1,6 @@
-//! How far members are with the state of tasks, as they say: who has most of it takes a task over soonest.
+//! The task offsets that members report. The member with most of a task's state can take it over fastest.
 //!
-//! No record has it. After a change of the coordinator members say it anew.
+//! They are not persisted; members report them again after a coordinator change.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +12,25 @@ use super::StreamsGroup;
 use super::kind::TaskRole;
 use crate::modern::{Refused, refuse};
 
-/// Offsets of tasks' changelogs, added up for each task: its subtopology and partition.
+/// The sum of changelog offsets per task (subtopology and partition).
 pub(super) type TaskOffsets = BTreeMap<(String, i32), i64>;
 
-/// What one member has said.
+/// The task offsets reported by one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Progress {
-    /// How far it is.
+    /// The restored offsets.
     pub(super) offsets: TaskOffsets,
-    /// How far it could be.
+    /// The changelog end offsets.
     pub(super) end_offsets: TaskOffsets,
-    /// When it had come further with a warm-up task last.
+    /// When it last made progress on a warm-up task.
     pub(super) advanced_ms: i64,
 }
 
 impl Progress {
-    /// How many offsets it is behind with the state of a task, if it has said how far it could be.
+    /// Returns a task's restore lag, if the member has reported its end offset.
     pub(super) fn lag(&self, part: &str, partition: i32) -> Option<i64> {
         let task = (part.to_owned(), partition);
-        // Clients say the greatest number, or one below zero, for what they do not know.
+        // Clients send `i64::MAX` or a negative number for an unknown offset.
         let known =
             |offsets: &TaskOffsets| offsets.get(&task).copied().filter(|it| (0..i64::MAX).contains(it));
         Some(known(&self.end_offsets)? - known(&self.offsets).unwrap_or(0))
@@ -38,7 +38,7 @@ impl Progress {
 }
 
 impl StreamsGroup {
-    /// Notes what a member says; what it does not speak of is as before.
+    /// Stores a member's reported offsets. An omitted list keeps its previous value.
     pub(super) fn note_progress(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
@@ -77,7 +77,7 @@ fn by_task(said: &[TaskOffset]) -> Result<TaskOffsets, Refused> {
     Ok(all)
 }
 
-/// As StreamsGroupDescribe lists them.
+/// Converts task offsets for StreamsGroupDescribe.
 pub(super) fn listed(offsets: &TaskOffsets) -> Vec<describe::TaskOffset> {
     let of_task = |((subtopology_id, partition), offset): (&(String, i32), &i64)| describe::TaskOffset {
         subtopology_id: subtopology_id.clone(),

@@ -1,4 +1,4 @@
-//! The settings of streams groups, and what a heartbeat has to be like, whatever its group is.
+//! Streams group configuration and heartbeat request validation.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
@@ -11,27 +11,28 @@ use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
 pub struct StreamsConfig {
     /// `group.streams.max.size`.
     pub max_size: usize,
-    /// `streams.session.timeout.ms`: how long a member may be silent.
+    /// `streams.session.timeout.ms`: a member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
-    /// `streams.heartbeat.interval.ms`: what members are told.
+    /// `streams.heartbeat.interval.ms`: the interval sent to members.
     pub heartbeat_interval_ms: i32,
     /// `streams.assignment.interval.ms`: the shortest time between two assignments.
     pub assignment_interval_ms: i64,
-    /// `streams.assignor.offload.enable`: whether the assignment of a large group is computed elsewhere.
+    /// `streams.assignor.offload.enable`: whether large groups are assigned in a background task.
     pub offloads: bool,
-    /// With so many members and partitions together a group is large.
+    /// The sum of members and partitions at which a group counts as large.
     pub offload_from: usize,
     /// `streams.initial.rebalance.delay.ms`: how long a new group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// `streams.num.standby.replicas`: copies of each task's state.
+    /// `streams.num.standby.replicas`: the number of standby tasks per stateful task.
     pub num_standby_replicas: i32,
-    /// `streams.num.warmup.replicas`: for so many tasks at a time their next members fill their state before they move.
+    /// `streams.num.warmup.replicas`: the maximum number of concurrent warm-up tasks.
     pub num_warmup_replicas: i32,
-    /// `streams.task.offset.interval.ms`: how often members say how far they are with the state of their tasks.
+    /// `streams.task.offset.interval.ms`: how often members report their task offsets.
     pub task_offset_interval_ms: i32,
-    /// `streams.acceptable.recovery.lag`: a task moves to a member whose state of it is no more offsets behind.
+    /// `streams.acceptable.recovery.lag`: the maximum restore lag at which a task moves to its new owner.
     pub acceptable_recovery_lag: i64,
-    /// `streams.rack.aware.assignment.tags`: members that lack one of these tags are told so.
+    /// `streams.rack.aware.assignment.tags`: a member without one of these client tags gets the
+    /// MISSING_CLIENT_TAGS status.
     pub rack_aware_assignment_tags: Vec<String>,
 }
 
@@ -54,10 +55,11 @@ impl Default for StreamsConfig {
     }
 }
 
-/// Whether a heartbeat can be one, whatever its group is.
+/// Validates a heartbeat request without looking at its group.
 ///
 /// # Errors
-/// It cannot, or it asks for what Kafka 4.4.0 does not serve either: regular expressions for topics.
+/// Fails if a field or the topology is invalid, or if the topology uses regex source topics, which Kafka
+/// 4.4.0 does not support either.
 pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
     let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
     let mut parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);

@@ -1,14 +1,17 @@
-//! A member that has a task, and is to have it in another role, keeps the task's state: it does not close the task in between.
+//! Reconciliation of task role changes. A member whose task changes role keeps the task open, and with it the
+//! state.
 //!
-//! * A copy of a task that it is to be active for, standby or warm-up, stays until it is active: nobody else is then.
-//! * What it is active for, and is to have a copy of, it has as that at once; only then others may be active for it.
+//! * A standby or warm-up task that is to become active is kept until the previous active owner has released
+//!   it.
+//! * An active task that is to become a standby is demoted immediately; only then can another member become
+//!   active.
 
 use ottla_records::mutant;
 
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 use crate::modern::{Aim, Current, Held, Lost};
 
-/// Where a member is after this heartbeat, as [`Aim::next`] says without what is particular to tasks.
+/// Computes the member's state after this heartbeat: [`Aim::next`] plus the rules for role changes.
 pub(super) fn next(
     aim: &Aim<'_, Streams>,
     current: &Current<AssignedSubtopology>,
@@ -28,7 +31,8 @@ pub(super) fn next(
     Ok(next)
 }
 
-/// Whether a member that is told to have `assigned` has lost nothing of `owned`: what was a copy may be active by now.
+/// Returns whether `assigned` includes all of `owned`, allowing for standby and warm-up tasks promoted to
+/// active.
 pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> bool {
     owned.iter().all(|(place, tasks)| {
         let kept = [assigned.get(place), assigned.get(&as_role(place, TaskRole::Active))];
@@ -36,8 +40,8 @@ pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> boo
     })
 }
 
-/// What a member says that it has. A copy that it is not to have may have become active by an answer that was lost: as long as it has the
-/// one, it has not given up the other.
+/// Returns the owned tasks, counting an unassigned standby or warm-up task as active too. It may have been
+/// promoted in a lost response, so the active task is not released while the member still reports it.
 fn with_promoted(owned: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
     let mut all = owned.clone();
     for (place, copies) in owned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
@@ -55,7 +59,7 @@ fn as_role((_, part): &AssignedSubtopology, role: TaskRole) -> AssignedSubtopolo
     (role, part.clone())
 }
 
-/// The target, and the copies that a member has of tasks which it is to be active for.
+/// Returns the target plus the member's standby and warm-up tasks that are to become active.
 fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
     let mut all = target.clone();
     for (place, copies) in assigned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
@@ -67,7 +71,7 @@ fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
     all
 }
 
-/// Who is active for a task needs no copy of it.
+/// Drops the standby and warm-up tasks that the member has as active.
 fn drop_copies(assigned: &mut Held<AssignedSubtopology>) {
     let active = assigned.iter().filter(|((role, _), _)| *role == TaskRole::Active);
     let active: Vec<(AssignedSubtopology, Vec<i32>)> = active
@@ -84,7 +88,7 @@ fn drop_copies(assigned: &mut Held<AssignedSubtopology>) {
     assigned.retain(|_, tasks| !tasks.is_empty());
 }
 
-/// What a member is to be active for no more it keeps a copy of, if it is to have one.
+/// Demotes revoked active tasks to standby where the target has them as standby.
 fn keep_copies(
     next: &mut Current<AssignedSubtopology>,
     target: &Tasks,

@@ -1,4 +1,4 @@
-//! What a heartbeat changes in a streams group, one thing after the other.
+//! State changes specific to streams groups: member and topology updates, assignment and reconciliation.
 
 use std::collections::BTreeMap;
 
@@ -23,13 +23,13 @@ use crate::modern::{
     Topics, collected, refuse,
 };
 
-/// Noted with the settings of an assignment that has warm-up tasks. Apache Kafka would never end them; it finds other settings than its
-/// own instead, and assigns anew.
+/// A config key stored with an assignment that has warm-up tasks. Apache Kafka would never finish those
+/// tasks; the extra key makes it see a config change and reassign.
 const WARMUPS: &str = "num.warmup.replicas";
 
 impl Taken<'_, Streams> {
-    /// Stores what a member says of itself. Whether the group has to be assigned anew for that; a static member that is back changes
-    /// nothing for the others.
+    /// Updates a member's metadata from its heartbeat. Returns whether that requires a new assignment; a
+    /// static member that merely rejoins does not.
     pub(super) fn describe_member(
         &mut self,
         sender: Sender<'_>,
@@ -83,7 +83,7 @@ impl Taken<'_, Streams> {
         is_new
     }
 
-    /// The first member brings the topology; the others have the same, or an older one.
+    /// Stores the first member's topology. Later members must have the same or an older one.
     pub(super) fn bring_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
         let Some(new) = request.topology.as_ref().map(stored) else { return Ok(()) };
         match &self.group.own.topology {
@@ -94,8 +94,8 @@ impl Taken<'_, Streams> {
         Ok(())
     }
 
-    /// Looks at the topics, if they may be others than before, and at the settings: whatever is new of them begins an epoch, as
-    /// `is_new` does.
+    /// Refreshes the topic metadata if it may be stale. Bumps the group epoch if the topics or assignment
+    /// configs changed, or if `is_new`.
     pub(super) fn follow(
         &mut self,
         is_new: bool,
@@ -104,11 +104,8 @@ impl Taken<'_, Streams> {
     ) -> Result<(), Refused> {
         let group = &mut *self.group;
         let Some(topology) = &group.own.topology else {
-            // The log has lost it.
-            return refuse(
-                ErrorCode::UnknownMemberId,
-                "The group has no topology: its members have to join anew.",
-            );
+            // The topology record is missing from the log.
+            return refuse(ErrorCode::UnknownMemberId, "The group has no topology. The member must rejoin.");
         };
         let mut metadata_hash = group.metadata.metadata_hash();
         if group.doubts_topics || group.own.configured.is_none() {
@@ -136,7 +133,7 @@ impl Taken<'_, Streams> {
         Ok(())
     }
 
-    /// A member that has warmed up for a task begins an epoch, in which the task moves.
+    /// Bumps the group epoch when a member has finished a warm-up, so that the task moves.
     pub(super) fn follow_warmups(&mut self, id: &str, wall_ms: i64, config: &StreamsConfig) {
         let (group, nothing) = (&*self.group, Held::new());
         let (worker, warmups) = (group.worker(id, &nothing), group.warmups(wall_ms, config));
@@ -149,7 +146,7 @@ impl Taken<'_, Streams> {
         }
     }
 
-    /// Computes new targets, if that is due and not done elsewhere.
+    /// Computes the target assignment inline, if it is due and not offloaded.
     pub(super) fn assign_tasks(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) {
         let group = &*self.group;
         if group.is_assignment_due(wall_ms, config.assignment_interval_ms)
@@ -160,7 +157,7 @@ impl Taken<'_, Streams> {
         }
     }
 
-    /// Notes new targets, and whether somebody warms up by them.
+    /// Stores new target assignments, and records whether they contain warm-up tasks.
     pub(crate) fn note_tasks(&mut self, wall_ms: i64, targets: Targets<Streams>, config: &StreamsConfig) {
         let group = &*self.group;
         let mut metadata = group.metadata.clone();
@@ -177,7 +174,7 @@ impl Taken<'_, Streams> {
         self.assign(wall_ms, targets);
     }
 
-    /// Brings the member closer to its target; without one it has nothing to do.
+    /// Reconciles the member with its target, which counts as empty unless `has_target`.
     pub(super) fn follow_target(
         &mut self,
         id: &str,
@@ -198,7 +195,7 @@ fn noted((key, value): (&str, String)) -> LastAssignmentConfig {
 }
 
 impl StreamsGroup {
-    /// Its next assignment. Nobody has anything to do while topics are missing.
+    /// Prepares the computation of the next target assignment. It is empty while topics are missing.
     pub(crate) fn assignment(&self, wall_ms: i64, config: &StreamsConfig) -> Assignment<Streams> {
         let configured = self.own.configured.as_ref().filter(|it| it.obstacle.is_none());
         let topology = self.own.topology.iter().flat_map(|topology| &topology.subtopologies);
@@ -224,7 +221,7 @@ impl StreamsGroup {
         })
     }
 
-    /// A member as the assignor sees it; one that has no tasks yet has `nothing`.
+    /// Returns a member as input to the assignor. `nothing` stands in for a missing current assignment.
     fn worker<'a>(&'a self, id: &str, nothing: &'a Held<AssignedSubtopology>) -> Worker<'a> {
         Worker {
             process: self.members.get(id).map_or("", |member| &member.process_id),
@@ -244,7 +241,7 @@ impl StreamsGroup {
     }
 }
 
-/// The tasks that the sender says it has.
+/// Returns the tasks that the sender reports as owned.
 pub(super) fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     fn of_role(role: TaskRole, tasks: &[TaskIds]) -> impl Iterator<Item = (AssignedSubtopology, Vec<i32>)> {
         tasks.iter().map(move |it| ((role, it.subtopology_id.clone()), it.partitions.clone()))

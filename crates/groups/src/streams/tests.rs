@@ -1,4 +1,5 @@
-//! Members on one group, as Kafka Streams behaves; every step is also read from the log, and taken back once.
+//! Tests one streams group with realistic clients. Every step is also rolled back once and replayed from the
+//! log.
 
 mod kept;
 mod random;
@@ -65,7 +66,7 @@ impl Stage {
         assert_eq!(self.replayed.logged(), self.group.logged(), "the log says what the group is");
     }
 
-    /// Takes the step of a heartbeat, after having taken it back once.
+    /// Runs a heartbeat, rolls it back, and runs it again.
     fn send(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<Step, ErrorCode> {
         check(request).map_err(|refused| refused.error)?;
         let sender = Sender { client_id: "c", client_host: "/127.0.0.1", wall_ms: self.now_ms };
@@ -87,7 +88,8 @@ impl Stage {
         Ok(step)
     }
 
-    /// Epoch, tasks and statuses of the answer: `2 0:0,1 [3]`, or `2 - []` when it keeps what it has.
+    /// Returns the response's epoch, tasks and statuses: `2 0:0,1 [3]`, or `2 - []` if the tasks are
+    /// unchanged.
     fn beat(&mut self, request: &StreamsGroupHeartbeatRequest) -> String {
         match self.send(request) {
             Err(error) => error.name().to_owned(),
@@ -95,7 +97,7 @@ impl Stage {
         }
     }
 
-    /// A heartbeat of a member that has done all that it was told.
+    /// Builds a heartbeat that acknowledges the member's whole assignment.
     fn obeying(&self, member: &str) -> StreamsGroupHeartbeatRequest {
         let current = &self.group.currents[member];
         let in_role = |role| {
@@ -114,7 +116,7 @@ impl Stage {
         }
     }
 
-    /// Until everybody has what it is to have.
+    /// Sends heartbeats until all members have reconciled.
     fn settle(&mut self, members: &[&str]) {
         for _ in 0..4 {
             self.now_ms += 1_000;
@@ -130,7 +132,7 @@ impl Stage {
         std::mem::take(&mut self.written).join(" ")
     }
 
-    /// Has the topics made that were missing.
+    /// Creates the missing internal topics.
     fn create(&mut self, step: &Step) {
         let made = step.errand.iter().map(|topic| (topic.name.clone(), topic.num_partitions));
         self.cluster.0.extend(made);
@@ -159,7 +161,7 @@ fn info(name: &str, partitions: i32) -> TopicInfo {
     TopicInfo { name: name.into(), partitions, ..Default::default() }
 }
 
-/// Reads `in`, counts by another key.
+/// A topology that reads `in` and counts by another key.
 fn counting() -> Topology {
     let first = Subtopology {
         subtopology_id: "0".into(),
@@ -213,7 +215,7 @@ fn owning(member: &str, epoch: i32, tasks: &[(&str, &[i32])]) -> StreamsGroupHea
     }
 }
 
-/// What Apache Kafka 4.4.0 wrote.
+/// The expected records are those of Apache Kafka 4.4.0.
 #[test]
 fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
     let mut stage = Stage::new();
@@ -240,7 +242,7 @@ fn tasks_come_when_the_topics_are_there_and_the_delay_is_over() {
     assert_eq!(gone, [20, 17, 23]);
 }
 
-/// A group whose topics are there, with one member that has all tasks in epoch 3.
+/// A group whose topics exist, with one member that owns all tasks in epoch 3.
 fn settled() -> Stage {
     let mut stage = Stage::new();
     let joined = stage.send(&join("m1")).unwrap();
@@ -269,7 +271,7 @@ fn a_second_member_gets_its_tasks_when_the_first_has_given_them_up() {
     let count =
         |member: &str| -> usize { stage.group.currents[member].assigned.values().map(BTreeMap::len).sum() };
     assert_eq!((count("m1"), count("m2")), (3, 3));
-    // What it gave up it may not commit any more; what it kept, also in the epoch before.
+    // It may no longer commit for revoked tasks. For retained tasks the previous epoch is accepted.
     let commit = |topic: &str, at| {
         let of = crate::modern::Committer { member: "m1", epoch: 3, api_version: Some(9) };
         stage.group.check_commit(of, [(stage.group.reader_of(topic), at)].into_iter())

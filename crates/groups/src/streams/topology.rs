@@ -1,4 +1,4 @@
-//! The topology that members bring: its subtopologies, and the topics between them.
+//! Validation and queries for a streams topology.
 
 use std::collections::BTreeSet;
 
@@ -20,21 +20,21 @@ pub(super) fn source_topics(topology: &StreamsGroupTopologyValue) -> impl Iterat
     })
 }
 
-/// All topics that have to be there; some may come twice.
+/// Returns all topics that must exist, possibly with duplicates.
 pub(super) fn required_topics(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &str> {
     let changelogs = topology.subtopologies.iter().flat_map(|part| &part.state_changelog_topics);
     source_topics(topology).map(|(_, name)| name).chain(changelogs.map(|topic| &*topic.name))
 }
 
 impl StreamsGroup {
-    /// The active tasks that read a topic.
+    /// Returns the key of the active tasks that read a topic.
     pub(crate) fn reader_of(&self, topic: &str) -> Option<AssignedSubtopology> {
         let (part, _) = source_topics(self.own.topology.as_ref()?).find(|(_, name)| *name == topic)?;
         Some((TaskRole::Active, part.to_owned()))
     }
 }
 
-/// A topology as the log has it.
+/// Converts a request's topology to its record value.
 pub(super) fn stored(topology: &request::Topology) -> StreamsGroupTopologyValue {
     let topics = |topics: &[request::TopicInfo]| {
         let config =
@@ -67,7 +67,7 @@ pub(super) fn stored(topology: &request::Topology) -> StreamsGroupTopologyValue 
     }
 }
 
-/// Whether two topologies are the same, in whatever order their parts are listed.
+/// Returns whether two topologies are equal, ignoring the order of their subtopologies.
 pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopologyValue) -> bool {
     let by_id = |topology: &StreamsGroupTopologyValue| {
         let mut parts = topology.subtopologies.clone();
@@ -77,7 +77,7 @@ pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopol
     one.epoch == other.epoch && by_id(one) == by_id(other)
 }
 
-/// Whether a topology can be one, whatever topics there are.
+/// Validates a topology without looking at the cluster's topics.
 pub(super) fn check(topology: &request::Topology) -> Result<(), Refused> {
     let invalid = |message: String| refuse(ErrorCode::StreamsInvalidTopology, message);
     if topology.epoch < 0 {
@@ -87,7 +87,7 @@ pub(super) fn check(topology: &request::Topology) -> Result<(), Refused> {
     for part in &topology.subtopologies {
         let id = &part.subtopology_id;
         if !ids.insert(id) {
-            return invalid(format!("Subtopology {id} is there twice."));
+            return invalid(format!("Subtopology {id} is defined more than once."));
         }
         if let Some(topic) = part.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             return invalid(format!(

@@ -1,4 +1,4 @@
-//! Large groups are assigned elsewhere: others are served meanwhile, and what comes back counts only where it is still right.
+//! Tests offloaded assignment: other groups are served in the meantime, and stale results are discarded.
 
 use ottla_groups::modern::OFFLOAD_FROM;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -7,7 +7,7 @@ use crate::stage::{Stage, heartbeat, join, owning};
 
 const ALL: &str = "Some({\"t\": [0, 1, 2, 3]})";
 
-/// Every group is a large one there. The first member has joined, and its assignment is out.
+/// A shard that offloads every assignment. The first member has joined and its assignment is in progress.
 fn stage(first: ConsumerGroupHeartbeatRequest) -> Stage {
     let mut stage = Stage::with(|settings| settings.consumer.offload_from = 0);
     assert_eq!(stage.beat(first), "1 Some({})");
@@ -22,7 +22,7 @@ fn of(group: &str, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeart
 #[test]
 fn a_small_group_is_assigned_and_answered_while_the_assignment_of_a_large_one_is_out() {
     let mut stage = Stage::hurrying();
-    // They come within one interval, in which the first one alone is assigned.
+    // They join within one assignment interval, so only the first is assigned.
     for at in 1..OFFLOAD_FROM {
         stage.beat(join(&format!("m{at}"), &["t"]));
     }

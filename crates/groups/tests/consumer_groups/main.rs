@@ -1,5 +1,5 @@
-//! Consumer groups on their shard: what the log holds is what they are, refused steps were never taken, and members of both
-//! protocols share a group.
+//! Tests consumer groups on a shard: replay, rollback of failed writes, and groups with members of both
+//! protocols.
 
 mod elsewhere;
 mod random;
@@ -23,7 +23,7 @@ fn a_coordinator_that_takes_over_knows_what_the_one_before_knew() {
     next.loaded(stage.now_ms);
     stage.shard = next;
     assert_eq!(stage.beat(heartbeat("m1", 2)), "2 None");
-    // It keeps what it had to give up, and is missed after its rebalance timeout.
+    // It never revokes its partitions and is removed after its rebalance timeout.
     for _ in 0..2 {
         stage.pass(20_000);
         stage.beat(heartbeat("m1", 2));
@@ -48,7 +48,7 @@ fn what_the_log_refuses_has_not_happened() {
     stage.beat(join("m2", &["t"]));
     let before = stage.shard.dump();
     stage.is_full = true;
-    // Both are silent at the same time, and one after the other is tried again.
+    // Both sessions expire together, and the removals are retried one at a time.
     stage.pass(46_000);
     assert_eq!(stage.shard.dump(), before);
     stage.is_full = false;
@@ -82,7 +82,7 @@ fn a_group_changes_its_protocol_while_members_are_in_it() {
     let all = vec![(member.clone(), vec![0, 1, 2, 3])];
     assert_eq!(stage.sync_classic(&member, 1, &all), (0, vec![0, 1, 2, 3]));
 
-    // It had no partitions to give yet.
+    // It had no partitions to revoke yet.
     assert_eq!(stage.beat(join("m", &["t"])), "2 Some({})");
     assert_eq!(stage.next().dump(), stage.shard.dump());
     assert_eq!(stage.beat_classic(&member, 1), ErrorCode::RebalanceInProgress.code());
@@ -185,7 +185,7 @@ fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     let next = [(); 3].map(|()| interval(&mut stage, heartbeat("m1", 2)));
     assert_eq!(next, [10, 10, 1_000], "others may follow it");
     stage.pass(300);
-    // There is an assignment each second.
+    // The assignment interval is one second.
     assert_eq!(interval(&mut stage, join("m2", &["t"])), 700);
     stage.pass(700);
     assert_eq!(interval(&mut stage, heartbeat("m2", 2)), 500, "m1 has them still");
@@ -199,7 +199,7 @@ fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
     stage.pass(1);
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 5_000);
     assert_eq!(interval(&mut stage, heartbeat("m1", 3)), 5_000);
-    // One of them may be gone: the other is to hear of it soon.
+    // One member has disconnected, so the other heartbeats sooner.
     stage.shard.member_disconnected(stage.now_ms, "g", "m1", stage.now_ms, 0);
     assert_eq!(interval(&mut stage, heartbeat("m2", 3)), 1_000);
     stage.pass(18_000);

@@ -1,5 +1,5 @@
-//! Members of both protocols that come and go, a log that refuses, a coordinator that is lost: no partition has two readers, and in the
-//! end each one has a reader.
+//! Members of both protocols join and leave while writes fail and the coordinator moves. No partition ever
+//! has two owners, and each eventually has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +15,13 @@ use crate::stage::{Stage, heartbeat, id_of, join};
 struct Member {
     id: String,
     is_classic: bool,
-    /// The epoch, or the generation; 0 for who has to join.
+    /// The member epoch or generation; 0 if it must join.
     epoch: i32,
     owned: BTreeSet<i32>,
 }
 
 impl Member {
-    /// One request, or a classic member's two of a rebalance.
+    /// Sends one request, or the JoinGroup and SyncGroup of a classic member.
     fn act(&mut self, stage: &mut Stage) {
         if self.is_classic { self.act_classic(stage) } else { self.beat(stage) }
     }
@@ -45,7 +45,7 @@ impl Member {
                     self.owned = partitions.collect();
                 }
             }
-            // The log refused it: it is tried again.
+            // The write failed, so it is retried.
             ErrorCode::NotCoordinator => {}
             ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => {
                 (self.epoch, self.owned) = (0, BTreeSet::new());
@@ -62,7 +62,7 @@ impl Member {
                 _ => {}
             }
         }
-        // It gives everything up before it joins.
+        // It revokes all partitions before it joins.
         (self.epoch, self.owned) = (0, BTreeSet::new());
         let mut said = stage.join_classic(&self.id);
         if said.error_code == ErrorCode::MemberIdRequired.code() {
@@ -75,7 +75,7 @@ impl Member {
             _ => return,
         }
         self.id = said.member_id;
-        // The leader of a classic group deals the partitions out in turn.
+        // The leader of a classic group assigns partitions round-robin.
         let mut assigned: Vec<(String, Vec<i32>)> =
             said.members.into_iter().map(|member| (member.member_id, Vec::new())).collect();
         let count = assigned.len();
@@ -99,7 +99,7 @@ fn no_partition_has_two_readers(members: &[Member], seed: u64) {
     }
 }
 
-/// Groups of so many members and partitions are assigned elsewhere.
+/// Groups with `offload_from` or more members and partitions are assigned in the background.
 fn run(seed: u64, offload_from: usize) {
     let mut random = Random::new(seed);
     let mut stage = Stage::with(|settings| settings.consumer.offload_from = offload_from);
@@ -112,7 +112,7 @@ fn run(seed: u64, offload_from: usize) {
             next.loaded(stage.now_ms);
             stage.shard = next;
         }
-        // One classic member at a time: who waits for others is not played here.
+        // One classic member at a time, because this test does not simulate delayed joins.
         let has_classic = members.iter().any(|member| member.is_classic);
         if step < 200 && random.one_in(10) && members.len() < 5 {
             let is_classic = !has_classic && random.one_in(2);

@@ -1,4 +1,4 @@
-//! A shard with the log of its partition, and clients' requests in a line each.
+//! A test harness: a shard with its log, and one-line request helpers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,9 +79,9 @@ pub(crate) struct Stage {
     pub(crate) shard: Shard,
     pub(crate) log: Vec<Record>,
     pub(crate) now_ms: i64,
-    /// The log refuses everything.
+    /// Whether every append fails.
     pub(crate) is_full: bool,
-    /// Assignments that are out.
+    /// The offloaded assignments in progress.
     pub(crate) errands: Vec<Assign>,
     settings: Settings,
     drawn: u128,
@@ -92,7 +92,7 @@ impl Stage {
         Stage::with(|_| {})
     }
 
-    /// One with other settings.
+    /// Creates a harness with modified settings.
     pub(crate) fn with(change: impl FnOnce(&mut Settings)) -> Stage {
         let mut settings = settings();
         change(&mut settings);
@@ -102,12 +102,12 @@ impl Stage {
         Stage { shard, log, now_ms: 100_000, is_full: false, errands, settings, drawn: 0 }
     }
 
-    /// One whose members are told to come back early.
+    /// Creates a harness with early heartbeats enabled.
     pub(crate) fn hurrying() -> Stage {
         Stage::with(|settings| settings.early_heartbeats = true)
     }
 
-    /// The oldest assignment that is out comes back.
+    /// Completes the oldest offloaded assignment.
     pub(crate) fn compute(&mut self) {
         let assigned = self.errands.remove(0).run();
         self.shard.assigned(self.now_ms, assigned);
@@ -161,7 +161,7 @@ impl Stage {
         }
     }
 
-    /// The error, or the epoch and the partitions of the answer.
+    /// Returns the error, or the response's epoch and partitions.
     pub(crate) fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> String {
         let said = self.send(request);
         let Some(error) = ErrorCode::from_i16(said.error_code).filter(|error| *error != ErrorCode::None)
@@ -175,7 +175,7 @@ impl Stage {
         error.name().to_owned()
     }
 
-    /// Lets time pass, one timer after the other.
+    /// Advances the clock, firing the timers one at a time.
     pub(crate) fn pass(&mut self, ms: i64) {
         let end = self.now_ms + ms;
         while let Some(next) = self.shard.next_deadline().filter(|next| *next <= end) {
@@ -186,7 +186,7 @@ impl Stage {
         self.now_ms = end;
     }
 
-    /// Joins, and waits for the answer as long as the group has it wait.
+    /// Joins, advancing the clock until the response arrives.
     pub(crate) fn join_classic(&mut self, member: &str) -> JoinGroupResponse {
         let said = ConsumerProtocolSubscription { topics: vec!["t".into()], ..Default::default() };
         let mut metadata = vec![0, 3];
@@ -217,7 +217,7 @@ impl Stage {
         }
     }
 
-    /// Asks for its partitions; a leader says who has which.
+    /// Sends a SyncGroup, with the assignment if the member is the leader.
     pub(crate) fn sync_classic(
         &mut self,
         member: &str,
@@ -304,7 +304,7 @@ pub(crate) fn join(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatReque
     }
 }
 
-/// The heartbeat of a member that says what it reads.
+/// Builds a heartbeat that reports the owned partitions.
 pub(crate) fn owning(
     member: &str,
     member_epoch: i32,

@@ -1,4 +1,4 @@
-//! What must hold, whatever happens.
+//! The invariants of the randomized test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,12 +7,12 @@ use ottla_protocol::coordinator_records::offset_commit_key::OffsetCommitKey;
 use ottla_protocol::coordinator_records::offset_commit_value::OffsetCommitValue;
 use ottla_protocol::wire::Message;
 
-/// What a request was, for judging its answer.
+/// A sent request, kept to check its response.
 pub(crate) struct Asked {
     pub(crate) group: String,
     pub(crate) identity: String,
     pub(crate) request: Request,
-    /// The newest generation that members of the group had been told of.
+    /// The newest generation reported to any member of the group.
     pub(crate) told: i32,
 }
 
@@ -34,7 +34,7 @@ impl Checks {
         self.open.insert(token, Asked { group, identity, request, told });
     }
 
-    /// One answer per request, and what it may say.
+    /// Checks that the request gets exactly one valid response.
     pub(crate) fn answered(&mut self, token: u64, response: &Response) {
         let asked =
             self.open.remove(&token).unwrap_or_else(|| panic!("a second answer to {token}: {response:?}"));
@@ -87,12 +87,12 @@ impl Checks {
         }
     }
 
-    /// What a plain fetch of a group's partition has to say.
+    /// Returns the offset that a plain fetch must return.
     pub(crate) fn committed(&self, group: &str, partition: i32) -> i64 {
         self.committed.get(&(group.to_owned(), partition)).copied().unwrap_or(-1)
     }
 
-    /// Another coordinator knows what is in the log; what was only said does not count.
+    /// Resets the expectations after a failover, which keeps only the state in the log.
     pub(crate) fn failed_over(&mut self) {
         self.told.clear();
         for asked in self.open.values_mut() {

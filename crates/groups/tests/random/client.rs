@@ -1,5 +1,4 @@
-//! A consumer, as far as the coordinator sees one: it joins, syncs, heartbeats, commits, and does what the
-//! errors say.
+//! A simulated consumer: it joins, syncs, heartbeats, commits and reacts to errors.
 
 use bytes::Bytes;
 use ottla_groups::{Request, Response};
@@ -36,10 +35,10 @@ pub(crate) struct Client {
     pub(crate) member_id: String,
     pub(crate) generation: i32,
     pub(crate) assignment: Bytes,
-    /// What its metadata says; a change of it rebalances.
+    /// Its protocol metadata. A change triggers a rebalance.
     pub(crate) mood: u64,
     pub(crate) paused_until_ms: i64,
-    /// What it waits for: the token, and when it gives up.
+    /// The token and deadline of its pending request.
     pub(crate) waits: Option<(u64, i64)>,
     to_assign: Vec<SyncGroupRequestAssignment>,
     generation_before: Option<(i32, Bytes)>,
@@ -64,7 +63,7 @@ impl Client {
         }
     }
 
-    /// Who owns what it owns: a static member is its instance, whatever its member id.
+    /// Returns its identity as a partition owner. For a static member that is the instance id.
     pub(crate) fn identity(&self) -> String {
         self.instance.clone().unwrap_or_else(|| self.member_id.clone())
     }
@@ -85,7 +84,8 @@ impl Client {
         self.assignment = Bytes::new();
     }
 
-    /// What it wants to ask now; `draw` decides between heartbeat and commit, and names what is new.
+    /// Returns its next request. The random `draw` chooses between heartbeat and commit, and supplies new
+    /// values.
     pub(crate) fn request(&mut self, draw: u64) -> Request {
         let (group_id, member_id) = (self.group.clone(), self.member_id.clone());
         let group_instance_id = self.instance.clone();
@@ -146,7 +146,7 @@ impl Client {
         }
     }
 
-    /// Its good-bye.
+    /// Returns its LeaveGroup request.
     pub(crate) fn leave(&self) -> Request {
         let identity = MemberIdentity {
             member_id: self.member_id.clone(),
@@ -160,7 +160,7 @@ impl Client {
         })
     }
 
-    /// An answer has come. Returns how long to wait before the next request.
+    /// Handles a response. Returns the delay before the next request.
     pub(crate) fn take(&mut self, response: &Response) -> i64 {
         let error = match response {
             Response::JoinGroup(r) => r.error_code,
@@ -190,7 +190,7 @@ impl Client {
                 self.rejoin()
             }
             ErrorCode::FencedInstanceId => {
-                // Somebody else has its name: fatal for a consumer.
+                // Another member has its instance id, which is fatal for a consumer.
                 self.stop();
                 0
             }
@@ -227,7 +227,7 @@ impl Client {
         0
     }
 
-    /// If the group did not rebalance, a static member that came back has what it had.
+    /// Checks that a static member that rejoined without a rebalance kept its assignment.
     fn check_static_assignment(&mut self) {
         if let Some((generation, assignment)) = self.generation_before.take()
             && generation == self.generation

@@ -1,9 +1,9 @@
-//! Many members that join, leave, fail, pause and come back, on a coordinator that fails over and whose log
-//! sometimes refuses: drawn from a seed, checked at every step.
+//! A seeded random test, checked at every step: members join, leave, fail, pause and return, while the
+//! coordinator fails over and writes sometimes fail.
 //!
-//! Names of the checks are the invariants of groups: one owner per partition and generation; committed offsets
-//! neither lost nor moved back, and none from a fenced generation; every partition owned soon after the churn
-//! ends; a static member keeps its assignment; one answer per request; the log says what the shard says.
+//! The invariants: one owner per partition and generation; committed offsets are never lost, moved back or
+//! accepted from a fenced generation; every partition has an owner soon after the churn ends; a static member
+//! keeps its assignment; one response per request; the log matches the shard's state.
 
 #[path = "../support/mod.rs"]
 mod support;
@@ -14,7 +14,7 @@ mod world;
 
 use world::World;
 
-/// Runs of the churn; the environment variable `SEEDS` asks for more.
+/// The number of runs. Set the environment variable `SEEDS` for more.
 const SEEDS: u64 = 40;
 
 #[test]

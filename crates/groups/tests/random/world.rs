@@ -18,13 +18,13 @@ const QUIET_MS: i64 = 90_000;
 enum Event {
     /// A request arrives.
     Request { token: u64, from: usize, request: Request },
-    /// An answer arrives.
+    /// A response arrives.
     Answer { to: usize, token: u64, response: Response },
-    /// A client does what it does next.
+    /// A client takes its next action.
     Step(usize),
-    /// The oldest append has an outcome.
+    /// The oldest append completes.
     Appended,
-    /// Something happens.
+    /// A fault is injected.
     Chaos,
     /// A shard that was unloaded is loaded again.
     Load,
@@ -96,7 +96,7 @@ impl World {
         self.events.insert((self.now_ms + in_ms, self.planned), event);
     }
 
-    /// Runs the churn, then the quiet; returns what the run looked like.
+    /// Runs the churn phase and then a quiet phase. Returns a fingerprint of the run.
     pub(crate) fn run(mut self) -> u64 {
         println!("seed {}", self.seed);
         self.run_until(CHURN_MS);
@@ -191,7 +191,7 @@ impl World {
         }
         let client = &mut self.clients[i];
         if client.waits.take().is_some() && client.stage == Stage::Syncing {
-            // A sync without an answer: the generation may be over.
+            // The SyncGroup timed out, so the generation may be over.
             client.stage = Stage::Joining;
         }
         self.drawn += 1;
@@ -272,7 +272,7 @@ impl World {
                 self.token += 1;
                 self.send(self.token, i, request);
             }
-            // A restart; of a static member also while its old self is still around.
+            // A restart. A static member may restart while its old process is still running.
             2 | 3 => {
                 client.start();
                 self.plan(100, Event::Step(i));
@@ -287,7 +287,7 @@ impl World {
         }
     }
 
-    /// The partition moves: what was on its way arrives in part.
+    /// Moves the partition to a new coordinator. Only some in-flight appends survive.
     fn fail_over(&mut self) {
         self.shard.unload();
         self.carry_out();
@@ -303,7 +303,7 @@ impl World {
         self.plan(delay, Event::Load);
     }
 
-    /// A plain fetch says what is in the log: nothing lost, nothing moved back, nothing too early.
+    /// Checks that a plain fetch matches the log: no offset is lost, moved back or visible too early.
     fn check_offsets(&mut self) {
         if self.is_loading {
             return;
@@ -338,8 +338,8 @@ impl World {
         }
     }
 
-    /// After the quiet everybody is a member of the newest generation, every partition has an owner, and the
-    /// log says what the shard says.
+    /// Checks that every client is in the newest generation, every partition has an owner, and the log
+    /// matches the shard's state.
     fn check_at_rest(&mut self) {
         self.check_offsets();
         for group in ["g0", "g1"] {

@@ -1,4 +1,4 @@
-//! What the tests of a whole shard share: a log that stands in for the partition, and effects as text.
+//! Shared test helpers: an in-memory partition log, and text formatting of effects.
 
 #![allow(dead_code)]
 
@@ -20,8 +20,8 @@ use uuid::Uuid;
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     pub(crate) records: Vec<Record>,
-    /// For each of them the producer whose transaction it belongs to, -1 for none, and how that ends if it is a marker,
-    /// which has no key.
+    /// For each record, the id of its transactional producer (or -1) and, for a marker, the result. Markers
+    /// have no key.
     transactions: Vec<(i64, Option<bool>)>,
 }
 
@@ -44,8 +44,8 @@ impl Log {
         self.read_up_to(config, now_ms, i64::MAX).0
     }
 
-    /// A shard that has read this log while the high watermark was `high_watermark`, and the offsets of the records
-    /// above it by the appends that they count as.
+    /// Loads a shard from this log with the given `high_watermark`. Also returns the offsets of the
+    /// uncommitted records by append id.
     pub(crate) fn read_up_to(
         &self,
         config: Config,
@@ -316,7 +316,7 @@ pub(crate) fn show_response(response: &Response) -> String {
     }
 }
 
-/// Checks that a response can be encoded for the client that asked.
+/// Checks that a response can be encoded in the client's version.
 pub(crate) fn check_encodable(response: &Response, api_version: i16) {
     use ottla_protocol::messages as m;
     let encoded = match response {
@@ -326,7 +326,7 @@ pub(crate) fn check_encodable(response: &Response, api_version: i16) {
         Response::LeaveGroup(r) => r.to_vec(api_version),
         Response::OffsetCommit(r) => r.to_vec(api_version),
         Response::TxnOffsetCommit(r) => r.to_vec(api_version),
-        // A part of an answer that others put together.
+        // A partial response, which the broker merges with others.
         Response::EndTransaction(_) => return,
         Response::OffsetFetch(r) => {
             ottla_groups::offset_fetch::response(vec![r.clone()], api_version).to_vec(api_version)

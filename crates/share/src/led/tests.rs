@@ -1,4 +1,4 @@
-//! What members are told while the partition is led, and when that ends.
+//! Tests the responses of a share partition while it is active and after it stops.
 
 use super::*;
 use crate::{AcquireMode, LogBatch};
@@ -7,7 +7,7 @@ const SETTINGS: Settings =
     Settings { lock_ms: 1_000, delivery_limit: 5, max_in_flight: 100, dead_letters: false };
 const WANTED: Wanted = Wanted { max_records: 100, batch_size: 100, mode: AcquireMode::BatchOptimized };
 
-/// A log with batches of ten records from `start` to `end`, of which each read shows one.
+/// A log with ten-record batches from `start` to `end`. Each read returns one batch.
 fn read(start: i64, end: i64) -> impl FnMut(i64) -> Result<LogRead<i64>, ErrorCode> {
     move |offset| {
         if offset < start {

@@ -1,4 +1,4 @@
-//! What a member says of its records: all that comes together counts, or nothing of it.
+//! Acknowledgements. Those in one request are applied atomically.
 
 use ottla_coordinator::Token;
 use ottla_protocol::error_code::ErrorCode;
@@ -8,22 +8,22 @@ use super::window::{Fate, State};
 use super::{DeadLetterCause, Effect, Settings, SharePartition, Write, given_up, released};
 use crate::state_batch::StateBatch;
 
-/// Ranges of offsets with what a member says of them: one type for all, or one for each.
+/// An acknowledgement batch: an offset range with one acknowledge type for all records, or one per record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acknowledged {
     /// The first offset.
     pub first: i64,
     /// The last offset.
     pub last: i64,
-    /// 0 there is no such record, 1 processed, 2 for others, 3 for nobody, 4 for this member, still.
+    /// The acknowledge types: 0 gap, 1 accept, 2 release, 3 reject, 4 renew.
     pub types: Vec<i8>,
 }
 
-/// The member wants to have its records for longer.
+/// The acknowledge type that extends the acquisition lock.
 const RENEW: i8 = 4;
 
 impl Acknowledged {
-    /// Parts of one type each.
+    /// Splits the range into parts with a single type.
     fn parts(&self) -> impl Iterator<Item = (i64, i64, i8)> {
         let same = self.types.chunk_by(|a, b| a == b);
         let mut at = self.first;
@@ -36,10 +36,11 @@ impl Acknowledged {
 }
 
 impl SharePartition {
-    /// Takes in what `member` says of its records. [`Effect::Reply`] has the answer, when it is stored: INVALID_RECORD_STATE for
-    /// records that it does not have, INVALID_REQUEST for those that nobody ever had.
+    /// Applies a member's acknowledgements. An [`Effect::Reply`] follows once they are stored. Its error is
+    /// INVALID_RECORD_STATE for records that the member has not acquired, and INVALID_REQUEST for offsets
+    /// that were never delivered.
     ///
-    /// The ranges ascend, and each has one type or as many as it has offsets: the caller has checked it.
+    /// The caller must check that the ranges ascend and that each has one type or one per offset.
     pub fn acknowledge(
         &mut self,
         now_ms: i64,
@@ -81,8 +82,9 @@ impl SharePartition {
         self.write();
     }
 
-    /// It was about records that were renewed, or that the window has behind it. Who hears that this counts must never see them again:
-    /// where they went because nobody processed them in time, that has to be stored first.
+    /// Responds to an acknowledgement that only renews records or covers records below the start offset.
+    /// After a success the records must never be redelivered, so if they were archived on lock expiry, the
+    /// response waits for that write.
     fn reply_about_the_past(&mut self, token: Token, ranges: &[Acknowledged]) {
         let is_among = |write: &Write| ranges.iter().any(|range| write.archives(range.first, range.last));
         if is_among(&self.queued) {
@@ -95,7 +97,7 @@ impl SharePartition {
         }
     }
 
-    /// `member` is gone: what it has is for others.
+    /// Releases the records of a member that has left.
     pub fn release(&mut self, member: &str, settings: &Settings) {
         let is_its = |state: &State| matches!(state, State::Acquired { member: holder, settles: None, .. } if **holder == *member);
         let its = self.window.runs().filter(|(_, run)| is_its(&run.state));
@@ -106,7 +108,7 @@ impl SharePartition {
         self.write();
     }
 
-    /// Whether a member has all the records in a range that are not done with.
+    /// Checks that the member has acquired every record in the range from the start offset on.
     fn check(&self, member: &str, range: &Acknowledged) -> Result<(), ErrorCode> {
         if range.last < self.window.start() {
             return Ok(());
@@ -126,7 +128,8 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Has records become something when it is stored. Whether there are any.
+    /// Queues a state transition for the acquired records in a range, to apply once stored. Returns whether
+    /// there were any.
     fn settle(&mut self, first: i64, last: i64, next: impl Fn(i16) -> Fate) -> bool {
         let mut batches: Vec<StateBatch> = Vec::new();
         for (first, run) in self.window.range_mut(first, last) {

@@ -1,4 +1,4 @@
-//! Records for a member: those that wait to be handed out again first, then what was never handed out.
+//! Record acquisition: records awaiting redelivery first, then new records.
 
 use std::sync::Arc;
 
@@ -7,50 +7,50 @@ use ottla_records::mutant;
 use super::window::State;
 use super::{Settings, SharePartition};
 
-/// A batch of the log, as far as it matters here.
+/// The offset range of a record batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogBatch {
     /// Its first offset.
     pub first: i64,
     /// Its last offset.
     pub last: i64,
-    /// Whether it belongs to a transaction that was aborted, and the group reads what is committed.
+    /// Whether it belongs to an aborted transaction and the group uses `read_committed`.
     pub is_aborted: bool,
 }
 
-/// How `MaxRecords` is meant.
+/// The interpretation of `MaxRecords` (`share.acquire.mode`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcquireMode {
-    /// Batches are not torn: the last one may go beyond it.
+    /// Acquire whole batches, so the last one may exceed the limit.
     BatchOptimized,
-    /// There are never more.
+    /// Never exceed the limit.
     RecordLimit,
 }
 
-/// What a member asks for.
+/// The limits of a ShareFetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
-    /// So many records.
+    /// The maximum number of records to acquire.
     pub max_records: i64,
-    /// So many records in each range, nearly: ranges end with batches of the log.
+    /// The approximate number of records per acquired range. Ranges end at batch boundaries.
     pub batch_size: i64,
-    /// How the number is meant.
+    /// Whether `max_records` is a soft or a hard limit.
     pub mode: AcquireMode,
 }
 
-/// Records that a member has from now on.
+/// A range of records acquired by a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acquired {
     /// The first offset.
     pub first: i64,
     /// The last offset.
     pub last: i64,
-    /// How often they were handed out, this time included.
+    /// The delivery count, including this delivery.
     pub delivery_count: i16,
 }
 
 impl SharePartition {
-    /// Gives `member` what it may have of `batches`, which were read from `fetch_offset` on.
+    /// Acquires for `member` the available records in `batches`, which were read from `fetch_offset`.
     pub fn acquire(
         &mut self,
         now_ms: i64,
@@ -83,11 +83,12 @@ impl SharePartition {
                     let last = if most.is_some() { self.window.last_alike(run) } else { run.last };
                     (last.min(back.last), run.delivery_count, most)
                 }
-                // What is new has room as long as the window is not too wide.
+                // New records, limited below by the in-flight window.
                 None => (back.last, 0, None),
             };
             if most.is_some() && !got.is_empty() {
-                // What has failed its members before is not to take others along.
+                // Records that failed repeatedly are delivered alone, so that they do not cause others to
+                // fail.
                 break;
             }
             let is_new = at >= self.window.end();
@@ -134,7 +135,7 @@ impl SharePartition {
         got
     }
 
-    /// There are no records between these offsets any more: the log was compacted.
+    /// Archives an offset range that log compaction has removed.
     fn pass_over(&mut self, first: i64, last: i64) {
         if first > last {
             return;
@@ -150,7 +151,7 @@ impl SharePartition {
         self.window.advance();
     }
 
-    /// Gives up what belongs to aborted transactions, and leaves it out.
+    /// Archives the records of aborted transactions and removes them from the acquired ranges.
     fn without_aborted(&mut self, got: Vec<Acquired>, batches: &[LogBatch]) -> Vec<Acquired> {
         if !batches.iter().any(|batch| batch.is_aborted) {
             return got;
@@ -192,7 +193,7 @@ fn most_together(delivery_count: i16, count: i64, settings: &Settings) -> Option
     Some((count >> (delivery_count - from.max(2) + 1)).max(1))
 }
 
-/// The last offset of `count` records from `first` on, at most `last`.
+/// Returns the last offset to acquire for `count` records from `first`, capped at `last`.
 fn cut(batches: &[LogBatch], first: i64, last: i64, count: i64, mode: AcquireMode) -> i64 {
     if last - first < count {
         return last;
@@ -207,7 +208,7 @@ fn cut(batches: &[LogBatch], first: i64, last: i64, count: i64, mode: AcquireMod
     }
 }
 
-/// A range in parts of `size` records or a little more, each of which ends with a batch of the log.
+/// Splits a range at batch boundaries into parts of about `size` records.
 fn divided(range: Acquired, batches: &[LogBatch], size: i64) -> Vec<Acquired> {
     if range.last - range.first < size.max(1) {
         return vec![range];

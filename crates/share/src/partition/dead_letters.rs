@@ -1,34 +1,34 @@
-//! Records that are given up, on their way to the group's dead-letter queue (KIP-1191): first it is stored that they go there, then
-//! they are written, then they are done with. A leader that finds them stored so goes on from there.
+//! Dead-letter queue handling (KIP-1191). Records are first stored as archiving, then written to the queue,
+//! then archived. A new leader resumes the records it finds in the archiving state.
 
 use super::window::{Run, State};
 use super::{Effect, SharePartition};
 use crate::state_batch::{DeliveryState, StateBatch};
 
-/// Why records are given up.
+/// The reason that records go to the dead-letter queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeadLetterCause {
-    /// A member has said that nobody can process them.
+    /// A member rejected them.
     Rejected,
-    /// They were handed out as often as they may be.
+    /// They reached the delivery count limit.
     Undelivered,
 }
 
-/// Records next to one another that are given up.
+/// A range of records to write to the dead-letter queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DeadLetters {
     /// The first offset.
     pub first: i64,
     /// The last offset.
     pub last: i64,
-    /// How often they were handed out.
+    /// The delivery count.
     pub delivery_count: i16,
-    /// Why they are given up; `None` if an earlier leader knew.
+    /// The reason, or `None` if an earlier leader started archiving them.
     pub cause: Option<DeadLetterCause>,
 }
 
 impl Run {
-    /// What is to be written of a run that begins here.
+    /// Returns the dead-letter range if this run, which starts at `first`, is archiving.
     pub(super) fn dead_letters(&self, first: i64) -> Option<DeadLetters> {
         let State::Archiving(cause) = self.state else { return None };
         Some(DeadLetters { first, last: self.last, delivery_count: self.delivery_count, cause })
@@ -36,7 +36,7 @@ impl Run {
 }
 
 impl SharePartition {
-    /// The records of an [`Effect::DeadLetter`] are written, or cannot be: either way they are done with.
+    /// Archives the records of an [`Effect::DeadLetter`] after the write has finished, successfully or not.
     pub fn dead_lettered(&mut self, letters: &DeadLetters) {
         let mut is_news = false;
         for (first, run) in self.window.range_mut(letters.first, letters.last) {

@@ -1,20 +1,21 @@
-//! A partition as one group reads it (Kafka's `SharePartition`): the window of records that were handed out and are not done
-//! with, who has them, for how long, and how often each was handed out.
+//! [`SharePartition`] (as in Kafka): one group's window of in-flight records in one partition, with their
+//! owners, acquisition locks and delivery counts.
 //!
 //! ```text
-//! new                        from what the share coordinator has stored
-//! next_fetch_offset          where the log is to be read
-//! acquire                    what of it a member gets
-//! acknowledge, release       what a member says of its records; a member that is gone
-//! tick, next_deadline        locks that run out
-//! log_start                  the log has lost its oldest records
-//! written                    what became of a write
-//! dead_lettered              a dead-letter queue has what was given up, or cannot have it
-//! next_effect                what to do about all that, in order
+//! new                        restore the state stored by the share coordinator
+//! next_fetch_offset          the offset at which to read the log
+//! acquire                    acquire records for a member
+//! acknowledge, release       apply acknowledgements; release a departed member's records
+//! tick, next_deadline        expire acquisition locks
+//! log_start                  the log start offset has advanced
+//! written                    report the outcome of a state write
+//! dead_lettered              report that a dead-letter write has finished
+//! next_effect                take the resulting effects in order
 //! ```
 //!
-//! One write is on its way at a time, and takes along all that has come up by then. What a member has acknowledged is decided
-//! when it is stored: until then nobody gets the records, and if it cannot be stored the member has them still.
+//! At most one write is in flight, and each includes all changes queued so far. An acknowledgement takes
+//! effect when it is stored. Until then no other member can acquire the records, and if the write fails the
+//! member still owns them.
 
 mod acknowledge;
 mod acquire;
@@ -34,16 +35,17 @@ pub use acquire::{AcquireMode, Acquired, LogBatch, Wanted};
 pub use dead_letters::{DeadLetterCause, DeadLetters};
 use window::{Fate, Run, State, Window};
 
-/// How records are handed out to a group.
+/// The delivery settings of a share group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// `share.record.lock.duration.ms`: how long a member has a record.
+    /// `share.record.lock.duration.ms`: the duration of an acquisition lock.
     pub lock_ms: i64,
-    /// `share.delivery.count.limit`: how often a record is handed out at most.
+    /// `share.delivery.count.limit`: the maximum number of deliveries of a record.
     pub delivery_limit: i16,
-    /// `share.partition.max.record.locks`: the widest window.
+    /// `share.partition.max.record.locks`: the maximum size of the in-flight window.
     pub max_in_flight: i64,
-    /// Whether what is given up goes to a dead-letter queue first: `share.version` 2, and `errors.deadletterqueue.topic.name`.
+    /// Whether records go to a dead-letter queue before they are archived. Requires `share.version` 2 and
+    /// `errors.deadletterqueue.topic.name`.
     pub dead_letters: bool,
 }
 
@@ -53,56 +55,57 @@ impl Default for Settings {
     }
 }
 
-/// What is to be stored.
+/// The state to persist with WriteShareGroupState.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WriteState {
-    /// All before it are done with.
+    /// The share-partition start offset (SPSO). All earlier records are complete.
     pub start_offset: i64,
-    /// How many from there on are done with.
+    /// The number of acknowledged or archived records from the start offset on.
     pub delivery_complete_count: i32,
-    /// What has changed since the last write.
+    /// The changes since the last write.
     pub batches: Vec<StateBatch>,
 }
 
-/// Something the caller has to do.
+/// An action for the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Store this, and say what came of it with [`SharePartition::written`]. There is no other before.
+    /// Store this state and report the outcome with [`SharePartition::written`]. At most one write is in
+    /// flight.
     Write(WriteState),
-    /// Answer an acknowledgement.
+    /// Respond to an acknowledgement.
     Reply {
         /// The token it came with.
         token: Token,
-        /// Whether all of it counts, or nothing.
+        /// The result, which applies to the whole acknowledgement.
         outcome: Result<(), ErrorCode>,
     },
-    /// Whoever waits for records of this partition had better look again.
+    /// Records may be available: retry the delayed fetches for this partition.
     Available,
-    /// Write these to the group's dead-letter queue, and say so with [`SharePartition::dead_lettered`].
+    /// Write these records to the dead-letter queue, then call [`SharePartition::dead_lettered`].
     DeadLetter(DeadLetters),
 }
 
-/// Records that a member has, or that were handed out before.
+/// A range of records that are acquired or awaiting redelivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InFlight {
     /// The first offset.
     pub first: i64,
     /// The last offset.
     pub last: i64,
-    /// How often they were handed out.
+    /// The delivery count.
     pub delivery_count: i16,
-    /// Who has them, and until when on the running clock; nobody when they wait for a member.
+    /// The owner and its lock deadline on the monotonic clock, or `None` if the records are available.
     pub holder: Option<(Arc<str>, i64)>,
 }
 
-/// What goes into a write, and what depends on it.
+/// The contents of a state write, and the work that waits for it.
 #[derive(Debug, Default)]
 struct Write {
     batches: Vec<StateBatch>,
-    /// Ranges that members have acknowledged, or that are on their way to a dead-letter queue.
+    /// Ranges that are acknowledged or archiving, and advance when the write completes.
     settles: Vec<(i64, i64)>,
-    /// Of `batches` those with records that are done with, although no member has said so: nobody processed them in time, or a
-    /// dead-letter queue has them.
+    /// The entries of `batches` that were archived without an acknowledgement: on lock expiry or after a
+    /// dead-letter write.
     archived: Vec<StateBatch>,
     tokens: Vec<Token>,
 }
@@ -114,22 +117,26 @@ impl Write {
     }
 }
 
-/// A partition as one group reads it.
+/// The delivery state of one topic partition for one share group (Kafka's `SharePartition`).
+///
+/// Read the log at [`SharePartition::next_fetch_offset`] and pass the batches to [`SharePartition::acquire`].
+/// Drain [`SharePartition::next_effect`] after every call, and report each write with
+/// [`SharePartition::written`]. No method blocks or does I/O.
 #[derive(Debug)]
 pub struct SharePartition {
     window: Window,
-    /// On its way.
+    /// The write in flight.
     writing: Option<Write>,
-    /// What the next write takes along.
+    /// The changes queued for the next write.
     queued: Write,
-    /// No lock runs out before.
+    /// A lower bound on the next lock expiry.
     next_lock_ms: i64,
     effects: VecDeque<Effect>,
 }
 
 impl SharePartition {
-    /// One that goes on from `start` and what is stored. Between stored batches lie records that somebody had: they are handed
-    /// out again.
+    /// Restores a partition from its start offset and stored batches. Gaps between the batches were acquired
+    /// records, which become available again.
     pub fn new(start: i64, stored: &[StateBatch]) -> SharePartition {
         let mut window = Window::new(start);
         for batch in stored {
@@ -150,28 +157,28 @@ impl SharePartition {
             window.push(batch.last, state, delivery_count);
         }
         window.advance();
-        // Whoever was about to write them leads the partition no longer.
+        // Resume the dead-letter writes of the previous leader.
         let dead = window.runs().filter_map(|(first, run)| run.dead_letters(first));
         let effects = dead.map(Effect::DeadLetter).collect();
         SharePartition { window, writing: None, queued: Write::default(), next_lock_ms: i64::MAX, effects }
     }
 
-    /// The first offset that is not done with.
+    /// Returns the share-partition start offset (SPSO): the first record that is not complete.
     pub fn start_offset(&self) -> i64 {
         self.window.start()
     }
 
-    /// The first offset that was never handed out.
+    /// Returns the first offset that has never been delivered.
     pub fn end_offset(&self) -> i64 {
         self.window.end()
     }
 
-    /// The next thing to do.
+    /// Returns the next effect, if any.
     pub fn next_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// What members have, and what waits to be handed out again.
+    /// Returns the records that are acquired or awaiting redelivery.
     pub fn in_flight(&self) -> impl Iterator<Item = InFlight> {
         self.window.runs().filter_map(|(first, run)| {
             let holder = match &run.state {
@@ -183,7 +190,8 @@ impl SharePartition {
         })
     }
 
-    /// Where the log is to be read for the next member; `None` while there is nothing that could be handed out.
+    /// Returns the offset at which to read the log, or `None` while the window is full and no record is
+    /// available.
     pub fn next_fetch_offset(&self, settings: &Settings) -> Option<i64> {
         let available = self.window.runs().find(|(_, run)| run.state == State::Available);
         match available {
@@ -192,7 +200,7 @@ impl SharePartition {
         }
     }
 
-    /// The log begins at `offset` now. What lay before is done with, whoever has it.
+    /// Reports a new log start offset. Earlier records are dropped, even if acquired.
     pub fn log_start(&mut self, offset: i64) {
         if offset > self.window.start() {
             self.window.cut(offset);
@@ -200,12 +208,13 @@ impl SharePartition {
         }
     }
 
-    /// When [`SharePartition::tick`] may have something to do.
+    /// Returns when [`SharePartition::tick`] must next be called.
     pub fn next_deadline(&self) -> Option<i64> {
         (self.next_lock_ms != i64::MAX).then_some(self.next_lock_ms)
     }
 
-    /// Takes records back whose time is over: from now on others may get them, whether that can be stored or not.
+    /// Releases the records whose locks have expired. They become available immediately, even if storing that
+    /// fails.
     pub fn tick(&mut self, now_ms: i64, settings: &Settings) {
         if now_ms < self.next_lock_ms || mutant::is("locks-never-end") {
             return;
@@ -229,7 +238,7 @@ impl SharePartition {
         }
     }
 
-    /// Sends off what has come up, unless a write is on its way.
+    /// Starts a write of the queued changes, unless one is in flight.
     fn write(&mut self) {
         if self.writing.is_some() || (self.queued.batches.is_empty() && self.queued.tokens.is_empty()) {
             return;
@@ -243,12 +252,15 @@ impl SharePartition {
         self.writing = Some(write);
     }
 
-    /// The write that was on its way is stored, or it is not, for this reason.
+    /// Reports the outcome of the write in flight.
+    ///
+    /// # Panics
+    /// Panics if no write is in flight.
     pub fn written(&mut self, now_ms: i64, outcome: Result<(), ErrorCode>, settings: &Settings) {
         let write = self.writing.take().expect("SHARE-1 a write has one outcome");
         let has_news = outcome.is_ok() || !self.queued.batches.is_empty() || !self.queued.tokens.is_empty();
         if outcome.is_err() {
-            // Nobody gets them any more: the next write takes that along.
+            // These records stay archived, so retry them with the next write.
             self.queued.batches.extend(&write.archived);
             self.queued.archived.extend(write.archived);
         }
@@ -256,7 +268,7 @@ impl SharePartition {
         for (from, to) in write.settles {
             for (first, run) in self.window.range_mut(from, to) {
                 let State::Acquired { until_ms, settles: Some(settles), .. } = run.state else {
-                    // Nobody has them any more, whether that is stored or not.
+                    // The records are no longer acquired, so the write's outcome does not matter.
                     self.effects.extend(run.dead_letters(first).map(Effect::DeadLetter));
                     continue;
                 };
@@ -280,13 +292,13 @@ impl SharePartition {
             self.effects.push_back(Effect::Reply { token, outcome });
         }
         self.effects.push_back(Effect::Available);
-        // What could not be stored is not tried again for its own sake.
+        // A failed write is not retried until there is something new to write.
         if has_news {
             self.write();
         }
     }
 
-    /// Has it stored that members have had these for too long.
+    /// Queues the state changes of records whose locks have expired.
     fn give_back(&mut self, late: Vec<StateBatch>) {
         let dead = late.iter().filter(|batch| batch.state == DeliveryState::Archiving.id());
         self.queued.settles.extend(dead.map(|batch| (batch.first, batch.last)));
@@ -301,7 +313,7 @@ impl SharePartition {
 }
 
 impl Run {
-    /// The holder has it no more. It may be handed out again, unless that was done too often.
+    /// Releases the run. It becomes available unless it has reached the delivery count limit.
     fn give_back(&mut self, first: i64, settings: &Settings) -> StateBatch {
         let next = released(self.delivery_count, settings);
         self.state = next.into();
@@ -313,7 +325,7 @@ impl Run {
         }
     }
 
-    /// What the holder said of it does not count.
+    /// Discards the pending acknowledgement, leaving the records acquired.
     fn hold_on(&mut self) {
         if let State::Acquired { settles, .. } = &mut self.state {
             *settles = None;
@@ -321,7 +333,7 @@ impl Run {
     }
 }
 
-/// What becomes of records that nobody has processed.
+/// Returns the next state of released records.
 fn released(delivery_count: i16, settings: &Settings) -> Fate {
     match delivery_count >= settings.delivery_limit {
         true => given_up(DeadLetterCause::Undelivered, settings),
@@ -329,7 +341,7 @@ fn released(delivery_count: i16, settings: &Settings) -> Fate {
     }
 }
 
-/// What becomes of records that nobody is to process.
+/// Returns the next state of records that will not be delivered again.
 fn given_up(cause: DeadLetterCause, settings: &Settings) -> Fate {
     match settings.dead_letters {
         true => Fate::Archiving(cause),

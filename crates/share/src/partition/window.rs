@@ -1,4 +1,4 @@
-//! The records between those that are done with and those that were never handed out, as runs of offsets that are alike.
+//! The in-flight window between the start and end offsets, stored as runs of records with the same state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,26 +6,26 @@ use std::sync::Arc;
 use super::DeadLetterCause;
 use crate::state_batch::DeliveryState;
 
-/// Where a record is.
+/// The state of an in-flight record (Kafka's `RecordState`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum State {
-    /// It waits for a member.
+    /// It can be acquired.
     Available,
-    /// A member has it.
+    /// A member has acquired it.
     Acquired {
         member: Arc<str>,
-        /// On the running clock.
+        /// The lock deadline, on the monotonic clock.
         until_ms: i64,
-        /// What it becomes when that is stored. Until then nothing else can be said of it.
+        /// The state it enters when the pending write completes. It cannot be acknowledged again until then.
         settles: Option<Fate>,
     },
     Acknowledged,
-    /// On their way to a dead-letter queue, for this reason, where it is known. Nobody gets them.
+    /// It is being written to the dead-letter queue, with the reason if known. It cannot be acquired.
     Archiving(Option<DeadLetterCause>),
     Archived,
 }
 
-/// What records become.
+/// The state that acquired records move to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fate {
     Available,
@@ -60,7 +60,7 @@ impl From<Fate> for State {
     }
 }
 
-/// Records next to one another that are alike.
+/// Consecutive records with the same state and delivery count.
 #[derive(Debug, Clone)]
 pub(super) struct Run {
     pub(super) last: i64,
@@ -77,7 +77,7 @@ impl Run {
     }
 }
 
-/// Every offset from `start` on, before `end`, is in one run.
+/// The in-flight records. Every offset in `start..end` is in exactly one run.
 #[derive(Debug)]
 pub(super) struct Window {
     start: i64,
@@ -116,7 +116,7 @@ impl Window {
         (run.last >= offset).then_some((*first, run))
     }
 
-    /// The runs in a range, which begin and end with it.
+    /// Splits the runs at the range's bounds and returns those inside it.
     pub(super) fn range_mut(&mut self, first: i64, last: i64) -> impl Iterator<Item = (i64, &mut Run)> {
         let first = first.max(self.start);
         let last = last.min(self.end - 1);
@@ -137,7 +137,7 @@ impl Window {
         following.take_while(is_alike).last().map_or(run.last, |next| next.last)
     }
 
-    /// Has a run begin at `offset`.
+    /// Splits the run containing `offset`, so that a run starts there.
     fn split(&mut self, offset: i64) {
         if let Some((_, run)) = self.runs.range_mut(..offset).next_back()
             && run.last >= offset
@@ -148,7 +148,7 @@ impl Window {
         }
     }
 
-    /// The window reaches to `last` from now on.
+    /// Extends the window to `last` with a new run.
     pub(super) fn push(&mut self, last: i64, state: State, delivery_count: i16) {
         assert!(last >= self.end, "SHARE-2 the window ends at {} and grows to {last}", self.end);
         let batch = (delivery_count > 0 && state == State::Available).then_some((self.end, last));
@@ -156,7 +156,7 @@ impl Window {
         self.end = last + 1;
     }
 
-    /// Forgets what is done with at the front.
+    /// Advances the start offset past complete records.
     pub(super) fn advance(&mut self) {
         while let Some(first) = self.runs.first_entry() {
             if !first.get().is_finished() {
@@ -167,7 +167,7 @@ impl Window {
         self.start = self.end;
     }
 
-    /// Forgets everything before `start`.
+    /// Drops everything before `start`.
     pub(super) fn cut(&mut self, start: i64) {
         if start >= self.end {
             *self = Window::new(start);
@@ -179,7 +179,7 @@ impl Window {
         self.advance();
     }
 
-    /// How many records are done with, those among them that are to be as soon as it is stored.
+    /// Counts the complete records, including those that complete with a pending write.
     pub(super) fn finished(&self) -> i32 {
         let is_done = |run: &Run| match run.state {
             State::Acquired { settles: Some(settles), .. } => settles.is_over(),

@@ -1,4 +1,4 @@
-//! The shard as what runs every coordinator sees it.
+//! The [`CoordinatorShard`] implementation of the share coordinator.
 
 use std::collections::{BTreeMap, VecDeque};
 

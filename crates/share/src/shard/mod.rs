@@ -1,7 +1,7 @@
-//! One partition of `__share_group_state`: what share partitions have stored (Kafka's `ShareCoordinatorShard`).
+//! The share coordinator for one partition of `__share_group_state` (Kafka's `ShareCoordinatorShard`).
 //!
-//! A share partition is known by a snapshot and the updates since. Everything is decided on the newest state and takes effect
-//! at once; answers wait until it is committed, and what the log refuses is taken back.
+//! A share partition's state is a snapshot plus later updates. Requests apply immediately to the latest
+//! state. Responses wait for the commit, and a failed write is rolled back.
 
 mod coordinated;
 mod serve;
@@ -22,14 +22,15 @@ use crate::state_batch::StateBatch;
 /// The settings of a shard, with the defaults of Kafka 4.3.1; each field names its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// `share.coordinator.snapshot.update.records.per.snapshot`: after so many updates a snapshot is written.
+    /// `share.coordinator.snapshot.update.records.per.snapshot`: the number of updates between snapshots.
     pub updates_per_snapshot: u32,
-    /// `share.coordinator.write.timeout.ms`: how long an answer waits for its records; then it is COORDINATOR_NOT_AVAILABLE.
+    /// `share.coordinator.write.timeout.ms`: how long a response waits for its records before it fails with
+    /// COORDINATOR_NOT_AVAILABLE.
     pub write_timeout_ms: i64,
-    /// `share.coordinator.cold.partition.snapshot.interval.ms`: a share partition that was quiet for so long is written anew,
-    /// so that older records can go.
+    /// `share.coordinator.cold.partition.snapshot.interval.ms`: an idle share partition gets a new snapshot
+    /// after this time, so that older records can be pruned.
     pub cold_snapshot_interval_ms: i64,
-    /// `share.coordinator.state.topic.prune.interval.ms`: how often records that nobody needs are deleted.
+    /// `share.coordinator.state.topic.prune.interval.ms`: how often redundant records are deleted.
     pub prune_interval_ms: i64,
 }
 
@@ -47,29 +48,29 @@ impl Default for Config {
 /// A request about one share partition. The caller has made sure that the partition exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// InitializeShareGroupState: a group begins to read the partition, or begins anew.
+    /// InitializeShareGroupState: creates or resets the state.
     Initialize {
         /// The group's epoch.
         state_epoch: i32,
-        /// From where; -1 where the group's configuration decides.
+        /// The start offset, or -1 to let the group's configuration decide.
         start_offset: i64,
     },
-    /// ReadShareGroupState: the partition's leader takes over; -1 for whoever only looks.
+    /// ReadShareGroupState: returns the state and fences older leaders.
     Read {
-        /// The epoch in which it leads.
+        /// The caller's leader epoch, or -1 to read without fencing.
         leader_epoch: i32,
     },
     /// WriteShareGroupState.
     Write {
-        /// The epoch in which the partition is led.
+        /// The caller's leader epoch.
         leader_epoch: i32,
-        /// The group's epoch that the leader knows.
+        /// The state epoch that the leader knows.
         state_epoch: i32,
-        /// All before it are done with; -1 leaves it.
+        /// The new start offset, or -1 to keep it.
         start_offset: i64,
-        /// How many from there on are done with; -1 if that is not known.
+        /// The number of complete records from the start offset on, or -1 if unknown.
         delivery_complete_count: i32,
-        /// What has changed.
+        /// The changed state batches.
         batches: Vec<StateBatch>,
     },
     /// ReadShareGroupStateSummary.
@@ -78,23 +79,23 @@ pub enum Request {
     Delete,
 }
 
-/// What is stored of a share partition.
+/// The stored state of a share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
-    /// The group's epoch when it began to read the partition.
+    /// The group epoch at which the state was initialized.
     pub state_epoch: i32,
     /// The epoch of the leader that read it last.
     pub leader_epoch: i32,
-    /// All before it are done with; -1 when nothing was handed out yet.
+    /// The share-partition start offset, or -1 if it has not been set.
     pub start_offset: i64,
-    /// How many from there on are done with; -1 if that is not known.
+    /// The number of complete records from the start offset on, or -1 if unknown.
     pub delivery_complete_count: i32,
-    /// What was handed out from there on; only for [`Request::Read`].
+    /// The state batches from the start offset on. Set only for [`Request::Read`].
     pub batches: Vec<StateBatch>,
 }
 
 impl Default for Stored {
-    /// What is said of a share partition that is not known.
+    /// Returns the state reported for an unknown share partition.
     fn default() -> Self {
         Stored {
             state_epoch: 0,
@@ -106,23 +107,23 @@ impl Default for Stored {
     }
 }
 
-/// The answer to a request; the default for those that only do something.
+/// The response to a request. Requests that return no state get the default value.
 pub type Response = Result<Stored, ErrorCode>;
 
-/// What a shard wants done elsewhere.
+/// Work that the shard asks its caller to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Errand {
-    /// Nobody needs the records of the log before this offset.
+    /// Delete the records before this offset, which are redundant.
     Prune(Offset),
 }
 
-/// What happened, for the log.
+/// An event to log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum Notice {
     /// Records could not be stored.
     WriteFailed { key: SharePartitionKey, error: ErrorCode },
-    /// The state of deleted topics is forgotten.
+    /// The state of deleted topics was removed.
     TopicsDeleted { partitions: usize },
 }
 
@@ -130,10 +131,10 @@ impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Notice::WriteFailed { key, error } => {
-                write!(f, "the state of {key} could not be stored: {error}")
+                write!(f, "failed to write the state of share partition {key}: {error}")
             }
             Notice::TopicsDeleted { partitions } => {
-                write!(f, "forgot the state of {partitions} share partitions of deleted topics")
+                write!(f, "deleted the state of {partitions} share partitions of deleted topics")
             }
         }
     }
@@ -146,32 +147,32 @@ enum Phase {
     Unloaded,
 }
 
-/// What goes off.
+/// The key of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Timer {
-    /// Answers have waited long enough for their records.
+    /// The timeout of the responses that wait for an append.
     Write(AppendId),
     ColdSnapshots,
     Prune,
 }
 
-/// What is known of a share partition.
+/// The in-memory state of a share partition.
 #[derive(Debug, Clone, PartialEq)]
 struct Held {
-    /// As the next snapshot would say it.
+    /// The fields of the next snapshot, without the batches.
     state: ShareSnapshotValue,
     batches: Vec<StateBatch>,
     /// Updates since the last snapshot.
     updates: u32,
-    /// Where the last snapshot lies; `None` while it is on its way.
+    /// The offset of the last snapshot, or `None` while it is being written.
     snapshot_at: Option<Offset>,
 }
 
-/// An append without an outcome.
+/// An in-flight append.
 #[derive(Debug, Default)]
 struct Write {
     replies: Vec<(Token, Response)>,
-    /// What was known before.
+    /// The previous states, for rollback.
     undo: Vec<(SharePartitionKey, Option<Held>)>,
     /// The snapshots in it, by the positions of their records.
     snapshots: Vec<(SharePartitionKey, usize)>,
@@ -191,7 +192,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// Takes in a request about `key`. It is answered by exactly one reply with its `token`.
+    /// Handles a request for `key`. Exactly one reply with its `token` follows.
     pub fn handle(&mut self, now: Moment, token: Token, key: &SharePartitionKey, request: Request) {
         self.now = now;
         let refused = match self.phase {
@@ -205,7 +206,7 @@ impl Shard {
         }
     }
 
-    /// Topics are gone, and with them what groups have read of them.
+    /// Deletes the share state of deleted topics.
     pub fn topics_deleted(&mut self, now: Moment, topics: &[Uuid]) {
         self.now = now;
         if self.phase != Phase::Active {
@@ -221,8 +222,8 @@ impl Shard {
         self.store(changes);
     }
 
-    /// What the log says of each share partition, in a fixed order: two shards that have read the same log have the same lines,
-    /// and so has the one that wrote it, once it is at rest.
+    /// Returns the persistent state, one line per share partition, in a fixed order. Shards that replayed the
+    /// same log return the same lines, and so does the shard that wrote it once it is idle.
     pub fn dump(&self) -> Vec<String> {
         let line = |(key, held): (&SharePartitionKey, &Held)| {
             format!("{key} {:?} {:?} {}", held.state, held.batches, held.updates)
@@ -238,7 +239,7 @@ impl Shard {
         self.effects.push_back(Effect::Say(Said::Notice(notice)));
     }
 
-    /// Answers when everything decided by now is committed.
+    /// Sends the response once all earlier appends are committed.
     fn reply_in_order(&mut self, token: Token, response: Response) {
         match self.writes.last_entry() {
             Some(mut last) => last.get_mut().replies.push((token, response)),

@@ -1,4 +1,4 @@
-//! Requests of groups and of leaders: each becomes at most one record.
+//! The share coordinator's request handlers. Each request writes at most one record.
 
 use ottla_coordinator::{Record, Token};
 use ottla_protocol::coordinator_records::share_snapshot_value::ShareSnapshotValue;
@@ -11,13 +11,13 @@ use crate::key::SharePartitionKey;
 use crate::record;
 use crate::state_batch::{StateBatch, merge};
 
-/// Nobody has said it.
+/// The value of an unknown leader epoch or count.
 const UNKNOWN: i32 = -1;
 
-/// All that is to be known of a share partition.
+/// The full state of a share partition.
 type Snapshot = (ShareSnapshotValue, Vec<StateBatch>);
 
-/// What a record changes.
+/// The changes in an update record.
 pub(super) struct Update {
     leader_epoch: i32,
     start_offset: i64,
@@ -38,9 +38,9 @@ impl Shard {
                     held => held,
                 };
                 match held.map(|held| (held.state.leader_epoch, held.state.start_offset)) {
-                    // A write does not change who leads.
+                    // A write does not change the stored leader epoch.
                     Ok((leader_epoch, start)) => {
-                        // One that comes late takes nothing back.
+                        // A late write must not move the start offset back.
                         let is_late = (0..start).contains(&start_offset) && !mutant::is("late-write-counts");
                         let start_offset = if is_late { start } else { start_offset };
                         let update = Update { leader_epoch, start_offset, delivery_complete_count, batches };
@@ -68,7 +68,7 @@ impl Shard {
         if before.is_some_and(|before| before.state_epoch > state_epoch) {
             return self.reply_in_order(token, Err(ErrorCode::FencedStateEpoch));
         }
-        // It was said before, and the group may be reading since.
+        // A duplicate request. The group may have consumed since, so keep the state.
         let is_known = before.is_some_and(|before| before.state_epoch == state_epoch) && start_offset < 0;
         if is_known {
             return self.reply_in_order(token, Ok(Stored::default()));
@@ -76,7 +76,7 @@ impl Shard {
         let state = ShareSnapshotValue {
             snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
             state_epoch,
-            // Nobody has led it yet.
+            // No leader has read it yet.
             leader_epoch: 0,
             start_offset,
             delivery_complete_count: if start_offset < 0 { UNKNOWN } else { 0 },
@@ -106,7 +106,7 @@ impl Shard {
         self.reply_in_order(token, Ok(answer));
     }
 
-    /// What is known of a share partition, for its leader of this epoch.
+    /// Returns a share partition's state, unless `leader_epoch` is fenced.
     fn current(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<&Held, ErrorCode> {
         let held = self.held.get(key).ok_or(ErrorCode::InvalidRequest)?;
         let is_fenced = leader_epoch < held.state.leader_epoch && !mutant::is("former-leader-stores");
@@ -116,9 +116,9 @@ impl Shard {
         }
     }
 
-    /// Writes what has changed; after many updates, all that is known.
+    /// Writes an update record, or a snapshot after enough updates.
     fn update(&mut self, key: &SharePartitionKey, update: Update) {
-        let held = self.held.get_mut(key).expect("SHARE-5 what is updated is known");
+        let held = self.held.get_mut(key).expect("SHARE-5 an updated share partition exists");
         let mut next = held.after(&update);
         if held.updates >= self.config.updates_per_snapshot {
             next.state.snapshot_epoch = next.state.snapshot_epoch.wrapping_add(1);
@@ -137,7 +137,7 @@ impl Shard {
         self.append(records, Write { undo: vec![(key.clone(), Some(before))], ..Write::default() });
     }
 
-    /// Writes snapshots, and tombstones for what is to be forgotten, as one batch.
+    /// Writes snapshots and tombstones (`None`) as one batch.
     pub(super) fn store(&mut self, changes: Vec<(SharePartitionKey, Option<Snapshot>)>) {
         let mut write = Write::default();
         let mut records: Vec<Record> = Vec::new();
@@ -175,7 +175,7 @@ fn stored(held: &Held) -> Stored {
 }
 
 impl Held {
-    /// What is known with an update, whether it is read from the log or on its way there.
+    /// Returns the state with `update` applied, whether replayed or about to be written.
     fn after(&self, update: &Update) -> Held {
         let mut state = self.state.clone();
         if update.start_offset >= 0 {
@@ -189,13 +189,13 @@ impl Held {
         Held { state, batches, updates: self.updates + 1, snapshot_at: self.snapshot_at }
     }
 
-    /// What a snapshot says.
+    /// Builds the state from a snapshot.
     pub(super) fn of_snapshot(mut value: ShareSnapshotValue, at: i64) -> Held {
         let batches = std::mem::take(&mut value.state_batches).iter().map(Into::into).collect();
         Held { state: value, batches, updates: 0, snapshot_at: Some(at) }
     }
 
-    /// What an update says whose snapshot is gone.
+    /// Builds the state from an update whose snapshot has been removed.
     pub(super) fn of_update(value: &ShareUpdateValue, at: i64) -> Held {
         let state = ShareSnapshotValue {
             snapshot_epoch: value.snapshot_epoch,
@@ -208,7 +208,7 @@ impl Held {
         Held { state, batches, updates: 0, snapshot_at: Some(at) }
     }
 
-    /// Takes in an update from the log.
+    /// Replays an update.
     pub(super) fn follow(&mut self, value: &ShareUpdateValue) {
         let update = Update {
             leader_epoch: value.leader_epoch,

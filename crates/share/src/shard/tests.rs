@@ -1,4 +1,4 @@
-//! What becomes of requests, against the records that Apache Kafka 4.3.1 writes.
+//! Tests the requests against the records that Apache Kafka 4.3.1 writes.
 
 use ottla_coordinator::{CoordinatorShard, Logged};
 
@@ -12,7 +12,7 @@ fn key(partition: i32) -> SharePartitionKey {
     SharePartitionKey { group_id: "g".into(), topic_id: Uuid::from_u128(7), partition }
 }
 
-/// A shard with its log, where everything is committed at once unless `refuses`.
+/// A shard with its log. Appends commit immediately unless `refuses` is set.
 struct World {
     shard: Shard,
     log: Vec<Record>,
@@ -63,7 +63,7 @@ impl World {
         self.log.iter().map(|it| parse(&it.key, it.value.as_deref()).unwrap()).collect()
     }
 
-    /// Another node's shard, from the log.
+    /// Loads a new shard from the log.
     fn reloaded(&self, from: usize) -> Shard {
         let mut shard = Shard::build(self.shard.config.clone(), 1);
         for (offset, record) in self.log.iter().enumerate().skip(from) {

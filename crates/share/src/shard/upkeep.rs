@@ -1,4 +1,4 @@
-//! What the clock asks for: answers that waited too long, snapshots of what is quiet, records that nobody needs.
+//! Append completion and periodic work: write timeouts, snapshots of cold partitions, and pruning.
 
 use ottla_coordinator::{AppendId, Effect, Moment, Said};
 use ottla_protocol::error_code::ErrorCode;
@@ -6,7 +6,7 @@ use ottla_records::ids::Offset;
 
 use super::{Errand, Held, Notice, Phase, Shard, Timer};
 
-/// What is said when the log refuses records with `error`.
+/// Maps a log append error to the error for the caller.
 fn of_write(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
@@ -33,7 +33,7 @@ impl Shard {
         while let Some(timer) = self.timers.pop(now.running_ms) {
             match timer {
                 Timer::Write(id) => {
-                    // Its outcome is still to come and counts then.
+                    // The append's outcome still applies when it arrives.
                     let replies = self.writes.get_mut(&id).map(|write| std::mem::take(&mut write.replies));
                     for (token, _) in replies.unwrap_or_default() {
                         self.reply(token, Err(of_write(ErrorCode::RequestTimedOut)));
@@ -53,7 +53,8 @@ impl Shard {
         }
     }
 
-    /// Writes what has not been written for long, so that older records can go; not if that is true of everything.
+    /// Snapshots idle share partitions so that older records can be pruned. Skipped if all already have a
+    /// cold snapshot.
     fn snapshot_cold(&mut self) {
         let was_cold = |held: &Held| held.state.create_timestamp != held.state.write_timestamp;
         if self.held.values().all(was_cold) {
@@ -77,7 +78,7 @@ impl Shard {
         }
     }
 
-    /// Lets go what lies before every share partition's last snapshot.
+    /// Requests deletion of the records before the oldest snapshot still in use.
     fn prune(&mut self) {
         let needed = self.held.values().map(|held| held.snapshot_at).min().flatten();
         if let Some(needed) = needed.filter(|needed| *needed > self.pruned) {
@@ -96,7 +97,7 @@ impl Shard {
         match outcome {
             Ok(base) => {
                 for (key, index) in write.snapshots {
-                    // A later one may be on its way.
+                    // A later snapshot may be in flight.
                     let is_last =
                         !self.writes.values().any(|it| it.snapshots.iter().any(|(at, _)| *at == key));
                     if let Some(held) = self.held.get_mut(&key).filter(|_| is_last) {
@@ -119,7 +120,8 @@ impl Shard {
         }
     }
 
-    /// What an append changed is not true. Where a later one has changed it again, that one goes back to what was before both.
+    /// Rolls back one change of a failed append. If a later append changed the same key, that append inherits
+    /// the undo value instead.
     fn take_back(&mut self, key: crate::SharePartitionKey, before: Option<Held>) {
         let mut later = self.writes.values_mut().flat_map(|write| &mut write.undo);
         if let Some((_, undo)) = later.find(|(at, _)| *at == key) {

@@ -1,4 +1,4 @@
-//! A keeper on a log in memory.
+//! Tests the first release's `Keeper` API with an in-memory log.
 
 use super::*;
 use crate::api::Producer;
@@ -6,14 +6,14 @@ use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_records::{Batch, BatchBuilder, NewRecord};
 
-/// A log in memory; records are committed when the test says so.
+/// An in-memory log. The test advances the high watermark.
 #[derive(Default)]
 struct Memory {
     bytes: Vec<u8>,
     end: Offset,
     high_watermark: Offset,
     is_full: bool,
-    /// How many epochs after 3 it is led in.
+    /// The leader epoch minus 3.
     later_epoch: i32,
 }
 
@@ -76,7 +76,7 @@ fn served(log: &mut Memory) -> Keeper {
     keeper
 }
 
-/// A keeper that was asked for the producer id of "tx", which is to be 70, by token 1.
+/// Returns a driver that has received InitProducerId for "tx" with token 1, and will assign producer id 70.
 fn asked(log: &mut Memory) -> Keeper {
     let mut keeper = served(log);
     keeper.stock(70);
@@ -141,7 +141,7 @@ fn in_another_epoch_with_the_same_log_the_shard_goes_on() {
     let mut log = Memory::default();
     let mut keeper = asked(&mut log);
     settle(&mut keeper, &mut log);
-    // Others may have written in the place of what was appended in epoch 3.
+    // Another leader may have overwritten the records of epoch 3.
     log.later_epoch = 1;
     log.high_watermark = log.end;
     assert_eq!(answers(&settle(&mut keeper, &mut log)), []);
@@ -152,7 +152,7 @@ fn in_another_epoch_with_the_same_log_the_shard_goes_on() {
     settle(&mut keeper, &mut log);
     log.high_watermark = log.end;
     assert_eq!(answers(&settle(&mut keeper, &mut log)), [(2, 0, 70, 1)], "appended in the new epoch");
-    // Markers say so, too.
+    // Markers carry the new epoch too.
     let producer = Producer { transactional_id: "tx".into(), id: 70, epoch: 1 };
     let partitions = vec![TopicPartition::new("t", 0)];
     keeper.handle(NOW, 3, Request::AddPartitions { producer, partitions, client_version: 2 });

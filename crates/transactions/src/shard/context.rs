@@ -1,4 +1,4 @@
-//! Where decisions are written down: effects, timers, records on their way.
+//! [`ShardContext`]: the effect queue, timers and in-flight writes that all request handlers share.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,43 +13,43 @@ use crate::api::{Append, AppendId, Effect, MarkId, Notice, Record, Response, Tok
 use crate::config::Config;
 use crate::txn::Txn;
 
-/// What goes off.
+/// The key of a timer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Timer {
-    /// A reply has waited long enough for its record.
+    /// The timeout of a response that waits for its record.
     Write(AppendId),
-    /// The markers of this id that were refused, or the record of its completion, are tried again.
+    /// The retry of this id's failed markers or completion record.
     Markers(Arc<str>),
-    /// Time to look for transactions that are open for too long.
+    /// The periodic check for timed-out transactions.
     AbortCheck,
-    /// Time to look for ids that were not used for long.
+    /// The periodic check for expired transactional ids.
     ExpirationCheck,
 }
 
-/// Who is answered when a record is committed.
+/// The response to send when a record is committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
     Nobody,
     /// With the producer id and epoch of the new value.
     InitProducerId(Token),
-    /// The producer was fenced, and its transaction ends: whoever asked has to ask again.
+    /// The previous producer was fenced and its transaction is aborting, so the caller must retry.
     InitLater(Token),
     AddPartitions(Token),
     EndTxn(Token),
 }
 
-/// What the outcome of a record decides.
+/// The actions to take when an append completes.
 #[derive(Debug)]
 pub(super) struct Then {
     pub(super) reply: Reply,
-    /// Whether it says that the transaction is complete: that is tried until it succeeds.
+    /// Whether the record completes a transaction. Such a write is retried until it succeeds.
     pub(super) completes: bool,
 }
 
-/// The new value of an id; `None` forgets it.
+/// The new state of an id; `None` deletes it.
 pub(super) type Change = (Arc<str>, Option<Txn>);
 
-/// An append without an outcome.
+/// An in-flight append.
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) changes: Vec<Change>,
@@ -64,11 +64,11 @@ pub(super) struct ShardContext {
     pub(super) effects: VecDeque<Effect>,
     pub(super) timers: Timers<Timer>,
     pub(super) writes: BTreeMap<AppendId, Write>,
-    /// The producer id that is given out next.
+    /// The unused producer id to assign next.
     pub(super) fresh: Option<ProducerId>,
     issued: AppendId,
     marks: MarkId,
-    /// Whether transactions past their timeout are looked for.
+    /// Whether the check for timed-out transactions is scheduled.
     checks_aborts: bool,
 }
 
@@ -109,7 +109,7 @@ impl ShardContext {
         self.marks
     }
 
-    /// Issues an append. Who waits for it does so for the transaction's own timeout, as in Kafka.
+    /// Queues an append. Its response times out after the transaction's own timeout, as in Kafka.
     pub(super) fn append(&mut self, records: Vec<Record>, changes: Vec<Change>, then: Then) -> AppendId {
         assert!(!records.is_empty(), "TRANSACTIONS-13 an append has records");
         self.issued += 1;
@@ -124,10 +124,10 @@ impl ShardContext {
         id
     }
 
-    /// Takes out an append that has its outcome.
+    /// Removes and returns a completed append.
     pub(super) fn settled(&mut self, id: AppendId) -> Write {
         let Some(write) = self.writes.remove(&id) else {
-            panic!("TRANSACTIONS-14 append {id} has one outcome");
+            panic!("TRANSACTIONS-14 append {id} is unknown or was already completed");
         };
         self.timers.cancel(&Timer::Write(id));
         write
@@ -138,8 +138,8 @@ impl ShardContext {
         self.timers.set(Timer::Markers(id.clone()), deadline);
     }
 
-    /// There is an open transaction: its timeout is looked at. The node's clock has a beat for that, as in Kafka: a
-    /// coordinator that moves more often than it beats would otherwise put it off for ever.
+    /// Schedules the check for timed-out transactions. It is aligned to multiples of the interval on the
+    /// node's clock, as in Kafka; otherwise a coordinator that moves more often than that would never run it.
     pub(super) fn plan_abort_check(&mut self) {
         if !self.checks_aborts {
             self.checks_aborts = true;
@@ -158,7 +158,7 @@ impl ShardContext {
         self.timers.set(Timer::ExpirationCheck, deadline);
     }
 
-    /// Answers who waited for a record that is not committed.
+    /// Fails the request that was waiting for a record.
     pub(super) fn answer_late(&mut self, reply: Reply, error: ErrorCode) {
         match reply {
             Reply::Nobody => {}

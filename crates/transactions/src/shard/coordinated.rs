@@ -1,4 +1,4 @@
-//! The shard as what runs every coordinator sees it.
+//! The [`CoordinatorShard`] implementation of the transaction coordinator.
 
 use ottla_coordinator::{Append, CoordinatorShard, Effect, Logged, Moment, Said};
 use ottla_protocol::error_code::ErrorCode;

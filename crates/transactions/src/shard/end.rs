@@ -1,6 +1,5 @@
-//! EndTxn, in the two ways of clients: before transaction version 2 a transaction is named by its producer's epoch, which
-//! many transactions share; from version 2 on every end takes an epoch of its own, so that an EndTxn that comes late or twice
-//! is known for what it is (KIP-890).
+//! EndTxn. Before transaction version 2, many transactions share one producer epoch. From version 2 on, every
+//! commit or abort bumps the epoch, so a late or duplicate EndTxn can be recognized (KIP-890).
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
@@ -14,12 +13,12 @@ use crate::api::{Response, Token};
 use crate::state::State;
 use crate::txn::{EPOCH_BUMP_FROM, LAST_EPOCH, Txn};
 
-/// An EndTxn answer that is an error.
+/// Builds an EndTxn response without a producer id and epoch.
 pub(super) fn refused(error: ErrorCode) -> Response {
     answer(error, NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
 }
 
-/// An EndTxn answer.
+/// Builds an EndTxn response.
 pub(super) fn answer(error: ErrorCode, producer_id: ProducerId, producer_epoch: ProducerEpoch) -> Response {
     Response::EndTxn(EndTxnResponse {
         error_code: error.code(),
@@ -29,12 +28,12 @@ pub(super) fn answer(error: ErrorCode, producer_id: ProducerId, producer_epoch: 
     })
 }
 
-/// What an EndTxn comes to.
+/// The result of validating an EndTxn.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     /// The transaction ends.
     Ends,
-    /// It has ended so already.
+    /// The transaction has already ended with this result.
     Done,
     Refused(ErrorCode),
 }
@@ -59,7 +58,7 @@ impl Shard {
                 self.context.reply(token, response);
             }
             (Done, _) => self.context.reply(token, refused(ErrorCode::None)),
-            (Ends, None) => unreachable!("nothing ends before there is a value"),
+            (Ends, None) => unreachable!("a transaction cannot end before its id has a stored state"),
             (Ends, Some(txn)) => {
                 let id = id.clone();
                 let next_id = match bumps && txn.is_exhausted() {
@@ -124,20 +123,22 @@ fn verdict_of_new(held: &Held, request: &EndTxnRequest) -> Verdict {
             Refused(ErrorCode::ConcurrentTransactions)
         }
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => Done,
-        // An abort of what has not begun: the client cannot know whether something has.
+        // Aborting with no open transaction is allowed, because the client cannot know whether one has
+        // started.
         (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !is_retry => Ends,
         _ => Refused(ErrorCode::InvalidTxnState),
     }
 }
 
-/// It asks again, with the epoch from before the end that it asks for. An end that changed no epoch is not its own: an old
-/// client has taken the id over, and the epoch is that one's. (Kafka goes by the epoch alone.)
+/// Returns whether this is a retry that carries the epoch from before the bump. If the last transaction did
+/// not bump the epoch, an older client has taken over the id and the request is not a retry. (Kafka compares
+/// only the epochs.)
 fn is_retry(txn: &Txn, request: &EndTxnRequest) -> bool {
     let took_epoch = txn.client_version >= EPOCH_BUMP_FROM || mutant::is("fenced-goes-on");
     took_epoch && i32::from(txn.epoch) == i32::from(request.producer_epoch) + 1
 }
 
-/// It asks again, and with the end came another producer id.
+/// Returns whether this is a retry of an EndTxn that exhausted the epoch and changed the producer id.
 fn is_retry_over_ids(txn: &Txn, request: &EndTxnRequest) -> bool {
     txn.previous_producer_id == request.producer_id && request.producer_epoch == LAST_EPOCH && txn.epoch == 0
 }

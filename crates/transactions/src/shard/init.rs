@@ -1,4 +1,4 @@
-//! InitProducerId: a transactional id gets its producer, and whoever had it before is fenced.
+//! InitProducerId: assigns a producer id and epoch to a transactional id, and fences the previous producer.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::api::{Response, Token};
 use crate::state::State;
 use crate::txn::{EPOCH_BUMP_FROM, LAST_EPOCH, Refused, Txn};
 
-/// An InitProducerId answer that is an error.
+/// Builds an InitProducerId error response.
 pub(super) fn refused(error: ErrorCode) -> Response {
     Response::InitProducerId(InitProducerIdResponse {
         error_code: error.code(),
@@ -23,7 +23,7 @@ pub(super) fn refused(error: ErrorCode) -> Response {
     })
 }
 
-/// The producer that asks, when it has an id already (KIP-360).
+/// The producer id and epoch that an existing producer sends (KIP-360).
 #[derive(Debug, Clone, Copy)]
 struct Expected {
     id: ProducerId,
@@ -36,10 +36,10 @@ impl Expected {
         known.then_some(Expected { id: request.producer_id, epoch: request.producer_epoch })
     }
 
-    /// Whether nobody else has taken the transactional id over since.
+    /// Returns whether this producer id still belongs to the transactional id.
     fn holds(self, txn: &Txn) -> bool {
         self.id == txn.producer_id
-            // A retry: the answer that gave the next producer id was lost.
+            // A retry: the response with the new producer id was lost.
             || (self.id == txn.previous_producer_id && self.epoch >= LAST_EPOCH)
     }
 }
@@ -72,10 +72,10 @@ impl Shard {
         let Some((id, held)) = self.ids.get_key_value(id) else {
             let id: Arc<str> = id.into();
             let producer_id = self.context.fresh.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-            // A producer that comes back after its id was forgotten begins like a new one.
+            // A producer whose transactional id has expired starts like a new one.
             let next = Txn::new(producer_id, timeout_ms, now_ms)
                 .next_epoch(expected.map(|e| e.epoch), timeout_ms, now_ms)
-                .expect("TRANSACTIONS-15 a new id has no epoch to be wrong about");
+                .expect("TRANSACTIONS-15 a new transactional id accepts any expected epoch");
             self.ids.insert(id.clone(), Held { txn: None, pending: None });
             self.step(&id, next, Reply::InitProducerId(token));
             return Ok(());
@@ -109,7 +109,8 @@ impl Shard {
         }
     }
 
-    /// The end of an open transaction whose producer is shut out: by another that takes over, or by its timeout.
+    /// Returns the state that aborts an open transaction and fences its producer, after a takeover or a
+    /// timeout.
     pub(super) fn fenced(&mut self, id: &str) -> Result<Txn, ErrorCode> {
         let version = self.context.config.transaction_version;
         let txn = self.ids.get(id).and_then(|held| held.txn.as_ref());
@@ -121,7 +122,7 @@ impl Shard {
         Ok(txn.fenced(version, next_id, self.context.wall_ms()))
     }
 
-    /// Takes a step of an id: its record is on its way from here on.
+    /// Starts a state transition by appending its record.
     pub(super) fn step(&mut self, id: &Arc<str>, next: Txn, reply: Reply) {
         let record = crate::record::record(id, &next, self.context.config.transaction_version);
         let then = Then { reply, completes: false };

@@ -18,7 +18,7 @@ fn failed(transactional_id: String, error: ErrorCode) -> TransactionState {
     TransactionState { transactional_id, error_code: error.code(), ..Default::default() }
 }
 
-/// The answer to Describe that is an error for every id.
+/// Builds a DescribeTransactions response with `error` for every id.
 pub(super) fn describe_refused(ids: &[String], error: ErrorCode) -> Response {
     Response::Describe(ids.iter().map(|id| failed(id.clone(), error)).collect())
 }
@@ -80,14 +80,15 @@ impl Shard {
         self.context.reply(token, Response::List(response));
     }
 
-    /// The list of all ids is put together from many shards; one that has moved adds nothing.
+    /// Builds a ListTransactions error response. The results of all shards are merged, so an unloaded one
+    /// returns an empty list.
     pub(super) fn list_refused(&self, error: ErrorCode) -> Response {
         let error = if self.phase == Phase::Unloaded { ErrorCode::None } else { error };
         Response::List(ListTransactionsResponse { error_code: error.code(), ..Default::default() })
     }
 }
 
-/// The names among the states that a ListTransactions asks for that no state has.
+/// Returns the ListTransactions state filters that name no known state.
 pub fn unknown_states(filters: &[String]) -> Vec<String> {
     filters.iter().filter(|name| !State::is_name(name)).cloned().collect()
 }

@@ -1,5 +1,5 @@
-//! The markers of a decided transaction: written to every partition of it, again and again where that fails, and then the
-//! record that the transaction is complete.
+//! Writes the markers of a prepared transaction to all its partitions, with retries, and then the completion
+//! record.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,24 +13,24 @@ use crate::api::{Effect, MarkId, Markers, Notice};
 use crate::state::State;
 use crate::txn::TopicPartition;
 
-/// Markers on their way.
+/// The progress of a transaction's markers.
 #[derive(Debug)]
 pub(super) struct Marking {
-    /// What was sent last; outcomes of anything else are of no interest.
+    /// The id of the latest attempt. Results of earlier attempts are ignored.
     sent: MarkId,
     /// Partitions whose marker has no outcome yet.
     on_the_way: BTreeSet<TopicPartition>,
-    /// Partitions whose marker was refused, to be tried again.
+    /// Partitions whose marker failed and will be retried.
     again: BTreeSet<TopicPartition>,
-    /// A later coordinator does the rest.
+    /// Whether a newer coordinator has fenced this one and will finish the transaction.
     is_fenced: bool,
 }
 
 impl Shard {
-    /// The transaction of `id` is decided, and that is committed.
+    /// Starts writing markers once the prepare record of `id` is committed.
     pub(super) fn begin_marking(&mut self, id: &Arc<str>) {
         let txn = self.ids.get(id).and_then(|held| held.txn.as_ref());
-        let partitions = txn.expect("TRANSACTIONS-17 the id is there").partitions.clone();
+        let partitions = txn.expect("TRANSACTIONS-17 the transactional id exists").partitions.clone();
         self.mark(id, partitions);
     }
 
@@ -38,7 +38,7 @@ impl Shard {
         if partitions.is_empty() {
             return self.complete(id);
         }
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the id is there");
+        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
         let txn = held.txn.as_ref().expect("TRANSACTIONS-9 a decided transaction has a value");
         assert!(
             txn.state.is_prepared() && partitions.is_subset(&txn.partitions),
@@ -60,8 +60,8 @@ impl Shard {
             Some(Pending::Markers(Marking { sent, on_the_way: partitions, again, is_fenced: false }));
     }
 
-    /// What came of markers: for each partition NONE when the marker is committed, or the partition does not exist (any more);
-    /// else why not. May be called for one partition after the other; each of them has one outcome.
+    /// Reports the results of markers: NONE if the marker is committed or the partition no longer exists,
+    /// otherwise the error. Results may be reported over several calls, once per partition.
     pub fn marked(
         &mut self,
         now: Moment,
@@ -90,7 +90,8 @@ impl Shard {
             match error {
                 ErrorCode::None => {}
                 _ if mutant::is("refused-marker-counts") => {}
-                // The partition has seen later epochs of the producer: this transaction is over there.
+                // The partition has seen a newer producer epoch or cannot take markers, so there is nothing
+                // to retry.
                 ErrorCode::InvalidProducerEpoch
                 | ErrorCode::UnsupportedForMessageFormat
                 | ErrorCode::UnsupportedVersion => {
@@ -124,7 +125,7 @@ impl Shard {
         }
     }
 
-    /// The pause after a failure is over.
+    /// Retries the failed markers or the completion record after the backoff.
     pub(super) fn try_again(&mut self, id: &Arc<str>) {
         match self.ids.get_mut(id).and_then(|held| held.pending.as_mut()) {
             Some(Pending::Markers(marking)) if marking.on_the_way.is_empty() => {
@@ -136,9 +137,9 @@ impl Shard {
         }
     }
 
-    /// Every partition has its marker.
+    /// Writes the completion record once every partition has its marker.
     fn complete(&mut self, id: &Arc<str>) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the id is there");
+        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
         let is_marked = match &held.pending {
             Some(Pending::Markers(marking)) => marking.on_the_way.is_empty() && marking.again.is_empty(),
             _ => true,

@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn, AddOffsetsToTxn, and the question whether a partition takes part (KIP-890).
+//! AddPartitionsToTxn, AddOffsetsToTxn and transaction verification (KIP-890).
 
 use ottla_protocol::error_code::ErrorCode;
 
@@ -8,7 +8,7 @@ use crate::api::{Producer, Response, Token};
 use crate::state::State;
 use crate::txn::{TopicPartition, Txn};
 
-/// Refuses who is not the id's producer, and anybody while the transaction before is being ended.
+/// Rejects a fenced or unknown producer, and any request while the previous transaction is completing.
 fn check_open(txn: &Txn, producer: &Producer) -> Result<(), ErrorCode> {
     txn.check_producer(producer.id, producer.epoch)?;
     if txn.state.is_prepared() {
@@ -30,7 +30,8 @@ impl Shard {
         }
     }
 
-    /// `Err` is the answer that needs no record; it may be that everything is as it should be.
+    /// Adds the partitions. `Err` is an immediate response, which is NONE if they are already in the
+    /// transaction.
     fn add(
         &mut self,
         token: Token,
@@ -44,7 +45,7 @@ impl Shard {
         let Some((id, held)) = self.ids.get_key_value(&*producer.transactional_id) else {
             return Err(ErrorCode::InvalidProducerIdMapping);
         };
-        // First: the producer may go by an id that is on its way to being its own.
+        // Check this first: the pending transition may be the one that assigns the request's producer id.
         let (Some(txn), None) = (&held.txn, &held.pending) else {
             return Err(ErrorCode::ConcurrentTransactions);
         };
@@ -66,7 +67,8 @@ impl Shard {
         self.context.reply(token, Response::Verify(answers));
     }
 
-    /// A step on its way does not matter here: the partition's leader looks again when it appends.
+    /// Verifies the partitions. A pending transition is ignored, because the partition leader checks again on
+    /// append.
     fn verified(
         &self,
         producer: &Producer,

@@ -1,4 +1,4 @@
-//! What happens by the clock: transactions past their timeout are aborted, ids that nobody uses are forgotten.
+//! Periodic work: aborts timed-out transactions and expires unused transactional ids.
 
 use std::sync::Arc;
 
@@ -10,12 +10,11 @@ use crate::api::{Notice, Record};
 use crate::record::tombstone;
 use crate::state::State;
 
-/// Tombstones go out in appends of about this many bytes, well below the smallest sensible batch limit.
+/// Tombstones are split into appends of about this size, well below any sensible batch size limit.
 const APPEND_BYTES: usize = 16 * 1024;
 
 impl Shard {
-    /// Aborts the transactions that are open for longer than their producers asked for. Those producers are fenced: what
-    /// they send later belongs to nothing.
+    /// Aborts the transactions that have exceeded their timeout, and fences their producers.
     pub(super) fn abort_timed_out(&mut self) {
         self.context.abort_check_done();
         let now_ms = self.context.wall_ms();
@@ -34,7 +33,7 @@ impl Shard {
             }
         }
         for id in late {
-            // Without a fresh producer id, should one be needed, the next look has to do.
+            // If a new producer id is needed and none is available, retry at the next check.
             let Ok(next) = self.fenced(&id) else { continue };
             self.context.notice(Notice::TimedOut {
                 transactional_id: id.clone(),
@@ -48,7 +47,8 @@ impl Shard {
         }
     }
 
-    /// Forgets ids without a transaction that have not changed for `transactional.id.expiration.ms`.
+    /// Deletes the ids without an open transaction that have not changed for
+    /// `transactional.id.expiration.ms`.
     pub(super) fn expire(&mut self) {
         let oldest_ms = self.context.wall_ms().saturating_sub(self.context.config.id_expiration_ms);
         let is_over = |id: &Arc<str>| {

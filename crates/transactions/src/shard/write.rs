@@ -1,4 +1,4 @@
-//! What becomes of records: committed, refused, or too slow to wait for.
+//! Append completion: commit, failure and write timeouts.
 
 use std::sync::Arc;
 
@@ -12,8 +12,7 @@ use crate::api::{AppendId, Notice, Response};
 use crate::state::State;
 use crate::txn::{EPOCH_BUMP_FROM, Txn};
 
-/// What a client is told when the log refuses records with `error`: errors of the partition become errors of the
-/// coordinator, which clients know how to retry.
+/// Maps a log append error to a coordinator error that clients know how to retry.
 fn of_write(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
@@ -27,9 +26,9 @@ fn of_write(error: ErrorCode) -> ErrorCode {
 }
 
 impl Shard {
-    /// `id` waits for append `append`.
+    /// Marks `id` as waiting for `append`.
     pub(super) fn wait_for(&mut self, id: &str, append: AppendId) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the id is there");
+        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
         assert!(
             !matches!(held.pending, Some(Pending::Record(_))),
             "TRANSACTIONS-8 {id} takes one step at a time"
@@ -37,8 +36,13 @@ impl Shard {
         held.pending = Some(Pending::Record(append));
     }
 
-    /// Append `id` has an outcome: its records are committed, or they are refused for this reason, and will not show up in the
-    /// log. Outcomes come in the order of the appends. After [`Shard::unload`] they are ignored.
+    /// Reports the outcome of append `id`: committed, or the error if the records will never appear in the
+    /// log.
+    ///
+    /// Outcomes must be reported in append order. They are ignored after [`Shard::unload`].
+    ///
+    /// # Panics
+    /// Panics if `id` is not in flight.
     pub fn appended(&mut self, now: Moment, id: AppendId, outcome: Result<(), ErrorCode>) {
         if self.phase == Phase::Unloaded {
             return;
@@ -46,7 +50,7 @@ impl Shard {
         self.context.now = now;
         let write = self.context.settled(id);
         for (of, _) in &write.changes {
-            let held = self.ids.get_mut(of).expect("TRANSACTIONS-17 the id is there");
+            let held = self.ids.get_mut(of).expect("TRANSACTIONS-17 the transactional id exists");
             assert!(
                 matches!(held.pending, Some(Pending::Record(waits)) if waits == id),
                 "TRANSACTIONS-7 {of} waits for append {id} and nothing else"
@@ -71,7 +75,7 @@ impl Shard {
     }
 
     fn apply(&mut self, id: &Arc<str>, next: Txn) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the id is there");
+        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
         if let Some(before) = &held.txn {
             let grows = next.epoch >= before.epoch && next.producer_id == before.producer_id;
             let is_new_id = next.producer_id != before.producer_id && next.epoch == 0;
@@ -106,7 +110,7 @@ impl Shard {
             Reply::AddPartitions(token) => {
                 self.context.reply(token, Response::AddPartitions(ErrorCode::None))
             }
-            // The client goes on at once; the markers follow.
+            // The client continues immediately; the markers are written afterwards.
             Reply::EndTxn(token) if next.client_version >= EPOCH_BUMP_FROM => {
                 let (producer_id, epoch) = next.after_completion();
                 self.context.reply(token, end::answer(ErrorCode::None, producer_id, epoch));
@@ -119,9 +123,9 @@ impl Shard {
         self.context.answer_late(then.reply, of_write(error));
         for (id, next) in changes {
             self.context.notice(Notice::WriteFailed { transactional_id: id.clone(), error });
-            let held = self.ids.get_mut(&id).expect("TRANSACTIONS-17 the id is there");
+            let held = self.ids.get_mut(&id).expect("TRANSACTIONS-17 the transactional id exists");
             if then.completes {
-                // Until this coordinator is told that it is none any more, it is the one to end the transaction.
+                // This coordinator must keep trying to complete the transaction until it is unloaded.
                 held.pending = Some(Pending::Completion);
                 self.context.retry_markers(&id);
             } else if held.txn.is_none() && next.is_some() {
@@ -130,7 +134,7 @@ impl Shard {
         }
     }
 
-    /// A record takes longer than a client should wait. Its outcome is still to come and counts then.
+    /// Times out an append. Its response fails, but its outcome still applies when it arrives.
     pub(super) fn write_time_over(&mut self, id: AppendId) {
         let Some(write) = self.context.writes.get_mut(&id) else { return };
         let reply = std::mem::replace(&mut write.then.reply, Reply::Nobody);

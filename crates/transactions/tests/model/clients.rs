@@ -1,11 +1,11 @@
-//! Producers as Kafka's clients are: they ask again when they hear nothing, begin anew when they are fenced.
+//! Simulated producers that behave like Kafka's: they retry on timeout and reinitialize when fenced.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
 use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_transactions::{Producer, Request, Response, TopicPartition};
 
-/// What became of a transaction, as its client knows.
+/// The outcome of a transaction, as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Committed,
@@ -20,11 +20,11 @@ pub(crate) struct Txn {
     pub(crate) outcome: Outcome,
 }
 
-/// What a client does next.
+/// A client's next action.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Step {
     Init,
-    /// Lets a partition take part, then writes there.
+    /// Adds a partition to the transaction, then writes to it.
     Write(usize),
     End {
         commit: bool,
@@ -34,14 +34,14 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) transactional_id: String,
-    /// 2, or 0 for clients from before KIP-890.
+    /// The transaction version: 2, or 0 for clients from before KIP-890.
     pub(crate) version: i16,
     pub(crate) id: i64,
     pub(crate) epoch: i16,
-    /// The transaction under way, by its number.
+    /// The index of the current transaction.
     pub(crate) txn: Option<usize>,
     pub(crate) step: Step,
-    /// The question that is waited for, and how often this step was asked.
+    /// The pending request and the number of attempts of this step.
     pub(crate) waits: Option<u64>,
     pub(crate) asked: u32,
     /// The verification that a write waits for.
@@ -112,7 +112,7 @@ pub(crate) fn error_of(response: &Response) -> ErrorCode {
     ErrorCode::from_i16(code).unwrap()
 }
 
-/// Whether a client asks again on this error.
+/// Returns whether a client retries this error.
 pub(crate) fn is_retried(error: ErrorCode) -> bool {
     matches!(
         error,

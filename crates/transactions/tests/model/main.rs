@@ -1,8 +1,8 @@
-//! Clients, a coordinator and partitions from a seed: messages are delayed, lost and repeated, the coordinator is lost between
-//! any two steps and another one goes on from the log, producers disappear and others take over their transactional ids.
+//! A seeded random test of clients, a coordinator and partitions. Messages are delayed, lost and duplicated,
+//! the coordinator fails over between any two steps, and producers disappear or are taken over.
 //!
-//! At the end of each run, when nothing fails any more: every transaction has ended, what was committed stands in all of its
-//! partitions and what was not stands in none. `SEEDS=1000` runs more of them.
+//! After the faults stop, every transaction must have ended: committed ones are visible in all their
+//! partitions, and the others in none. Set `SEEDS=1000` for more runs.
 
 mod clients;
 mod partitions;
@@ -23,7 +23,7 @@ fn transactions_are_whole_whatever_fails() {
         aborted += tally.aborted;
         coordinators += tally.coordinators;
     }
-    // The runs are about something.
+    // Check that the runs exercised something.
     assert!(committed > seeds * 5, "{committed} transactions were committed");
     assert!(aborted > seeds * 5, "{aborted} transactions were aborted");
     assert!(coordinators > seeds * 2, "{coordinators} coordinators");

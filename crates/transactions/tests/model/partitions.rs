@@ -1,5 +1,4 @@
-//! Partitions as their leaders keep them: what a producer may append, and what a marker ends (see `ottla-log`, whose rules
-//! these are).
+//! Simulated partitions with the rules of `ottla-log` for transactional appends and markers.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ struct Producer {
     epoch: i16,
     coordinator_epoch: i32,
     open: Option<Vec<Value>>,
-    /// A question to the coordinator that is under way: its number, the epoch, and whether epochs change with each end.
+    /// A pending verification: its number, the epoch, and whether each transaction bumps the epoch.
     asked: Option<(u64, i16, bool)>,
 }
 
@@ -22,13 +21,13 @@ struct Producer {
 pub(crate) struct Partition {
     producers: BTreeMap<i64, Producer>,
     guards: u64,
-    /// What read_committed consumers see, and what they never may.
+    /// The records that `read_committed` consumers see, and the aborted ones that they must never see.
     pub(crate) visible: Vec<Value>,
     pub(crate) aborted: Vec<Value>,
 }
 
 impl Partition {
-    /// Begins to ask the coordinator about a producer; `None` when its transaction is open here.
+    /// Starts verifying a producer. Returns `None` if its transaction is already open here.
     pub(crate) fn begin(&mut self, id: i64, epoch: i16, bumps: bool) -> Option<u64> {
         let producer = self.producers.entry(id).or_insert_with(|| Producer {
             epoch: -1,

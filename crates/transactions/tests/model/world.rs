@@ -13,7 +13,7 @@ use crate::partitions::Partition;
 
 const PARTITIONS: usize = 4;
 
-/// What is on its way, in no order.
+/// A message in flight. Delivery order is arbitrary.
 #[derive(Debug)]
 enum Message {
     Request { client: usize, question: u64, request: Request },
@@ -34,7 +34,7 @@ pub(crate) struct World {
     now: Moment,
     shard: Shard,
     coordinator: i32,
-    /// The committed records, and the appends behind them.
+    /// The committed records, followed by the in-flight appends.
     log: Vec<Record>,
     tail: VecDeque<Append>,
     waiting: BTreeMap<u64, (usize, u64)>,
@@ -60,7 +60,7 @@ impl World {
         let mut random = Random::new(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(1));
         let clients = (0..4)
             .map(|n| {
-                // Two clients may share an id: each takes it over from the other. All of an id are of one version.
+                // Two clients may share an id and fence each other. Clients of one id use the same version.
                 let id = if random.one_in(3) { random.index(2) } else { n };
                 Client::new(&format!("tx-{id}"), if id % 2 == 0 { 2 } else { 0 })
             })
@@ -119,7 +119,7 @@ impl World {
         self.shard.tick(self.now);
     }
 
-    /// Nothing fails any more, and nobody begins anything: everything that is open comes to its end.
+    /// Stops faults and new transactions, and runs until all open transactions have ended.
     pub(crate) fn heal(&mut self) {
         self.is_quiet = true;
         for round in 0..3_000 {
@@ -134,7 +134,7 @@ impl World {
         assert!(self.messages.is_empty() && self.tail.is_empty());
     }
 
-    /// Lets any one message arrive, or get lost.
+    /// Delivers or drops a random message.
     fn deliver(&mut self) {
         if self.messages.is_empty() {
             return;
@@ -144,7 +144,8 @@ impl World {
         let is_lost = !self.is_quiet && self.random.one_in(15);
         match message {
             Message::Request { client, question, request } => {
-                // A question of an old client comes in time or not at all: nothing else tells it from a later one.
+                // An old client's request arrives in time or not at all, because it cannot be distinguished
+                // from a later one.
                 let is_late =
                     self.clients[client].version == 0 && self.clients[client].waits != Some(question);
                 if !is_lost && !is_late {
@@ -171,7 +172,7 @@ impl World {
                 }
             }
             Message::Marked { coordinator, markers, at, error } => {
-                // A marker whose answer gets lost is reported as not written.
+                // A marker whose response is lost is reported as failed.
                 let error = if is_lost { ErrorCode::NetworkException } else { error };
                 if coordinator == self.coordinator {
                     let id = markers.transactional_id.clone();
@@ -191,7 +192,7 @@ impl World {
         self.shard.handle(self.now, self.tokens, request);
     }
 
-    /// The high watermark passes the oldest append, or the log refuses it (it is the only one then).
+    /// Commits the oldest append, or fails it if it is the only one.
     fn commit_one(&mut self) {
         let is_refused = !self.is_quiet && self.tail.len() == 1 && self.random.one_in(25);
         let Some(append) = self.tail.pop_front() else { return };
@@ -224,7 +225,7 @@ impl World {
         }
     }
 
-    /// The coordinator is lost, with or without a word; what was above the high watermark is lost, too, or not.
+    /// Fails the coordinator over, cleanly or not. Records above the high watermark may be lost.
     fn change_coordinator(&mut self) {
         if self.random.one_in(2) {
             self.shard.unload();
@@ -249,7 +250,7 @@ impl World {
         shard
     }
 
-    /// A client does its next step, or asks again, or disappears and another comes up in its place.
+    /// Makes a client take its next step, retry, or be replaced by a new instance.
     fn act(&mut self, number: usize) {
         let client = &mut self.clients[number];
         if self.random.one_in(60) {
@@ -266,7 +267,7 @@ impl World {
         {
             let begun = self.partitions[partition].begin(client.id, client.epoch, client.version >= 2);
             match begun {
-                // The transaction is open there: nobody is asked.
+                // The transaction is already open on the partition, so no verification is needed.
                 None if client.version >= 2 => return self.write(number),
                 guard => client.guard = guard,
             }
@@ -310,7 +311,7 @@ impl World {
                 self.begin(number);
             }
             (Step::End { commit }, _) => {
-                // What it asked before may have been heard.
+                // Its earlier request may have taken effect.
                 let is_definite = !commit || client.asked == 1;
                 self.fenced(number, if is_definite { Outcome::NotCommitted } else { Outcome::Unknown });
             }
@@ -333,7 +334,7 @@ impl World {
         client.go(Step::Init);
     }
 
-    /// The partition takes part: its leader takes the record, after one more question for old clients.
+    /// Writes to a partition of the transaction. For old clients the leader verifies it first.
     fn write(&mut self, number: usize) {
         let client = &self.clients[number];
         let Step::Write(partition) = client.step else { panic!("{:?} writes nothing", client.step) };
@@ -351,13 +352,13 @@ impl World {
         let next = match appended {
             Ok(()) if self.random.one_in(2) => Step::Write(self.random.index(PARTITIONS)),
             Ok(()) => Step::End { commit: !self.random.one_in(3) },
-            // What clients may abort is aborted; it has not begun anywhere, perhaps.
+            // The client aborts, even though the transaction may not have started anywhere.
             Err(_) => return self.fenced(number, Outcome::NotCommitted),
         };
         self.clients[number].go(next);
     }
 
-    /// The leader's question for a client from before transaction version 2.
+    /// Runs the leader's verification for a client from before transaction version 2.
     fn is_verified(&mut self, number: usize, partition: usize) -> bool {
         let client = &self.clients[number];
         let Request::AddPartitions { producer, .. } = client.request() else { return false };
@@ -365,7 +366,7 @@ impl World {
         self.tokens += 1;
         let token = self.tokens;
         self.shard.handle(self.now, token, request);
-        // It is answered at once; what else there is keeps its order.
+        // The response is immediate; other effects keep their order.
         let mut others = Vec::new();
         let mut errors = Vec::new();
         while let Some(effect) = self.shard.poll_effect() {
@@ -378,7 +379,7 @@ impl World {
         errors == [ErrorCode::None]
     }
 
-    /// What happened to a transaction, for whoever looks for a mistake.
+    /// Returns a transaction's history, for failure messages.
     fn about(&self, txn: usize) -> String {
         let first =
             self.history.iter().position(|line| line.contains(&format!("writes {txn} "))).unwrap_or(0);
@@ -386,7 +387,7 @@ impl World {
         self.history[from..].iter().take(150).cloned().collect::<Vec<_>>().join("\n")
     }
 
-    /// What has to hold when everything has come to rest.
+    /// Checks the invariants at the end of a run.
     pub(crate) fn verify(&mut self) -> Tally {
         assert_eq!(self.shard.dump(), self.reload().dump(), "the log says what the coordinator knows");
         for (index, partition) in self.partitions.iter().enumerate() {

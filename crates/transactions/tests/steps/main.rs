@@ -1,4 +1,4 @@
-//! What a shard answers, step by step: the tables of Kafka's coordinator.
+//! Tests the shard's responses step by step against the state tables of Kafka's coordinator.
 
 mod records;
 mod settings;
@@ -30,7 +30,7 @@ fn a_transaction_of_version_2_ends_with_another_epoch() {
     assert_eq!((markers.producer_id, markers.epoch, markers.commit), (100, 1, true));
     assert_eq!((markers.coordinator_epoch, markers.transaction_version), (5, 2));
     assert_eq!(markers.partitions, [at(0), at(3)]);
-    // Until all are written nothing else begins.
+    // No new transaction starts until all markers are written.
     assert_eq!(stage.add("tx", (100, 1), &[0], 2), ConcurrentTransactions);
     assert_eq!(stage.init("tx").0, ConcurrentTransactions);
     stage.shard.marked(stage.now, "tx", markers.id, [(at(0), Fine)]);
@@ -42,7 +42,7 @@ fn a_transaction_of_version_2_ends_with_another_epoch() {
     assert_eq!(stage.add("tx", (100, 1), &[0], 2), Fine);
 }
 
-/// Kafka's table of what EndTxn of version 2 gets where nothing is under way.
+/// Checks Kafka's table of EndTxn results under transaction version 2 when no transaction is open.
 #[test]
 fn an_end_that_comes_again_is_told_from_the_next_one() {
     let retry = |state: &str| {
@@ -76,7 +76,7 @@ fn an_end_that_comes_again_is_told_from_the_next_one() {
             assert_eq!((id, bumped, stage.log.len()), (100, epoch + 1, records + 2), "aborted, and complete");
         }
     }
-    // Later than that it is nobody's.
+    // After that, the old epoch is fenced.
     let mut stage = retry("CompleteCommit");
     stage.add("tx", (100, 1), &[0], 2);
     assert_eq!(stage.end("tx", (100, 0), true, 2).0, ProducerFenced);
@@ -127,7 +127,7 @@ fn whoever_takes_an_id_over_ends_what_is_open_first() {
     assert_eq!(stage.init("tx"), (Fine, 100, 2));
     assert_eq!(stage.end("tx", (100, 0), true, 2).0, ProducerFenced);
     assert_eq!(stage.add("tx", (100, 1), &[1], 0), ProducerFenced);
-    // Where no end has an epoch of its own the one that fences has.
+    // Without epoch bumps on commit or abort, fencing still bumps the epoch.
     let mut stage = Stage::new(Config { transaction_version: 1, ..Config::default() });
     stage.init("tx");
     stage.add("tx", (100, 0), &[1], 0);
@@ -186,7 +186,7 @@ fn when_the_epochs_are_used_up_there_is_another_producer_id() {
     }
     assert_eq!(stage.init_as("ty", 100, LAST_EPOCH), (Fine, 101, 0));
     assert_eq!(stage.init_as("ty", 100, LAST_EPOCH), (Fine, 101, 0), "its answer was lost");
-    // Fencing needs the epoch that was kept for it.
+    // Fencing uses the reserved epoch.
     let mut stage = Stage::new(Config::default());
     stage.init("tz");
     for _ in 0..LAST_EPOCH {
@@ -234,14 +234,14 @@ fn markers_are_written_until_all_of_them_are() {
     assert!(stage.markers.is_empty(), "after a pause");
     stage.pass(50);
     assert_eq!(stage.markers[0].partitions, [at(0)]);
-    // What comes late of the first attempt says nothing about the second.
+    // A late result of the first attempt does not count for the second.
     stage.shard.marked(stage.now, "tx", first.id, [(at(0), Fine)]);
     stage.settle();
     assert_eq!(stage.state("tx"), "PrepareCommit");
     stage.mark();
     assert_eq!(stage.state("tx"), "CompleteCommit");
 
-    // A later coordinator's word ends it here; that one goes on.
+    // Once fenced, this coordinator stops and the newer one continues.
     stage.add("tx", (100, 1), &[0], 2);
     stage.end("tx", (100, 1), false, 2);
     let markers = stage.markers.remove(0);

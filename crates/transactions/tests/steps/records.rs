@@ -1,4 +1,4 @@
-//! What becomes of a request whose record is on its way, refused, or too slow; and of those that nobody serves.
+//! Tests requests whose record is in flight, fails or times out, and requests to an inactive shard.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::end_txn_request::EndTxnRequest;
@@ -29,7 +29,7 @@ fn error_of(response: &Response) -> ErrorCode {
     }
 }
 
-/// One step of each kind that a client waits for, on a stage where it is the next one.
+/// Returns one request of each type that waits for a record, with a harness that is ready for it.
 fn steps() -> Vec<(&'static str, Stage, Request)> {
     let stage = |begun: bool| {
         let mut stage = Stage::new(Config::default());
@@ -89,7 +89,7 @@ fn a_refused_record_is_told_in_words_of_the_coordinator_and_leaves_nothing_behin
             assert_ne!(stage.shard.dump(), before, "{step}");
         }
     }
-    // An id that has never been is one again.
+    // A new id is unknown again.
     let mut stage = Stage::new(Config::default());
     stage.shard.stock(7);
     let append = stage.begin(Request::InitProducerId(init_request("new")));
@@ -103,7 +103,7 @@ fn a_record_that_takes_too_long_is_told_once_and_counts_when_it_is_committed() {
     for (step, mut stage, request) in steps() {
         let before = stage.shard.dump();
         let append = stage.begin(request);
-        // As long as the transaction may take.
+        // The write timeout is the transaction timeout.
         let due = Moment { running_ms: 60_000, wall_ms: 1_060_000 };
         stage.shard.tick(Moment { running_ms: 59_999, wall_ms: 1_059_999 });
         assert_eq!(stage.answered(), [], "{step}");

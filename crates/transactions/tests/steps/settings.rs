@@ -1,4 +1,4 @@
-//! What settings, the clock and the stock of producer ids decide.
+//! Tests configuration, timeouts and the supply of producer ids.
 
 use ottla_protocol::coordinator_records::transaction_log_value::TransactionLogValue;
 use ottla_protocol::error_code::ErrorCode;
@@ -44,7 +44,7 @@ fn a_timeout_counts_from_the_first_partition_and_is_passed_when_it_is_over() {
     assert_eq!(stage.state("tx"), "Ongoing", "the last moment of its time");
     stage.pass(10_000);
     assert_eq!(stage.state("tx"), "PrepareAbort");
-    // The next one has a time of its own, and what its producer said last counts.
+    // The next transaction has its own timeout: the one that its producer sent last.
     stage.mark();
     let request = InitProducerIdRequest { transaction_timeout_ms: 5_000, ..init_request("tx") };
     assert_eq!(stage.init_by(request), (Fine, 100, 2));
@@ -144,7 +144,7 @@ fn an_id_is_forgotten_at_its_time_and_not_before() {
     assert_eq!(stage.state("idle"), "", "after exactly that time");
     stage.pass(800_000);
     assert_eq!(stage.state("done"), "CompleteCommit", "its time begins with its completion");
-    // Another coordinator looks, too.
+    // A new coordinator runs the check too.
     stage.reload(config.clone(), 6);
     assert_eq!(stage.shard.size(), 2, "what is forgotten stays so");
     stage.pass(500_000);
@@ -217,7 +217,7 @@ fn another_producer_id_is_for_whoever_has_the_last_epoch() {
     assert_eq!(stage.init_as("tx", 100, LAST_EPOCH - 1), (Fine, 100, LAST_EPOCH));
     assert_eq!(stage.init_as("tx", 100, LAST_EPOCH - 1), (Fine, 100, LAST_EPOCH), "its answer was lost");
     assert_eq!(stage.init_as("tx", 100, LAST_EPOCH - 2).0, ProducerFenced);
-    // From then on only a retry with the very last epoch is its own.
+    // From then on, only a retry with the last epoch is accepted.
     assert_eq!(stage.init("tx"), (Fine, 101, 0));
     assert_eq!(stage.init_as("tx", 100, 7).0, ProducerFenced);
     assert_eq!(stage.end("tx", (100, 7), false, 2).0, ErrorCode::InvalidProducerIdMapping);
@@ -230,7 +230,7 @@ fn after_an_end_a_producer_may_begin_anew_with_the_epoch_from_before() {
     stage.add("tx", (100, 0), &[0], 2);
     assert_eq!(stage.end("tx", (100, 0), true, 2), (Fine, 100, 1));
     stage.mark();
-    // The answer to EndTxn was lost: it knows of epoch 0 alone.
+    // The EndTxn response was lost, so the producer only knows epoch 0.
     assert_eq!(stage.init_as("tx", 100, 0), (Fine, 100, 1));
 }
 

@@ -1,4 +1,4 @@
-//! The shard of these tests, and how it is asked.
+//! A test harness around one shard.
 
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
@@ -11,7 +11,7 @@ use ottla_transactions::{
 /// The last epoch that a producer is given.
 pub(crate) const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// A shard whose records are committed at once, and whose markers are kept.
+/// A shard whose appends commit immediately and whose markers are collected.
 pub(crate) struct Stage {
     pub(crate) shard: Shard,
     pub(crate) now: Moment,
@@ -30,7 +30,7 @@ pub(crate) fn at(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-/// What a shard answers at once, at the beginning of time.
+/// Returns a shard's immediate response at time zero.
 pub(crate) fn ask(shard: &mut Shard, request: Request) -> Response {
     shard.handle(Moment { running_ms: 0, wall_ms: 0 }, 1, request);
     match shard.poll_effect() {
@@ -155,7 +155,7 @@ impl Stage {
         }
     }
 
-    /// All markers that are on their way are written.
+    /// Reports all pending markers as written.
     pub(crate) fn mark(&mut self) -> Vec<Markers> {
         let markers = std::mem::take(&mut self.markers);
         for markers in &markers {
@@ -177,7 +177,7 @@ impl Stage {
         self.describe(id).transaction_state
     }
 
-    /// Hands a request over. Its record is on its way, and stays there.
+    /// Sends a request and leaves its append in flight.
     pub(crate) fn begin(&mut self, request: Request) -> Append {
         self.tokens += 1;
         self.shard.handle(self.now, self.tokens, request);
@@ -196,7 +196,7 @@ impl Stage {
         }
     }
 
-    /// What has been answered since, besides notices; nothing is committed.
+    /// Returns the responses since the last call, without committing anything.
     pub(crate) fn answered(&mut self) -> Vec<Response> {
         std::iter::from_fn(|| self.shard.poll_effect())
             .filter_map(|effect| match effect {

@@ -1,17 +1,19 @@
-//! Clients that come, go, pause and lose answers: two never read the same partition, and in the end each one has a reader.
+//! Clients join, leave, pause and lose responses at random. No partition ever has two owners, and each
+//! eventually has one.
 
 use ottla_records::random::Random;
 
 use super::*;
 
-/// A client as Kafka's behaves: it gives up at once what it is not to read, and says so with the next heartbeat.
+/// A client that behaves like Kafka's: it revokes partitions immediately and acknowledges that in its next
+/// heartbeat.
 #[derive(Debug, Default)]
 struct Client {
     id: String,
     epoch: i32,
     owned: BTreeMap<Uuid, BTreeSet<i32>>,
     topics: Vec<&'static str>,
-    /// After an error, and when it joins, it says everything.
+    /// Whether to send a full request, as on joining and after an error.
     says_all: bool,
 }
 
@@ -46,7 +48,7 @@ impl Client {
                     self.owned = all.map(|it| (it.topic_id, it.partitions.into_iter().collect())).collect();
                 }
             }
-            // Fenced: it has lost what it read.
+            // Fenced: it loses its partitions.
             Err(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
                 (self.epoch, self.says_all) = (0, true);
                 self.owned.clear();
@@ -80,7 +82,7 @@ fn run(seed: u64) {
         if step < 300 && random.one_in(12) {
             match random.below(4) {
                 0 if !clients.is_empty() => {
-                    // It stops reading before the group hears of it.
+                    // It stops consuming before the coordinator finds out.
                     let client = clients.remove(random.index(clients.len()));
                     if random.one_in(2) {
                         let _ = stage.send(&heartbeat(&client.id, -1));
@@ -109,7 +111,7 @@ fn run(seed: u64) {
         let at = random.index(clients.len());
         let answer = stage.send(&clients[at].request());
         if step < 300 && random.one_in(10) && answer.is_ok() {
-            // The answer is lost: it asks again, with all it knows.
+            // The response is lost, so it retries with a full request.
             clients[at].says_all = true;
         } else {
             clients[at].take(answer);

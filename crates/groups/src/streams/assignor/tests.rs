@@ -1,4 +1,4 @@
-//! Even shares, copies elsewhere, and no move without a reason.
+//! Tests balance, standby placement and stickiness.
 
 use super::*;
 use crate::streams::offsets::TaskOffsets;
@@ -6,7 +6,7 @@ use crate::streams::offsets::TaskOffsets;
 const PARTS: [Part<'static>; 2] =
     [Part { id: "0", tasks: 4, is_stateful: false }, Part { id: "1", tasks: 6, is_stateful: true }];
 
-/// Tasks that a member has, since some epoch.
+/// Converts tasks to a current assignment with an arbitrary epoch.
 fn held(tasks: &Tasks) -> Held<AssignedSubtopology> {
     let of = |partitions: &BTreeSet<i32>| partitions.iter().map(|partition| (*partition, 1)).collect();
     tasks.iter().map(|(place, partitions)| (place.clone(), of(partitions))).collect()
@@ -79,7 +79,7 @@ fn tasks_stay_and_copies_take_over() {
     assert!(first[2][&stateful].iter().any(|partition| has_copy(&partition)), "{first:?} {left:?}");
 }
 
-/// Four instances have the state of a task on their disks, and nobody is at work on it.
+/// Four instances have a task's state on disk, and none is running it.
 #[test]
 fn who_has_most_of_the_state_takes_over() {
     let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);

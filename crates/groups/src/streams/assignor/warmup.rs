@@ -1,7 +1,7 @@
-//! Warm-up tasks: a task with state stays where it is at work until the member that is to have it has nearly all of the state. Only then
-//! it moves, and stands still for the last records instead of all.
+//! Warm-up tasks. A stateful task stays active on its current owner until the new owner has restored nearly
+//! all of its state, so the move pauses it only for the last few records.
 //!
-//! Members that never say how far they are get their tasks at once, as from Apache Kafka 4.4.
+//! Members that never report task offsets get their tasks immediately, as in Apache Kafka 4.4.
 
 use ottla_records::mutant;
 
@@ -9,22 +9,22 @@ use super::{Before, Dealt, Task, Worker};
 use crate::modern::is_within;
 use crate::streams::kind::TaskRole;
 
-/// When tasks wait for their state.
+/// The parameters that decide when a task move waits for warm-up.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::streams) struct Warmups {
-    /// So many warm up at a time; with 0 nothing waits.
+    /// The maximum number of concurrent warm-up tasks; 0 disables warm-up.
     pub(in crate::streams) most: usize,
-    /// Who is no more offsets behind is ready.
+    /// A member with at most this lag is caught up.
     pub(in crate::streams) acceptable_lag: i64,
-    /// Who has come no further for so long, as far as it says, is not waited for any more.
+    /// The move stops waiting for a member that reports no progress for this long.
     pub(in crate::streams) patience_ms: i64,
-    /// When the tasks were assigned last.
+    /// The time of the last assignment.
     pub(in crate::streams) assigned_ms: i64,
     pub(in crate::streams) wall_ms: i64,
 }
 
 impl Warmups {
-    /// Whether a member need not warm up, or not any more, to be active for a task.
+    /// Returns whether a member can run a task as active without further warm-up.
     pub(in crate::streams) fn is_ready(&self, worker: &Worker<'_>, part: &str, partition: i32) -> bool {
         let warming = worker.has.get(&(TaskRole::Warmup, part.to_owned()));
         let is_warming = warming.is_some_and(|tasks| tasks.contains_key(&partition));
@@ -40,7 +40,8 @@ impl Warmups {
 }
 
 impl Dealt<'_> {
-    /// Gives tasks back to who is at work on them, where their next members are not ready; as many of these as may warm up.
+    /// Leaves tasks with their current owners if the new owners are not ready, and starts warm-ups up to the
+    /// limit.
     pub(super) fn hold_back(&mut self, workers: &[Worker<'_>], before: &Before, warmups: Warmups) {
         let mut moves: Vec<(Task, usize, usize)> = Vec::new();
         for (at, part) in self.parts.iter().enumerate().filter(|(_, part)| part.is_stateful) {
@@ -48,7 +49,7 @@ impl Dealt<'_> {
             for (to, tasks) in self.assigned.iter().enumerate() {
                 for partition in tasks.get(&place).into_iter().flatten() {
                     let Some(from) = before.active.get(&(at, *partition)).copied() else { continue };
-                    // Threads of a process share its directory of state.
+                    // Threads of one process share the state directory.
                     let is_ready = |beside: &usize| warmups.is_ready(&workers[*beside], part.id, *partition);
                     let has_state = |beside: &&usize| **beside == to || workers[**beside].progress.is_some();
                     let process = self.process_of[to];
@@ -60,7 +61,7 @@ impl Dealt<'_> {
                 }
             }
         }
-        // Who has begun goes on.
+        // Warm-ups in progress have priority.
         moves.sort_by_key(|(task, _, to)| (before.warming.get(task) != Some(to), *task));
         for (number, (task, from, to)) in moves.into_iter().enumerate() {
             self.take_active(to, task);
@@ -71,7 +72,8 @@ impl Dealt<'_> {
         }
     }
 
-    /// It is still counted as the member's: the copies are shared out for the time when all have moved.
+    /// Removes an active task but keeps it in the member's count, so that standbys are balanced for the final
+    /// assignment.
     fn take_active(&mut self, from: usize, task: Task) {
         let place = (TaskRole::Active, self.parts[task.0].id.to_owned());
         let tasks = &mut self.assigned[from];

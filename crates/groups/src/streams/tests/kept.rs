@@ -1,10 +1,10 @@
-//! What members keep: the state of a task that they are to have in another role, and static members their place.
+//! Tests that tasks keep their state across role changes, and static members their assignment.
 
 use ottla_protocol::messages::streams_group_heartbeat_request::{KeyValue, TaskOffset};
 
 use super::*;
 
-/// Two members in two processes, each with copies of what the other one is active for.
+/// Two members in two processes, each with standbys of the other's active tasks.
 fn copied() -> Stage {
     let mut stage = Stage::new();
     stage.config.num_standby_replicas = 1;

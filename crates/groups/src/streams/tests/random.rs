@@ -1,19 +1,20 @@
-//! Clients that come, go, pause and lose answers: two are never active for one task, a process never has a task twice, and in
-//! the end every task is somebody's, with its copies.
+//! Clients join, leave, pause and lose responses at random. No task has two active owners or two owners in
+//! one process, and every task eventually has its active and standby owners.
 
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 use ottla_records::random::Random;
 
 use super::*;
 
-/// A client as Kafka Streams behaves: it gives up at once what it is not to have, and says so with the next heartbeat.
+/// A client that behaves like Kafka Streams: it revokes tasks immediately and acknowledges that in its next
+/// heartbeat.
 #[derive(Debug, Default)]
 struct Client {
     id: String,
     process: String,
     epoch: i32,
     tasks: BTreeMap<(TaskRole, String), BTreeSet<i32>>,
-    /// How far it is with the state of its warm-up tasks, if it is a client that says so.
+    /// Its warm-up progress, if it reports task offsets.
     offset: Option<i64>,
 }
 
@@ -100,7 +101,7 @@ fn run(seed: u64) {
         stage.now_ms += random.below(400);
         if step < 200 && random.one_in(12) {
             if !clients.is_empty() && random.one_in(2) {
-                // It stops before the group hears of it.
+                // It stops before the coordinator finds out.
                 let client = clients.remove(random.index(clients.len()));
                 let _ = stage.send(&heartbeat(&client.id, -1));
             } else {
@@ -117,7 +118,7 @@ fn run(seed: u64) {
         if let Ok(step) = &answer {
             stage.create(step);
         }
-        // Some answers are lost.
+        // Some responses are lost.
         if step >= 200 || !random.one_in(10) {
             clients[at].take(answer);
         }

@@ -1,21 +1,21 @@
-//! Tasks with state move when their next member has warmed up.
+//! Tests that a stateful task moves only after its new owner has warmed up.
 
 use ottla_protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::*;
 
-/// The tasks with state that a member has in a role.
+/// Returns a member's stateful tasks in a role.
 fn has(stage: &Stage, member: &str, role: TaskRole) -> Vec<i32> {
     let tasks = stage.group.currents[member].assigned.get(&(role, "1".to_owned()));
     tasks.into_iter().flat_map(|tasks| tasks.keys().copied()).collect()
 }
 
-/// A client of 4.4 that has nothing on its disk.
+/// A 4.4 client without local state.
 fn newcomer(member: &str) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest { task_offsets: Some(Vec::new()), ..join(member) }
 }
 
-/// It says that it is so far behind with a task.
+/// Reports the given lag for a task.
 fn behind(stage: &mut Stage, member: &str, partition: i32, lag: i64) {
     let at = |offset| Some(vec![TaskOffset { subtopology_id: "1".into(), partition, offset }]);
     let (task_offsets, task_end_offsets) = (at(1_000_000 - lag), at(1_000_000));
@@ -26,7 +26,7 @@ fn notes_warmups(stage: &Stage) -> bool {
     stage.group.metadata.last_assignment_configs.iter().flatten().any(|it| it.key == "num.warmup.replicas")
 }
 
-/// One member has all tasks, and another one has come.
+/// One member owns all tasks, and a second has joined.
 fn warming(most: i32) -> Stage {
     let mut stage = settled();
     stage.config.num_warmup_replicas = most;
@@ -163,7 +163,7 @@ fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
 #[test]
 fn nor_does_another_thread_of_its_process_get_the_task_before_it_has_heard() {
     let mut stage = warming(2);
-    // Nothing but its copies: a task without state that it has to give up would hold the others back, too.
+    // Only its standbys: a stateless task pending revocation would block the others too.
     let unaware = StreamsGroupHeartbeatRequest { active_tasks: Some(Vec::new()), ..stage.obeying("m2") };
     stage.beat(&heartbeat("m1", -1));
     stage.now_ms += 1_000;
