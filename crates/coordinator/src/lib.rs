@@ -3,7 +3,7 @@
 //! ## Design
 //!
 //! A coordinator implements [`CoordinatorShard`]. It receives requests through its own methods and emits
-//! [`Effect`]s: appends, responses, background tasks and log messages. A [`Keeper`] runs any shard, like
+//! [`Effect`]s: appends, responses, background tasks and log messages. A [`ShardDriver`] runs any shard, like
 //! Kafka's `CoordinatorRuntime`: it loads the log when the node becomes leader, writes appends in order,
 //! reports them as the high watermark advances, and unloads the shard when leadership is lost. The caller
 //! supplies the log ([`Journal`]), the clock, locks and threads.
@@ -24,13 +24,16 @@
 //! 3. An append is committed only by the high watermark of its own leader epoch, or of a later epoch if this
 //!    node remained the leader throughout.
 
+mod deprecated;
+mod driver;
 mod journal;
-mod keeper;
 mod shard;
 mod timers;
 
+#[allow(deprecated)]
+pub use deprecated::{Keeper, Logged, Said};
+pub use driver::ShardDriver;
 pub use journal::{Journal, TransactionCheck};
-pub use keeper::Keeper;
 pub use ottla_records::coordinator::{AppendId, LoadError, Moment, Record, Token};
-pub use shard::{Append, CoordinatorShard, Effect, InTransaction, Logged, Marker, Said};
+pub use shard::{Append, CoordinatorShard, Effect, InTransaction, LogRecord, Marker, ShardOutput};
 pub use timers::Timers;

@@ -41,7 +41,7 @@ pub trait CoordinatorShard: Sized + Send + 'static {
 
     /// Applies a record during loading. The shard's own appends are not replayed; they are reported through
     /// [`CoordinatorShard::on_appended`].
-    fn replay(&mut self, record: Logged<'_>) -> Result<(), Self::ReplayError>;
+    fn replay(&mut self, record: LogRecord<'_>) -> Result<(), Self::ReplayError>;
 
     /// Applies the commit or abort marker of `producer_id` during loading.
     fn replay_end_transaction_marker(&mut self, _producer_id: ProducerId, _commit: bool) {}
@@ -72,7 +72,7 @@ pub trait CoordinatorShard: Sized + Send + 'static {
 
 /// A record read from the log during loading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Logged<'a> {
+pub struct LogRecord<'a> {
     /// The record's offset.
     pub offset: Offset,
     /// The producer id of its batch, or -1. A record with a producer id is transactional and takes effect
@@ -89,12 +89,12 @@ pub enum Effect<S: CoordinatorShard> {
     /// Append these records, and report with [`CoordinatorShard::on_appended`].
     Append(Append),
     /// Pass this output to the driver's caller.
-    Say(Said<S>),
+    Say(ShardOutput<S>),
 }
 
 /// A shard's output other than appends: a response, a background task or a log event.
 #[derive(Debug)]
-pub enum Said<S: CoordinatorShard> {
+pub enum ShardOutput<S: CoordinatorShard> {
     /// The response to a request. Every request gets exactly one.
     Reply {
         /// The request's token.

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use divan::{Bencher, black_box};
-use ottla_coordinator::{CoordinatorShard as _, Effect, Said};
+use ottla_coordinator::{CoordinatorShard as _, Effect, ShardOutput};
 use ottla_groups::consumer::{Assignor, Partitions, Subscriber, Topic, Topics, VisibleTopics, topic_hash};
 use ottla_groups::{
-    Append, Assign, Client, CoordinatorMetadataImage, Errand, GroupResponse, Settings, Shard,
+    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, GroupResponse, Settings, Shard,
 };
 use ottla_protocol::messages::ConsumerGroupHeartbeatRequest;
 use uuid::Uuid;
@@ -30,7 +30,7 @@ fn topics() -> BTreeMap<Uuid, i32> {
 
 /// The subscription pattern of the members.
 #[derive(Debug, Clone, Copy)]
-enum Wish {
+enum SubscriptionPattern {
     /// Every member subscribes to every topic.
     Alike,
     /// Each member omits one topic.
@@ -39,17 +39,17 @@ enum Wish {
 
 /// Measures the assignor alone, after one member has joined a fully assigned group.
 #[divan::bench(args = [
-    (Assignor::Uniform, Wish::Alike),
-    (Assignor::Uniform, Wish::Mixed),
-    (Assignor::Range, Wish::Alike),
+    (Assignor::Uniform, SubscriptionPattern::Alike),
+    (Assignor::Uniform, SubscriptionPattern::Mixed),
+    (Assignor::Range, SubscriptionPattern::Alike),
 ])]
-fn assign(bencher: Bencher<'_, '_>, (assignor, wish): (Assignor, Wish)) {
+fn assign(bencher: Bencher<'_, '_>, (assignor, pattern): (Assignor, SubscriptionPattern)) {
     let all = topics();
     let names: Vec<String> = (0..MEMBERS).map(|at| format!("member-{at:04}")).collect();
     let wanted: Vec<BTreeSet<Uuid>> = (0..MEMBERS)
-        .map(|at| match wish {
-            Wish::Alike => all.keys().copied().collect(),
-            Wish::Mixed => {
+        .map(|at| match pattern {
+            SubscriptionPattern::Alike => all.keys().copied().collect(),
+            SubscriptionPattern::Mixed => {
                 all.keys().enumerate().filter(|(it, _)| it != &(at % TOPICS)).map(|(_, id)| *id).collect()
             }
         })
@@ -183,12 +183,15 @@ impl Stage {
                     self.log_end += records.len() as i64;
                     self.shard.appended(self.now_ms, id, Ok(base));
                 }
-                Effect::Say(Said::Reply {
-                    response: GroupResponse::ConsumerGroupHeartbeat(said), ..
+                Effect::Say(ShardOutput::Reply {
+                    response: GroupResponse::ConsumerGroupHeartbeat(said),
+                    ..
                 }) => {
                     assert_eq!(said.error_code, 0, "{said:?}");
                 }
-                Effect::Say(Said::Errand(Errand::Assign(assign))) => self.assign = Some(assign),
+                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => {
+                    self.assign = Some(assign)
+                }
                 _ => {}
             }
         }

@@ -160,7 +160,7 @@ impl From<Response> for GroupResponse {
 
 /// Slow work that the caller runs outside the shard, so that it does not block other groups.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Errand {
+pub enum BackgroundTask {
     /// Call [`Resolve::run`] and pass the result to [`Shard::resolved`](crate::Shard::resolved).
     Resolve(Resolve),
     /// Call [`Assign::run`] and pass the result to [`Shard::assigned`](crate::Shard::assigned). The group

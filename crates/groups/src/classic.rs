@@ -6,7 +6,7 @@ mod generation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::member::{Member, Parked, Protocol};
+use crate::member::{Member, PendingJoin, Protocol};
 use crate::subscription;
 
 /// The state of a classic group (Kafka's `ClassicGroupState`).
@@ -58,7 +58,7 @@ pub(crate) struct Classic {
     /// Distinguishes this group from earlier ones with the same id when an append completes.
     pub(crate) incarnation: u64,
     /// The number of in-flight writes for this group.
-    pub(crate) records_on_the_way: u32,
+    pub(crate) in_flight_writes: u32,
     pub(crate) state: State,
     pub(crate) previous: State,
     pub(crate) state_since_ms: Option<i64>,
@@ -89,7 +89,7 @@ impl Classic {
         Classic {
             id,
             incarnation,
-            records_on_the_way: 0,
+            in_flight_writes: 0,
             state: State::Empty,
             previous: State::Empty,
             state_since_ms: Some(wall_ms),
@@ -246,8 +246,8 @@ impl Classic {
 
     /// Replaces a static member's id `old` with `new`. Returns its pending JoinGroup and SyncGroup, which the
     /// caller must fence.
-    pub(crate) fn rename(&mut self, old: &str, new: &Arc<str>) -> (Option<Parked>, Option<u64>) {
-        let parked = self.take_join(old);
+    pub(crate) fn rename(&mut self, old: &str, new: &Arc<str>) -> (Option<PendingJoin>, Option<u64>) {
+        let pending_join = self.take_join(old);
         let mut member = self.members.remove(old).expect("GROUPS-11 a static member is a member");
         let syncing = member.syncing.take();
         member.id = new.clone();
@@ -261,7 +261,7 @@ impl Classic {
             self.unsynced.insert(new.clone());
         }
         self.members.insert(new.clone(), member);
-        (parked, syncing)
+        (pending_join, syncing)
     }
 
     /// Updates the protocols and timeouts of a (re)joining member.
@@ -275,14 +275,14 @@ impl Classic {
     }
 
     /// Stores a member's pending JoinGroup and returns the one it replaces.
-    pub(crate) fn park_join(&mut self, id: &str, join: Parked) -> Option<Parked> {
+    pub(crate) fn store_pending_join(&mut self, id: &str, join: PendingJoin) -> Option<PendingJoin> {
         let earlier = self.expect_member(id).joining.replace(join);
         self.joining += usize::from(earlier.is_none());
         earlier
     }
 
     /// Takes a member's pending JoinGroup in order to complete it.
-    pub(crate) fn take_join(&mut self, id: &str) -> Option<Parked> {
+    pub(crate) fn take_join(&mut self, id: &str) -> Option<PendingJoin> {
         let join = self.members.get_mut(id)?.joining.take();
         self.joining -= usize::from(join.is_some());
         join

@@ -30,5 +30,8 @@ pub use step::Step;
 pub(crate) use step::new_member;
 
 pub use crate::modern::{
-    Held, MemberState, Partitions, RebalanceTimer, Refused, Sender, Topic, Topics, topic_hash,
+    MemberState, PartitionEpochs, Partitions, RebalanceTimer, RequestError, Sender, Topic, Topics, topic_hash,
 };
+
+#[allow(deprecated)]
+pub use crate::deprecated::{Held, Refused};

@@ -1,19 +1,22 @@
 //! The first release's driver API, which serves classic groups only. It is kept for compatibility; new code
 //! uses [`ottla_coordinator::ShardDriver`] with a [`Shard`].
 
+#![allow(deprecated)]
+
 use std::ops::{Deref, DerefMut};
 
 use ottla_coordinator::{Journal, Moment, Token};
 use ottla_records::Decompressor;
 use uuid::Uuid;
 
-use crate::api::{Client, Errand, GroupResponse, Notice, Request, Response};
+use crate::api::{BackgroundTask, Client, GroupResponse, Notice, Request, Response};
 use crate::config::Config;
 use crate::record::ReplayError;
 use crate::shard::Shard;
 
 /// The output of a [`Keeper`]. New code uses [`ottla_coordinator::ShardOutput`].
 #[derive(Debug, Clone, PartialEq)]
+#[deprecated(note = "use `ottla_coordinator::ShardOutput`")]
 pub enum Said {
     /// The response to a request.
     Reply {
@@ -32,10 +35,11 @@ pub type LoadError = ottla_coordinator::LoadError<ReplayError>;
 /// A compatibility wrapper around [`ottla_coordinator::ShardDriver`]. New code uses that type with a
 /// [`Shard`].
 #[derive(Debug)]
-pub struct Keeper(ottla_coordinator::Keeper<Shard>);
+#[deprecated(note = "use `ottla_coordinator::ShardDriver`")]
+pub struct Keeper(ottla_coordinator::ShardDriver<Shard>);
 
 impl Deref for Keeper {
-    type Target = ottla_coordinator::Keeper<Shard>;
+    type Target = ottla_coordinator::ShardDriver<Shard>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -51,7 +55,7 @@ impl DerefMut for Keeper {
 impl Keeper {
     /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
     pub fn new(config: Config, leader_epoch: i32) -> Keeper {
-        Keeper(ottla_coordinator::Keeper::new(config.into(), leader_epoch))
+        Keeper(ottla_coordinator::ShardDriver::new(config.into(), leader_epoch))
     }
 
     /// Number of groups, and of committed offsets.
@@ -86,27 +90,35 @@ impl Keeper {
     }
 
     /// Calls [`ottla_coordinator::ShardDriver::process_effects`], and runs background tasks inline.
-    pub fn settle(&mut self, mut journal: Option<&mut dyn Journal>, now: Moment, said: &mut dyn FnMut(Said)) {
+    pub fn settle(
+        &mut self,
+        mut journal: Option<&mut dyn Journal>,
+        now: Moment,
+        on_output: &mut dyn FnMut(Said),
+    ) {
         let mut errands = Vec::new();
         loop {
             let journal = journal.as_mut().map(|journal| &mut **journal as &mut dyn Journal);
-            self.0.settle(journal, now, &mut |what| match what {
-                ottla_coordinator::Said::Reply { token, response: GroupResponse::Classic(response) } => {
-                    said(Said::Reply { token, response });
+            self.0.process_effects(journal, now, &mut |output| match output {
+                ottla_coordinator::ShardOutput::Reply {
+                    token,
+                    response: GroupResponse::Classic(response),
+                } => {
+                    on_output(Said::Reply { token, response });
                 }
-                ottla_coordinator::Said::Reply { response, .. } => {
+                ottla_coordinator::ShardOutput::Reply { response, .. } => {
                     panic!("GROUPS-31 {response:?} is not a classic response; use the inner ShardDriver")
                 }
-                ottla_coordinator::Said::Notice(notice) => said(Said::Notice(notice)),
-                ottla_coordinator::Said::Errand(errand) => errands.push(errand),
+                ottla_coordinator::ShardOutput::Notice(notice) => on_output(Said::Notice(notice)),
+                ottla_coordinator::ShardOutput::Errand(errand) => errands.push(errand),
             });
             let shard = self.shard_mut();
             match errands.pop() {
                 None => return,
-                Some(Errand::Resolve(resolve)) => {
+                Some(BackgroundTask::Resolve(resolve)) => {
                     shard.at(now).resolved(now.running_ms, &resolve.group, resolve.run(now.wall_ms));
                 }
-                Some(Errand::Assign(assign)) => shard.at(now).assigned(now.running_ms, assign.run()),
+                Some(BackgroundTask::Assign(assign)) => shard.at(now).assigned(now.running_ms, assign.run()),
             }
         }
     }

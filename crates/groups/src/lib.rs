@@ -27,7 +27,7 @@
 //! new id), and a group whose assignment could not be stored rebalances.
 //!
 //! **Group types.** All types share one shard's group table (`Group`), [`Settings`], timers, appends with
-//! rollback, and [`Errand`]s. To add a type, add a variant to `Group` and a file in `shard/` that connects it
+//! rollback, and [`BackgroundTask`]s. To add a type, add a variant to `Group` and a file in `shard/` that connects it
 //! to these.
 //!
 //! **Out of scope.** This crate does not authorize requests, elect partition leaders, open logs, or interpret
@@ -36,11 +36,11 @@
 //! A broken invariant panics with a message that starts with `GROUPS-` and a number. Requests and records
 //! cannot cause that.
 
-mod answer;
 mod api;
 mod classic;
 mod config;
 pub mod consumer;
+mod deprecated;
 mod keeper;
 mod member;
 mod migration;
@@ -49,6 +49,7 @@ pub mod offset_fetch;
 mod offsets;
 mod partition;
 mod record;
+mod responses;
 mod settings;
 mod shard;
 pub mod share;
@@ -56,12 +57,17 @@ pub mod streams;
 mod subscription;
 
 pub use api::{
-    Append, AppendId, Client, Effect, Errand, GroupResponse, InTransaction, Marker, Notice, Record, Request,
-    Response, Token,
+    Append, AppendId, BackgroundTask, Client, Effect, GroupResponse, InTransaction, Marker, Notice, Record,
+    Request, Response, Token,
 };
 pub use config::Config;
+#[allow(deprecated)]
+pub use deprecated::Errand;
+#[allow(deprecated)]
 pub use keeper::{Keeper, LoadError, Said};
-pub use ottla_coordinator::{Journal, Logged, Moment, TransactionCheck};
+#[allow(deprecated)]
+pub use ottla_coordinator::Logged;
+pub use ottla_coordinator::{Journal, LogRecord, Moment, TransactionCheck};
 pub use partition::{java_hash, partition_for};
 pub use record::ReplayError;
 pub use settings::{CoordinatorMetadataImage, NoMetadata, Settings};

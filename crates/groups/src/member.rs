@@ -10,7 +10,7 @@ use crate::api::Token;
 
 /// A JoinGroup request that is waiting for its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Parked {
+pub(crate) struct PendingJoin {
     pub(crate) token: Token,
     pub(crate) api_version: i16,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Member {
     /// Its assignment in the last stored generation; empty if it has none.
     pub(crate) assignment: Bytes,
     /// Its pending JoinGroup. Only the group changes this, because it counts the waiting members.
-    pub(crate) joining: Option<Parked>,
+    pub(crate) joining: Option<PendingJoin>,
     /// Its pending SyncGroup.
     pub(crate) syncing: Option<Token>,
     /// Whether it has yet to complete a join phase. A new member can expire while its JoinGroup is pending.
@@ -63,7 +63,7 @@ impl Member {
 
     /// Returns whether the member survives an expired session timer. A member with a pending JoinGroup or
     /// SyncGroup counts as alive, except during its first join.
-    pub(crate) fn is_excused(&self) -> bool {
+    pub(crate) fn survives_session_timeout(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 

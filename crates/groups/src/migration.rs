@@ -12,7 +12,7 @@ use crate::api::Record;
 use crate::classic::{Classic, State};
 use crate::consumer::{Change, ConsumerGroup, Current, MemberMetadata, new_member};
 use crate::member::{Member, Protocol};
-use crate::modern::{Held, Partitions, TargetEpoch, Topics};
+use crate::modern::{PartitionEpochs, Partitions, TargetEpoch, Topics};
 use crate::settings::CoordinatorMetadataImage;
 use crate::{record, subscription};
 
@@ -37,19 +37,19 @@ pub(crate) fn upgrade(group: &Classic, topics: &dyn Topics) -> Result<(ConsumerG
     for member in group.members() {
         let unreadable = |_| MALFORMED.to_owned();
         let metadata = member.metadata(&protocol).cloned().unwrap_or_default();
-        let said = subscription::subscription(&metadata).map_err(unreadable)?;
+        let parsed = subscription::subscription(&metadata).map_err(unreadable)?;
         let assigned = subscription::assignment(&member.assignment).map_err(unreadable)?;
         if assigned.user_data.is_some_and(|data| !data.is_empty()) {
             return Err(CUSTOM_ASSIGNOR.to_owned());
         }
-        let (mut held, mut target) = (Held::new(), Partitions::new());
+        let (mut held, mut target) = (PartitionEpochs::new(), Partitions::new());
         for topic in assigned.assigned_partitions.into_iter().filter(|topic| !topic.partitions.is_empty()) {
             let Some(known) = topics.topic(&topic.topic) else { continue };
             target.entry(known.id).or_default().extend(topic.partitions.iter().copied());
             held.entry(known.id).or_default().extend(topic.partitions.into_iter().map(|it| (it, epoch)));
         }
         let id = member.id.to_string();
-        members.push(Change::Member(id.clone(), Some(as_consumer(member, said.topics, said.rack_id))));
+        members.push(Change::Member(id.clone(), Some(as_consumer(member, parsed.topics, parsed.rack_id))));
         targets.push(Change::Target(id.clone(), Some(target)));
         let current = Current { epoch, previous_epoch: epoch, assigned: held, ..Current::default() };
         currents.push(Change::Current(id, Some(current)));
@@ -106,9 +106,9 @@ pub(crate) fn downgrade(
     classic.generation = group.epoch();
     let mut targets = BTreeMap::new();
     for (id, member, target) in group.members().filter(|(id, ..)| !leaving.contains(id)) {
-        let said = member.classic_member_metadata.clone().unwrap_or_default();
+        let parsed = member.classic_member_metadata.clone().unwrap_or_default();
         let known = |it: ClassicProtocol| Protocol { name: it.name, metadata: it.metadata };
-        let protocols: Vec<Protocol> = said.supported_protocols.into_iter().map(known).collect();
+        let protocols: Vec<Protocol> = parsed.supported_protocols.into_iter().map(known).collect();
         let named = target.into_iter().flatten().filter_map(|(topic, partitions)| {
             Some((image.topic_name(*topic)?, partitions.iter().copied().collect::<Vec<i32>>()))
         });
@@ -119,7 +119,7 @@ pub(crate) fn downgrade(
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
             rebalance_timeout_ms: member.rebalance_timeout_ms,
-            session_timeout_ms: said.session_timeout_ms,
+            session_timeout_ms: parsed.session_timeout_ms,
             protocols,
             assignment: Default::default(),
             joining: None,

@@ -24,15 +24,18 @@ mod topics;
 
 pub use assignment::OFFLOAD_FROM;
 pub(crate) use assignment::{Assignment, Targets, Ticket};
-pub use change::{Change, Current, Held, MemberState, Partitions, TargetEpoch};
+pub use change::{Change, Current, MemberState, PartitionEpochs, Partitions, TargetEpoch};
 pub(crate) use change::{collected, is_part, listed, plain};
 pub(crate) use commit::Committer;
 pub use group::ModernGroup;
-pub(crate) use instance::PAUSED;
+pub(crate) use instance::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 pub use kind::{GroupMetadata, Kind};
-pub(crate) use reconcile::{Aim, Lost};
-pub(crate) use request::{LEAVING, is_blank, refuse};
-pub use request::{Refused, Sender};
+pub(crate) use reconcile::{Reconciler, UnknownMemberState};
+pub(crate) use request::{LEAVE_GROUP_MEMBER_EPOCH, is_blank, reject};
+pub use request::{RequestError, Sender};
 pub use step::{RebalanceTimer, Step};
-pub(crate) use step::{Taken, is_within};
+pub(crate) use step::{StepBuilder, is_within};
 pub use topics::{Topic, Topics, topic_hash};
+
+#[allow(deprecated)]
+pub use crate::deprecated::{Held, Refused};

@@ -98,21 +98,21 @@ mod tests {
     use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
     use ottla_protocol::wire::Message;
 
-    fn asked() -> OffsetFetchRequestTopics {
+    fn requested() -> OffsetFetchRequestTopics {
         OffsetFetchRequestTopics { name: "t".into(), partition_indexes: vec![0, 4], ..Default::default() }
     }
 
     #[test]
-    fn old_versions_ask_for_one_group_and_get_one() {
+    fn old_versions_fetch_a_single_group() {
         let topics = vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 4] }];
         let request = OffsetFetchRequest { group_id: "g".into(), topics: Some(topics), ..Default::default() };
         let wanted = groups(request, 7);
         assert_eq!(wanted.len(), 1);
-        assert_eq!((&*wanted[0].group_id, &wanted[0].topics), ("g", &Some(vec![asked()])));
+        assert_eq!((&*wanted[0].group_id, &wanted[0].topics), ("g", &Some(vec![requested()])));
 
         let answer = OffsetFetchResponseGroup {
             group_id: "g".into(),
-            topics: vec![topic_error(&asked(), ErrorCode::None)],
+            topics: vec![topic_error(&requested(), ErrorCode::None)],
             error_code: 0,
         };
         for version in 1..=7 {
@@ -125,10 +125,10 @@ mod tests {
     }
 
     #[test]
-    fn a_group_error_stands_where_the_version_has_room_for_it() {
+    fn group_error_is_placed_according_to_the_version() {
         let group = OffsetFetchRequestGroup {
             group_id: "g".into(),
-            topics: Some(vec![asked()]),
+            topics: Some(vec![requested()]),
             ..Default::default()
         };
         let old = group_error(&group, ErrorCode::NotCoordinator, 1);

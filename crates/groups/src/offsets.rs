@@ -164,7 +164,7 @@ impl Offsets {
     }
 
     /// Completes append `id` for this partition. `record_offset` is `None` if the append failed.
-    pub(crate) fn settle(&mut self, id: AppendId, place: GroupPartition, record_offset: Option<i64>) {
+    pub(crate) fn complete_write(&mut self, id: AppendId, place: GroupPartition, record_offset: Option<i64>) {
         let cell = self.cell_mut(&place);
         let Some(at) = cell.issued.iter().position(|(issued, _)| *issued == id) else {
             panic!("GROUPS-5 append {id} completed an offset that it did not write");
@@ -334,14 +334,14 @@ mod tests {
         offsets.issue(11, &at(0), None);
         offsets.issue(12, &at(0), Some(value(4, -1)));
         assert_eq!((stable(&offsets), latest(&offsets)), (Some(1), Some(4)));
-        offsets.settle(10, at(0), Some(5));
-        offsets.settle(11, at(0), None);
+        offsets.complete_write(10, at(0), Some(5));
+        offsets.complete_write(11, at(0), None);
         assert_eq!((stable(&offsets), latest(&offsets)), (Some(2), Some(4)));
-        offsets.settle(12, at(0), None);
+        offsets.complete_write(12, at(0), None);
         assert_eq!((stable(&offsets), latest(&offsets)), (Some(2), Some(2)));
         offsets.issue(13, &at(0), None);
         assert!(!offsets.has_any("g"));
-        offsets.settle(13, at(0), Some(6));
+        offsets.complete_write(13, at(0), Some(6));
         assert!(offsets.groups.is_empty(), "nothing is kept for what is gone");
     }
 
@@ -350,8 +350,8 @@ mod tests {
         let mut offsets = Offsets::default();
         offsets.issue(1, &at(0), Some(value(7, -1)));
         offsets.issue(1, &at(0), Some(value(8, -1)));
-        offsets.settle(1, at(0), Some(0));
-        offsets.settle(1, at(0), Some(1));
+        offsets.complete_write(1, at(0), Some(0));
+        offsets.complete_write(1, at(0), Some(1));
         assert_eq!(stable(&offsets), Some(8));
     }
 
@@ -379,17 +379,17 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_wins_over_what_stands_before_it_and_is_committed_after_it() {
+    fn transaction_wins_over_an_earlier_record_that_commits_later() {
         let mut offsets = Offsets::default();
         offsets.issue(1, &at(0), Some(value(3, -1)));
         offsets.put_pending(77, at(0), value(5, 2));
         offsets.end_transaction(77, true);
-        offsets.settle(1, at(0), Some(1));
+        offsets.complete_write(1, at(0), Some(1));
         assert_eq!((stable(&offsets), latest(&offsets)), (Some(5), Some(5)));
     }
 
     #[test]
-    fn a_tombstone_ends_what_transactions_hold_there() {
+    fn tombstone_drops_pending_transactional_offsets() {
         let mut offsets = Offsets::default();
         offsets.put_pending(77, at(0), value(5, 1));
         offsets.put_pending(77, at(1), value(6, 2));

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn old_values_are_read_and_unknown_types_passed_over() {
+    fn legacy_values_are_read_and_unknown_types_skipped() {
         let legacy =
             parse(b"\0\0\0\x01g\0\x01t\0\0\0\x07", Some(b"\0\0\0\0\0\0\0\0\0\x2a\0\0\0\0\0\0\0\0\x03\xe8"));
         let Ok(Parsed::Offset { value: Some(value), partition: 7, .. }) = legacy else {

@@ -31,12 +31,12 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::list_groups_response::ListGroupsResponse;
 use ottla_records::{Moment, mutant};
 
-use crate::answer;
 use crate::api::{Client, Effect, GroupResponse, Request, Response, Token};
 use crate::classic::Classic;
 use crate::config::Config;
-use crate::member::Parked;
+use crate::member::PendingJoin;
 use crate::offsets::Offsets;
+use crate::responses;
 use crate::settings::Settings;
 pub use assign::{Assign, Assigned};
 use context::{ShardContext, ShardEffect, Timer};
@@ -144,7 +144,7 @@ impl Shard {
     /// before it ticks, so that members with queued heartbeats are not removed.
     pub fn handle(&mut self, now_ms: i64, client: Client<'_>, token: Token, request: Request) {
         self.context.now_ms = now_ms;
-        if let Some(response) = self.refusal(client.api_version, &request) {
+        if let Some(response) = self.error_response(client.api_version, &request) {
             self.context.reply(token, response);
             return;
         }
@@ -169,11 +169,11 @@ impl Shard {
     }
 
     /// Returns the error response if the request is invalid or the shard is not active.
-    fn refusal(&self, api_version: i16, request: &Request) -> Option<Response> {
-        self.mistake(api_version, request).or_else(|| self.absence(api_version, request))
+    fn error_response(&self, api_version: i16, request: &Request) -> Option<Response> {
+        self.validation_error(api_version, request).or_else(|| self.inactive_response(api_version, request))
     }
 
-    fn mistake(&self, api_version: i16, request: &Request) -> Option<Response> {
+    fn validation_error(&self, api_version: i16, request: &Request) -> Option<Response> {
         let group = match request {
             Request::JoinGroup { request, .. } => {
                 let shortest = self.context.settings.classic.min_session_timeout_ms;
@@ -185,12 +185,12 @@ impl Shard {
                 } else {
                     return None;
                 };
-                let parked = Parked { token: 0, api_version };
-                return Some(answer::join(parked, answer::join_error(&request.member_id, error)));
+                let pending_join = PendingJoin { token: 0, api_version };
+                return Some(responses::join(pending_join, responses::join_error(&request.member_id, error)));
             }
             Request::SyncGroup(request) => {
                 if api_version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
-                    return Some(answer::sync_error(ErrorCode::InconsistentGroupProtocol));
+                    return Some(responses::sync_error(ErrorCode::InconsistentGroupProtocol));
                 }
                 &request.group_id
             }
@@ -201,11 +201,11 @@ impl Shard {
             // For the others the empty id is a group like any other: old consumers and tools use it.
             _ => return None,
         };
-        group.is_empty().then(|| answer::refusal(request, api_version, ErrorCode::InvalidGroupId))
+        group.is_empty().then(|| responses::error_response(request, api_version, ErrorCode::InvalidGroupId))
     }
 
     /// Returns the error for requests while the shard is not active.
-    fn absent(&self) -> Option<ErrorCode> {
+    fn inactive_error(&self) -> Option<ErrorCode> {
         match self.phase {
             Phase::Active => None,
             Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
@@ -213,19 +213,21 @@ impl Shard {
         }
     }
 
-    fn absence(&self, api_version: i16, request: &Request) -> Option<Response> {
+    fn inactive_response(&self, api_version: i16, request: &Request) -> Option<Response> {
         match (self.phase, request) {
             (Phase::Active, _) => None,
             // Members must not be forced to rejoin just because the coordinator is loading.
-            (Phase::Loading, Request::Heartbeat(_)) => Some(answer::heartbeat(ErrorCode::None)),
+            (Phase::Loading, Request::Heartbeat(_)) => Some(responses::heartbeat(ErrorCode::None)),
             (Phase::Loading, _) => {
-                Some(answer::refusal(request, api_version, ErrorCode::CoordinatorLoadInProgress))
+                Some(responses::error_response(request, api_version, ErrorCode::CoordinatorLoadInProgress))
             }
             // ListGroups merges the results of all shards; an unloaded one contributes nothing.
             (Phase::Unloaded, Request::ListGroups(_)) => {
                 Some(Response::ListGroups(ListGroupsResponse::default()))
             }
-            (Phase::Unloaded, _) => Some(answer::refusal(request, api_version, ErrorCode::NotCoordinator)),
+            (Phase::Unloaded, _) => {
+                Some(responses::error_response(request, api_version, ErrorCode::NotCoordinator))
+            }
         }
     }
 
@@ -238,31 +240,31 @@ impl Shard {
         while let Some(timer) = self.context.timers.pop(now_ms) {
             match timer {
                 Timer::Session { group, member } if !self.is_classic(&group) => {
-                    return self.throw_out(&group, &member, "its session timed out");
+                    return self.expire_member(&group, &member, "its session timed out");
                 }
                 Timer::Rebalance { group, member } => {
                     if self.groups.get(&group).is_some_and(|group| group.is_revoking(&member)) {
-                        return self.throw_out(
+                        return self.expire_member(
                             &group,
                             &member,
                             "it did not revoke its partitions within the rebalance timeout",
                         );
                     }
                 }
-                Timer::InitialRebalance { group } => return self.initial_delay_over(&group),
+                Timer::InitialRebalance { group } => return self.on_initial_delay_end(&group),
                 Timer::MemberJoin { group, member } => {
-                    return self.throw_out(&group, &member, "it did not rejoin in time");
+                    return self.expire_member(&group, &member, "it did not rejoin in time");
                 }
                 Timer::MemberSync { group, member } => {
-                    return self.throw_out(&group, &member, "it did not sync in time");
+                    return self.expire_member(&group, &member, "it did not sync in time");
                 }
                 Timer::Session { group, member } => self.with_classic(&group, |context, group| {
-                    context.session_over(group, &member);
+                    context.on_session_timeout(group, &member);
                 }),
-                Timer::Join { group } => self.with_classic(&group, ShardContext::join_time_over),
-                Timer::Sync { group } => self.with_classic(&group, ShardContext::sync_time_over),
-                Timer::Write { append } => self.write_time_over(append),
-                Timer::Fetch { token } => self.fetch_time_over(token),
+                Timer::Join { group } => self.with_classic(&group, ShardContext::on_join_timeout),
+                Timer::Sync { group } => self.with_classic(&group, ShardContext::on_sync_timeout),
+                Timer::Write { append } => self.on_write_timeout(append),
+                Timer::Fetch { token } => self.on_fetch_timeout(token),
                 Timer::Expiry => self.expire(),
             }
         }
@@ -320,7 +322,7 @@ impl Shard {
                 self.context.prepare_rebalance(group, reason);
             }
         }
-        self.context.plan_expiry();
+        self.context.schedule_expiry();
     }
 
     /// Unloads the shard: fails all pending requests with NOT_COORDINATOR and drops all state. Later append
@@ -332,21 +334,21 @@ impl Shard {
             let Group::Classic(mut group) = group else { continue };
             for id in group.member_ids() {
                 if let Some(member) = group.remove(&id) {
-                    self.context.dismiss(&member, &id, error);
+                    self.context.fail_pending_requests(&member, &id, error);
                 }
             }
         }
         for write in std::mem::take(&mut self.context.writes).into_values() {
             for (token, response) in write.replies {
-                let answer = match mutant::is("lost-lead-stores") {
+                let result = match mutant::is("lost-lead-stores") {
                     true => response,
-                    false => answer::spoiled(response, error),
+                    false => responses::into_write_error(response, error),
                 };
-                self.context.reply(token, answer);
+                self.context.reply(token, result);
             }
         }
         for fetch in std::mem::take(&mut self.fetches) {
-            self.refuse_fetch(&fetch, error);
+            self.reject_fetch(&fetch, error);
         }
         self.context.timers.clear();
         self.matching.clear();

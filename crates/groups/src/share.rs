@@ -25,4 +25,7 @@ pub use change::{Change, Share, StatePartitions, TopicState};
 pub use group::{ShareConfig, ShareGroup};
 pub use heartbeat::check;
 pub use request::{ShareRequest, ShareResponse};
-pub use step::{Begin, Step};
+pub use step::{PartitionsToInitialize, Step};
+
+#[allow(deprecated)]
+pub use crate::deprecated::Begin;

@@ -23,10 +23,10 @@ mod step;
 mod tests;
 mod topology;
 
-use crate::modern::{self, ModernGroup};
-/// Its former name.
 #[doc(hidden)]
-pub use kind::AssignedSubtopology as Place;
+#[allow(deprecated)]
+pub use crate::deprecated::Place;
+use crate::modern::{self, ModernGroup};
 pub use kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 pub use request::{StreamsConfig, check};
 

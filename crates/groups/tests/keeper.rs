@@ -1,5 +1,7 @@
 //! Tests the first release's `Keeper` API with an in-memory log.
 
+#![allow(deprecated)]
+
 use ottla_groups::{
     Client, Config, Journal, Keeper, Moment, Request, Response, Said, Token, TransactionCheck,
 };
@@ -67,7 +69,7 @@ fn commit(keeper: &mut Keeper, token: Token) {
 }
 
 #[test]
-fn commits_are_answered_when_they_are_committed_and_found_again_by_the_next_leader() {
+fn commits_complete_at_the_high_watermark_and_survive_failover() {
     let mut log = Memory::default();
     let mut keeper = Keeper::new(Config::default(), 3);
     keeper.loaded(NOW);

@@ -3,7 +3,7 @@
 
 mod support;
 
-use ottla_groups::{Client, Config, Effect, Logged, Record, ReplayError, Request, Shard};
+use ottla_groups::{Client, Config, Effect, LogRecord, Record, ReplayError, Request, Shard};
 use ottla_protocol::coordinator_records::consumer_group_current_member_assignment_value::ConsumerGroupCurrentMemberAssignmentValue;
 use ottla_protocol::coordinator_records::consumer_group_member_metadata_key::ConsumerGroupMemberMetadataKey;
 use ottla_protocol::coordinator_records::consumer_group_member_metadata_value::ConsumerGroupMemberMetadataValue;
@@ -69,7 +69,7 @@ impl Reader {
 
     fn read_as(&mut self, producer_id: i64, record: &Record) -> Result<(), ReplayError> {
         let logged =
-            Logged { offset: self.offset, producer_id, key: &record.key, value: record.value.as_deref() };
+            LogRecord { offset: self.offset, producer_id, key: &record.key, value: record.value.as_deref() };
         self.offset += 1;
         self.shard.replay(logged)
     }
@@ -203,7 +203,7 @@ fn the_state_of_a_consumer_group_is_derived_from_its_epochs() {
 }
 
 #[test]
-fn an_empty_consumer_group_gives_way_to_classic_members() {
+fn empty_consumer_group_is_replaced_by_a_classic_one() {
     let mut reader = Reader::new();
     consumer_group(&mut reader, 3);
     reader.read(&of_member(8, "k848", "m", None::<&ConsumerGroupMetadataValue>));
@@ -258,7 +258,7 @@ fn deleting_an_empty_consumer_group_leaves_nothing_of_it() {
 }
 
 #[test]
-fn share_and_streams_groups_are_no_classic_ones() {
+fn share_and_streams_groups_are_not_treated_as_classic() {
     let mut reader = Reader::new();
     reader.read(&of_group(11, "share", Some(&ShareGroupMetadataValue { epoch: 1, ..Default::default() })));
     reader.read(&of_group(15, "share", Some(&ShareGroupStatePartitionMetadataValue::default())));
@@ -426,7 +426,7 @@ fn broken_records_are_named_and_never_panic() {
 }
 
 #[test]
-fn an_unknown_record_type_means_nothing() {
+fn unknown_record_type_is_ignored() {
     let mut reader = Reader::new();
     reader.read(&Record { key: vec![0, 9, 1, 2, 3].into(), value: Some(vec![0, 0].into()) });
     reader.read(&Record { key: vec![0, 99].into(), value: None });

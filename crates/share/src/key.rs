@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_may_have_colons_and_nothing_else_may_be_odd() {
+    fn key_parsing_allows_colons_only_in_the_group_id() {
         let key = SharePartitionKey { group_id: "a:b".into(), topic_id: Uuid::from_u128(7), partition: 12 };
         let text = key.to_string();
         assert_eq!(text, "a:b:AAAAAAAAAAAAAAAAAAAABw:12");

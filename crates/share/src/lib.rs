@@ -13,8 +13,9 @@
 //! writes and responses. A broken invariant panics with a message that starts with `SHARE-` and a number.
 //! Requests and records cannot cause that.
 
+mod deprecated;
 mod key;
-mod led;
+mod leader;
 mod log_batches;
 mod partition;
 mod record;
@@ -22,14 +23,20 @@ mod sessions;
 mod shard;
 mod state_batch;
 
+#[allow(deprecated)]
+pub use deprecated::{
+    Errand, LedEffect, LedPartition, Stored, Taken, Wanted, is_coordinator_away, told_to_member,
+};
 pub use key::SharePartitionKey;
-pub use led::{LedEffect, LedPartition, LogRead, Taken, is_coordinator_away, told_to_member};
+pub use leader::{
+    AcquiredRecords, LeaderEffect, LeaderSharePartition, LogRead, is_coordinator_unavailable, member_error,
+};
 pub use log_batches::LogBatches;
 pub use partition::{
-    Acknowledged, AcquireMode, Acquired, DeadLetterCause, DeadLetters, Effect, InFlight, LogBatch, Settings,
-    SharePartition, Wanted, WriteState,
+    Acknowledged, AcquireLimits, AcquireMode, Acquired, DeadLetterCause, DeadLetters, Effect, InFlight,
+    LogBatch, Settings, SharePartition, WriteState,
 };
 pub use record::ReplayError;
 pub use sessions::{SessionError, SessionOwner, SessionPartition, ShareSessions};
-pub use shard::{Config, Errand, Notice, Request, Response, Shard, Stored};
+pub use shard::{BackgroundTask, Config, Notice, Request, Response, Shard, StoredState};
 pub use state_batch::{DeliveryState, StateBatch};

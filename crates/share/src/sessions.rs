@@ -7,9 +7,9 @@ use ottla_protocol::error_code::ErrorCode;
 use uuid::Uuid;
 
 /// The epoch of a request that opens a session.
-const OPENS: i32 = 0;
+const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session.
-const CLOSES: i32 = -1;
+const FINAL_EPOCH: i32 = -1;
 
 /// The key of a share session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -65,13 +65,13 @@ struct Session {
 #[derive(Debug)]
 pub struct ShareSessions {
     all: HashMap<SessionOwner, Session>,
-    most: usize,
+    max_sessions: usize,
 }
 
 impl ShareSessions {
-    /// Creates an empty cache with a limit of `most` sessions (`group.share.max.share.sessions`).
-    pub fn new(most: usize) -> ShareSessions {
-        ShareSessions { all: HashMap::new(), most }
+    /// Creates an empty cache with a limit of `max_sessions` sessions (`group.share.max.share.sessions`).
+    pub fn new(max_sessions: usize) -> ShareSessions {
+        ShareSessions { all: HashMap::new(), max_sessions }
     }
 
     /// Returns the number of sessions.
@@ -102,10 +102,10 @@ impl ShareSessions {
         epoch: i32,
         connection: u64,
         added: &[(Uuid, i32)],
-        left_out: &[(Uuid, i32)],
+        forgotten: &[(Uuid, i32)],
     ) -> Result<Vec<SessionPartition>, SessionError> {
-        if epoch == OPENS {
-            if !self.all.contains_key(owner) && self.all.len() >= self.most {
+        if epoch == INITIAL_EPOCH {
+            if !self.all.contains_key(owner) && self.all.len() >= self.max_sessions {
                 return Err(SessionError::LimitReached);
             }
             let session = Session { next_epoch: 1, partitions: Vec::new(), connection };
@@ -113,12 +113,12 @@ impl ShareSessions {
         } else {
             self.step(owner, epoch)?;
         }
-        let Some(session) = self.all.get_mut(owner).filter(|_| epoch != CLOSES) else {
+        let Some(session) = self.all.get_mut(owner).filter(|_| epoch != FINAL_EPOCH) else {
             return Ok(Vec::new());
         };
         let is = |it: &SessionPartition, at: &(Uuid, i32)| (it.topic_id, it.partition) == *at;
-        if !left_out.is_empty() {
-            session.partitions.retain(|it| !left_out.iter().any(|at| is(it, at)));
+        if !forgotten.is_empty() {
+            session.partitions.retain(|it| !forgotten.iter().any(|at| is(it, at)));
         }
         for at in added {
             if !session.partitions.iter().any(|it| is(it, at)) {
@@ -140,12 +140,12 @@ impl ShareSessions {
     /// # Errors
     /// As for [`ShareSessions::fetch`]. A ShareAcknowledge cannot open a session.
     pub fn acknowledge(&mut self, owner: &SessionOwner, epoch: i32) -> Result<(), SessionError> {
-        if epoch == OPENS { Err(SessionError::InvalidEpoch) } else { self.step(owner, epoch) }
+        if epoch == INITIAL_EPOCH { Err(SessionError::InvalidEpoch) } else { self.step(owner, epoch) }
     }
 
     fn step(&mut self, owner: &SessionOwner, epoch: i32) -> Result<(), SessionError> {
         let session = self.all.get_mut(owner).ok_or(SessionError::NotFound)?;
-        if epoch == CLOSES {
+        if epoch == FINAL_EPOCH {
             return Ok(());
         }
         if epoch != session.next_epoch {
@@ -156,7 +156,7 @@ impl ShareSessions {
     }
 
     /// Records that a response has included the partition.
-    pub fn told(&mut self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
+    pub fn mark_sent(&mut self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
         let session = self.all.get_mut(owner);
         let known = session.and_then(|session| {
             session.partitions.iter_mut().find(|it| (it.topic_id, it.partition) == (topic_id, partition))
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_come_in_their_order_and_name_what_is_new() {
+    fn session_epochs_are_ordered_and_partitions_incremental() {
         let (mut sessions, one) = (ShareSessions::new(10), owner("a"));
         assert_eq!(sessions.fetch(&one, 1, 1, &[], &[]), Err(SessionError::NotFound));
         assert_eq!(indexes(sessions.fetch(&one, 0, 1, &[(TOPIC, 0), (TOPIC, 1)], &[])), [0, 1]);
@@ -214,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_of_is_known() {
+    fn sent_partitions_are_marked_as_known() {
         let (mut sessions, one) = (ShareSessions::new(10), owner("a"));
         sessions.fetch(&one, 0, 1, &[(TOPIC, 0), (TOPIC, 1)], &[]).unwrap();
-        sessions.told(&one, TOPIC, 1);
+        sessions.mark_sent(&one, TOPIC, 1);
         let found = sessions.fetch(&one, 1, 1, &[], &[]).unwrap();
         assert_eq!(
             found.iter().map(|it| (it.partition, it.is_known)).collect::<Vec<_>>(),

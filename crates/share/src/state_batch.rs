@@ -149,14 +149,14 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_that_are_alike_become_one() {
+    fn equal_neighbours_are_merged() {
         assert_eq!(merged(&[(0, 4, 2, 1)], &[(5, 9, 2, 1)], 0), batches(&[(0, 9, 2, 1)]));
         assert_eq!(merged(&[(0, 4, 2, 1)], &[(5, 9, 2, 2)], 0), batches(&[(0, 4, 2, 1), (5, 9, 2, 2)]));
         assert_eq!(merged(&[(0, 4, 2, 1)], &[(6, 9, 2, 1)], 0), batches(&[(0, 4, 2, 1), (6, 9, 2, 1)]));
     }
 
     #[test]
-    fn where_they_overlap_the_later_delivery_counts() {
+    fn higher_delivery_count_wins_on_overlap() {
         let wide = [(0, 9, 0, 1)];
         assert_eq!(merged(&wide, &[(3, 5, 2, 2)], 0), batches(&[(0, 2, 0, 1), (3, 5, 2, 2), (6, 9, 0, 1)]));
         assert_eq!(merged(&wide, &[(3, 5, 2, 1)], 0).len(), 3, "the higher state of the same delivery");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_start_is_forgotten() {
+    fn offsets_before_the_start_are_dropped() {
         assert_eq!(merged(&[(0, 4, 2, 1), (5, 9, 0, 1)], &[], 7), batches(&[(7, 9, 0, 1)]));
         assert_eq!(merged(&[(0, 4, 2, 1)], &[], 5), []);
     }

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::random::Random;
 use ottla_share::{
-    Acknowledged, AcquireMode, DeadLetters, DeliveryState, Effect, LogBatch, Settings, SharePartition,
-    StateBatch, Wanted, WriteState,
+    Acknowledged, AcquireLimits, AcquireMode, DeadLetters, DeliveryState, Effect, LogBatch, Settings,
+    SharePartition, StateBatch, WriteState,
 };
 
 const SETTINGS: Settings =
@@ -119,8 +119,11 @@ impl World {
         let batches: Vec<LogBatch> =
             (from / 5..from / 5 + count).map(batch).filter(|batch| batch.first <= batch.last).collect();
         let mode = if self.random.one_in(2) { AcquireMode::RecordLimit } else { AcquireMode::BatchOptimized };
-        let wanted =
-            Wanted { max_records: 1 + self.random.below(15), batch_size: 1 + self.random.below(10), mode };
+        let wanted = AcquireLimits {
+            max_records: 1 + self.random.below(15),
+            batch_size: 1 + self.random.below(10),
+            mode,
+        };
         let member = self.random.index(MEMBERS.len());
         let got =
             self.partition.acquire(self.now_ms, MEMBERS[member], from, &batches, wanted, &self.settings);

@@ -170,10 +170,10 @@ impl fmt::Display for Notice {
                 )
             }
             Notice::Resumed { transactional_id, commit, partitions } => {
-                let what = if *commit { "COMMIT" } else { "ABORT" };
+                let result = if *commit { "COMMIT" } else { "ABORT" };
                 write!(
                     f,
-                    "sending {what} markers of transactionalId {transactional_id} to {partitions} partitions after loading"
+                    "sending {result} markers of transactionalId {transactional_id} to {partitions} partitions after loading"
                 )
             }
             Notice::MarkerRefused { transactional_id, partition, error } => {

@@ -1,6 +1,8 @@
 //! The first release's driver API, kept for compatibility. New code uses [`ottla_coordinator::ShardDriver`]
 //! with a [`Shard`].
 
+#![allow(deprecated)]
+
 use std::ops::{Deref, DerefMut};
 
 use ottla_coordinator::{Moment, Token, TransactionCheck};
@@ -27,9 +29,9 @@ pub trait Journal {
 }
 
 /// Adapts a [`Journal`] to [`ottla_coordinator::Journal`]. The shard does not use base offsets.
-struct Led<'a>(&'a mut dyn Journal);
+struct JournalAdapter<'a>(&'a mut dyn Journal);
 
-impl ottla_coordinator::Journal for Led<'_> {
+impl ottla_coordinator::Journal for JournalAdapter<'_> {
     fn append(
         &mut self,
         batch: &[u8],
@@ -47,6 +49,7 @@ impl ottla_coordinator::Journal for Led<'_> {
 
 /// The output of a [`Keeper`]. New code uses [`ottla_coordinator::ShardOutput`].
 #[derive(Debug, Clone, PartialEq)]
+#[deprecated(note = "use `ottla_coordinator::ShardOutput`")]
 pub enum Said {
     /// The response to a request.
     Reply {
@@ -67,10 +70,11 @@ pub type LoadError = ottla_coordinator::LoadError<ReplayError>;
 /// A compatibility wrapper around [`ottla_coordinator::ShardDriver`]. New code uses that type with a
 /// [`Shard`].
 #[derive(Debug)]
-pub struct Keeper(ottla_coordinator::Keeper<Shard>);
+#[deprecated(note = "use `ottla_coordinator::ShardDriver`")]
+pub struct Keeper(ottla_coordinator::ShardDriver<Shard>);
 
 impl Deref for Keeper {
-    type Target = ottla_coordinator::Keeper<Shard>;
+    type Target = ottla_coordinator::ShardDriver<Shard>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -86,7 +90,7 @@ impl DerefMut for Keeper {
 impl Keeper {
     /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
     pub fn new(config: Config, leader_epoch: i32) -> Keeper {
-        Keeper(ottla_coordinator::Keeper::new(config, leader_epoch))
+        Keeper(ottla_coordinator::ShardDriver::new(config, leader_epoch))
     }
 
     /// Applies a new configuration.
@@ -104,9 +108,9 @@ impl Keeper {
         self.shard().lacks_producer_id()
     }
 
-    /// [`Shard::stock`].
+    /// [`Shard::add_producer_id`].
     pub fn stock(&mut self, producer_id: ProducerId) {
-        self.shard_mut().stock(producer_id);
+        self.shard_mut().add_producer_id(producer_id);
     }
 
     /// Calls [`Shard::handle`]. Call [`Keeper::settle`] afterwards.
@@ -141,14 +145,19 @@ impl Keeper {
     }
 
     /// Calls [`ottla_coordinator::ShardDriver::process_effects`].
-    pub fn settle(&mut self, journal: Option<&mut dyn Journal>, now: Moment, said: &mut dyn FnMut(Said)) {
-        let mut led = journal.map(Led);
+    pub fn settle(
+        &mut self,
+        journal: Option<&mut dyn Journal>,
+        now: Moment,
+        on_output: &mut dyn FnMut(Said),
+    ) {
+        let mut led = journal.map(JournalAdapter);
         let journal = led.as_mut().map(|led| led as &mut dyn ottla_coordinator::Journal);
-        self.0.settle(journal, now, &mut |what| {
-            said(match what {
-                ottla_coordinator::Said::Reply { token, response } => Said::Reply { token, response },
-                ottla_coordinator::Said::Errand(markers) => Said::Mark(markers),
-                ottla_coordinator::Said::Notice(notice) => Said::Notice(notice),
+        self.0.process_effects(journal, now, &mut |output| {
+            on_output(match output {
+                ottla_coordinator::ShardOutput::Reply { token, response } => Said::Reply { token, response },
+                ottla_coordinator::ShardOutput::Errand(markers) => Said::Mark(markers),
+                ottla_coordinator::ShardOutput::Notice(notice) => Said::Notice(notice),
             });
         });
     }

@@ -39,6 +39,7 @@
 
 mod api;
 mod config;
+mod deprecated;
 mod keeper;
 mod markers;
 mod record;
@@ -51,11 +52,14 @@ pub use api::{
     Append, AppendId, Effect, MarkId, Markers, Notice, Producer, Record, Request, Response, Token,
 };
 pub use config::Config;
+#[allow(deprecated)]
+pub use deprecated::{LedBy, told_of_marker};
+#[allow(deprecated)]
 pub use keeper::{Journal, Keeper, LoadError, Said};
-pub use markers::{LedBy, Routes, marker_outcomes};
+pub use markers::{PartitionLeader, Routes, marker_outcomes};
 pub use ottla_coordinator::Moment;
 pub use record::ReplayError;
 pub use shard::Shard;
-pub use shard::look::unknown_states;
-pub use support::{Support, told_of_marker};
+pub use shard::admin::unknown_states;
+pub use support::{Support, marker_error};
 pub use txn::TopicPartition;

@@ -11,7 +11,7 @@ use crate::{Markers, TopicPartition};
 
 /// The leader of a partition, according to this node's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LedBy {
+pub enum PartitionLeader {
     /// This live broker is the leader.
     Broker(i32),
     /// There is no leader, or it is not alive.
@@ -32,14 +32,16 @@ pub struct Routes {
 impl Markers {
     /// Groups the partitions by leader.
     #[must_use]
-    pub fn routes(&self, led_by: impl Fn(&TopicPartition) -> LedBy) -> Routes {
+    pub fn routes(&self, leader_of: impl Fn(&TopicPartition) -> PartitionLeader) -> Routes {
         let mut routes = Routes::default();
         for at in &self.partitions {
-            match led_by(at) {
-                LedBy::Broker(leader) => routes.to_write.entry(leader).or_default().push(at.clone()),
-                LedBy::Nobody => routes.known.push((at.clone(), ErrorCode::LeaderNotAvailable)),
+            match leader_of(at) {
+                PartitionLeader::Broker(leader) => {
+                    routes.to_write.entry(leader).or_default().push(at.clone())
+                }
+                PartitionLeader::Nobody => routes.known.push((at.clone(), ErrorCode::LeaderNotAvailable)),
                 // A deleted partition needs no marker.
-                LedBy::Deleted => routes.known.push((at.clone(), ErrorCode::None)),
+                PartitionLeader::Deleted => routes.known.push((at.clone(), ErrorCode::None)),
             }
         }
         routes
@@ -77,22 +79,22 @@ pub fn marker_outcomes(
     partitions: Vec<TopicPartition>,
     response: Result<WriteTxnMarkersResponse, ErrorCode>,
 ) -> Vec<(TopicPartition, ErrorCode)> {
-    let mut said: BTreeMap<(&str, i32), i16> = BTreeMap::new();
+    let mut reported: BTreeMap<(&str, i32), i16> = BTreeMap::new();
     if let Ok(response) = &response {
         for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
             let of_topic =
                 topic.partitions.iter().map(|p| ((topic.name.as_str(), p.partition_index), p.error_code));
-            said.extend(of_topic);
+            reported.extend(of_topic);
         }
     }
     // A failed request must never be taken to mean that the marker is not needed.
-    let unsaid = if response.is_ok() { ErrorCode::UnknownServerError } else { ErrorCode::NetworkException };
+    let missing = if response.is_ok() { ErrorCode::UnknownServerError } else { ErrorCode::NetworkException };
     partitions
         .into_iter()
         .map(|at| {
-            let code = said.get(&(&*at.topic, at.partition));
+            let code = reported.get(&(&*at.topic, at.partition));
             let error = code
-                .map_or(unsaid, |code| ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError));
+                .map_or(missing, |code| ErrorCode::from_i16(*code).unwrap_or(ErrorCode::UnknownServerError));
             (at, error)
         })
         .collect()
@@ -123,18 +125,18 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_ended_in_what_was_deleted_and_the_rest_waits_for_its_leader() {
-        let led_by = |at: &TopicPartition| match (&*at.topic, at.partition) {
-            ("a", 0) => LedBy::Broker(4),
-            ("a", _) => LedBy::Nobody,
-            _ => LedBy::Deleted,
+    fn deleted_partitions_need_no_marker_and_leaderless_ones_wait() {
+        let leader_of = |at: &TopicPartition| match (&*at.topic, at.partition) {
+            ("a", 0) => PartitionLeader::Broker(4),
+            ("a", _) => PartitionLeader::Nobody,
+            _ => PartitionLeader::Deleted,
         };
         let [first, second, third] = &partitions()[..] else { panic!("three") };
         let expected = Routes {
             to_write: BTreeMap::from([(4, vec![first.clone()])]),
             known: vec![(second.clone(), ErrorCode::LeaderNotAvailable), (third.clone(), ErrorCode::None)],
         };
-        assert_eq!(markers().routes(led_by), expected);
+        assert_eq!(markers().routes(leader_of), expected);
     }
 
     #[test]
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_answered_is_not_taken_for_written() {
+    fn missing_result_is_not_treated_as_written() {
         let partition = |partition_index, error: ErrorCode| WritableTxnMarkerPartitionResult {
             partition_index,
             error_code: error.code(),
@@ -161,8 +163,9 @@ mod tests {
         };
         let result = WritableTxnMarkerResult { producer_id: 7, topics: vec![topic] };
         let mut response = WriteTxnMarkersResponse { markers: vec![result] };
-        let errors =
-            |said: Vec<(TopicPartition, ErrorCode)>| said.into_iter().map(|(_, e)| e).collect::<Vec<_>>();
+        let errors = |reported: Vec<(TopicPartition, ErrorCode)>| {
+            reported.into_iter().map(|(_, e)| e).collect::<Vec<_>>()
+        };
         assert_eq!(
             errors(marker_outcomes(partitions(), Ok(response.clone()))),
             [ErrorCode::NotEnoughReplicas, ErrorCode::None, ErrorCode::UnknownServerError]

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn version_0_knows_no_versions_of_clients() {
+    fn version_0_omits_the_client_transaction_version() {
         let record = record("tx", &txn(), 0);
         let mut expected = b"\0\0\0\0\0\0\0\0\0\x07\0\x03\0\0\xea\x60\x01\0\0\0\x02".to_vec();
         expected.extend(b"\0\x01a\0\0\0\x02\0\0\0\x02\0\0\0\x0a\0\x01b\0\0\0\x01\0\0\0\0");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_passed_over_and_what_is_cut_off_refused() {
+    fn unknown_records_are_skipped_and_truncated_ones_rejected() {
         let record = record("tx", &txn(), 1);
         assert_eq!(parse(b"\0\x01whatever", None), Ok(Parsed::Unknown));
         assert_eq!(parse(&record.key, Some(b"\0\x02?")), Ok(Parsed::Unknown));

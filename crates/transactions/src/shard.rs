@@ -1,13 +1,13 @@
 //! [`Shard`]: the transactional ids of one partition, with the entry points for requests, timers and loading.
 
+pub(crate) mod admin;
 mod context;
 mod coordinated;
 mod end;
+mod expiry;
 mod init;
-pub(crate) mod look;
 mod mark;
 mod partitions;
-mod sweep;
 mod write;
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use crate::record::{Parsed, ReplayError, parse};
 use crate::state::State;
 use crate::txn::Txn;
 use context::{ShardContext, Timer};
-use mark::Marking;
+use mark::MarkerProgress;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -38,14 +38,14 @@ enum Pending {
     /// A record is being written.
     Record(AppendId),
     /// The transaction is prepared and its markers are being written.
-    Markers(Marking),
+    Markers(MarkerProgress),
     /// All markers are written, but the completion record failed and will be retried.
     Completion,
 }
 
 /// The state of a transactional id.
 #[derive(Debug)]
-struct Held {
+struct TxnEntry {
     /// The newest committed state, or `None` while the first record is being written.
     txn: Option<Txn>,
     pending: Option<Pending>,
@@ -59,7 +59,7 @@ struct Held {
 /// does I/O.
 #[derive(Debug)]
 pub struct Shard {
-    ids: BTreeMap<Arc<str>, Held>,
+    ids: BTreeMap<Arc<str>, TxnEntry>,
     context: ShardContext,
     phase: Phase,
 }
@@ -87,7 +87,7 @@ impl Shard {
     }
 
     /// Sets the coordinator epoch for later markers, after this node has remained the leader in a new epoch.
-    pub fn lead_on(&mut self, coordinator_epoch: i32) {
+    pub fn set_coordinator_epoch(&mut self, coordinator_epoch: i32) {
         self.context.coordinator_epoch = coordinator_epoch;
     }
 
@@ -96,14 +96,14 @@ impl Shard {
         self.context.config = config;
     }
 
-    /// Returns whether to call [`Shard::stock`] before the next InitProducerId or EndTxn. A request that
+    /// Returns whether to call [`Shard::add_producer_id`] before the next InitProducerId or EndTxn. A request that
     /// needs a new producer id and finds none gets COORDINATOR_LOAD_IN_PROGRESS, which clients retry.
     pub fn lacks_producer_id(&self) -> bool {
         self.phase == Phase::Active && self.context.fresh.is_none()
     }
 
     /// Gives the shard an unused producer id. It keeps only one; an id that it never uses is simply skipped.
-    pub fn stock(&mut self, producer_id: ProducerId) {
+    pub fn add_producer_id(&mut self, producer_id: ProducerId) {
         self.context.fresh = Some(producer_id);
     }
 
@@ -121,7 +121,7 @@ impl Shard {
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         match parse(key, value)? {
             Parsed::Txn(id, txn) => {
-                self.ids.insert(id.into(), Held { txn: Some(txn), pending: None });
+                self.ids.insert(id.into(), TxnEntry { txn: Some(txn), pending: None });
             }
             Parsed::Tombstone(id) => drop(self.ids.remove(&*id)),
             Parsed::Unknown => {}
@@ -136,7 +136,7 @@ impl Shard {
         self.context.now = now;
         let ids: Vec<Arc<str>> = self.ids.keys().cloned().collect();
         for id in ids {
-            let Some(txn) = self.ids.get(&id).and_then(|held| held.txn.as_ref()) else { continue };
+            let Some(txn) = self.ids.get(&id).and_then(|entry| entry.txn.as_ref()) else { continue };
             match txn.state {
                 State::PrepareCommit | State::PrepareAbort if mutant::is("decided-not-resumed") => {}
                 State::PrepareCommit | State::PrepareAbort => {
@@ -147,19 +147,19 @@ impl Shard {
                     });
                     self.begin_marking(&id);
                 }
-                State::Ongoing => self.context.plan_abort_check(),
+                State::Ongoing => self.context.schedule_abort_check(),
                 State::Empty | State::CompleteCommit | State::CompleteAbort => {}
             }
         }
-        self.context.plan_expiration_check();
+        self.context.schedule_expiration_check();
     }
 
     /// Handles a request. Exactly one [`Effect::Reply`] with its `token` follows, immediately or when its
     /// record is committed.
     pub fn handle(&mut self, now: Moment, token: Token, request: Request) {
         self.context.now = now;
-        if let Some(error) = self.absence() {
-            let response = self.refusal(&request, error);
+        if let Some(error) = self.inactive_error() {
+            let response = self.error_response(&request, error);
             return self.context.reply(token, response);
         }
         match request {
@@ -174,7 +174,7 @@ impl Shard {
         }
     }
 
-    fn absence(&self) -> Option<ErrorCode> {
+    fn inactive_error(&self) -> Option<ErrorCode> {
         match self.phase {
             Phase::Active => None,
             Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
@@ -187,7 +187,7 @@ impl Shard {
         self.context.now = now;
         while let Some(timer) = self.context.timers.pop(now.running_ms) {
             match timer {
-                Timer::Write(append) => self.write_time_over(append),
+                Timer::Write(append) => self.on_write_timeout(append),
                 Timer::Markers(id) => self.try_again(&id),
                 Timer::AbortCheck => self.abort_timed_out(),
                 Timer::ExpirationCheck => self.expire(),
@@ -200,7 +200,7 @@ impl Shard {
     pub fn unload(&mut self) {
         self.phase = Phase::Unloaded;
         for write in std::mem::take(&mut self.context.writes).into_values() {
-            self.context.answer_late(write.then.reply, ErrorCode::NotCoordinator);
+            self.context.fail_reply(write.then.reply, ErrorCode::NotCoordinator);
         }
         self.context.timers.clear();
         self.ids.clear();
@@ -209,9 +209,9 @@ impl Shard {
     /// Returns the persistent state, one line per id, in a fixed order. Shards that replayed the same log
     /// return the same lines, and so does the shard that wrote it once it is idle.
     pub fn dump(&self) -> Vec<String> {
-        let stored = |(id, held): (&Arc<str>, &Held)| {
+        let stored = |(id, entry): (&Arc<str>, &TxnEntry)| {
             // The epoch before the current one is not in the log.
-            let txn = held.txn.as_ref().map(|txn| Txn { last_epoch: -1, ..txn.clone() });
+            let txn = entry.txn.as_ref().map(|txn| Txn { last_epoch: -1, ..txn.clone() });
             txn.map(|txn| format!("{id} {txn:?}"))
         };
         self.ids.iter().filter_map(stored).collect()
@@ -223,14 +223,14 @@ impl Shard {
         Some((txn.producer_id, txn.epoch))
     }
 
-    fn refusal(&self, request: &Request, error: ErrorCode) -> Response {
+    fn error_response(&self, request: &Request, error: ErrorCode) -> Response {
         match request {
-            Request::InitProducerId(_) => init::refused(error),
+            Request::InitProducerId(_) => init::error_response(error),
             Request::AddPartitions { .. } => Response::AddPartitions(error),
             Request::Verify { partitions, .. } => Response::Verify(vec![error; partitions.len()]),
-            Request::EndTxn { .. } => end::refused(error),
-            Request::Describe(ids) => look::describe_refused(ids, error),
-            Request::List(_) => self.list_refused(error),
+            Request::EndTxn { .. } => end::error_response(error),
+            Request::Describe(ids) => admin::describe_error(ids, error),
+            Request::List(_) => self.list_error(error),
         }
     }
 }

@@ -54,18 +54,18 @@ impl State {
     }
 
     /// Returns whether no transaction is in progress, so that the id may expire or start one.
-    pub(crate) fn is_at_rest(self) -> bool {
+    pub(crate) fn is_idle(self) -> bool {
         matches!(self, State::Empty | State::CompleteCommit | State::CompleteAbort)
     }
 
     /// Returns whether the transition from `before` to this state is valid.
     pub(crate) fn may_follow(self, before: State) -> bool {
         match self {
-            State::Empty => before.is_at_rest(),
-            State::Ongoing => before.is_at_rest() || before == State::Ongoing,
+            State::Empty => before.is_idle(),
+            State::Ongoing => before.is_idle() || before == State::Ongoing,
             State::PrepareCommit => before == State::Ongoing,
             // Transaction version 2 may abort without an open transaction.
-            State::PrepareAbort => before == State::Ongoing || before.is_at_rest(),
+            State::PrepareAbort => before == State::Ongoing || before.is_idle(),
             State::CompleteCommit => before == State::PrepareCommit,
             State::CompleteAbort => before == State::PrepareAbort,
         }

@@ -44,7 +44,7 @@ impl Support {
 
     /// Builds the request that a partition leader sends to the coordinator before appending: it verifies or
     /// adds the partitions.
-    pub fn question(self, producer: Producer, partitions: Vec<TopicPartition>) -> Request {
+    pub fn verification_request(self, producer: Producer, partitions: Vec<TopicPartition>) -> Request {
         match self.joins() {
             true => Request::AddPartitions { producer, partitions, client_version: 2 },
             false => Request::Verify { producer, partitions },
@@ -52,7 +52,7 @@ impl Support {
     }
 
     /// Maps a coordinator error to one that clients of this version understand.
-    pub fn told(self, error: ErrorCode) -> ErrorCode {
+    pub fn client_error(self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
             ErrorCode::TransactionAbortable if self == Support::Nothing => ErrorCode::InvalidTxnState,
@@ -62,9 +62,9 @@ impl Support {
 
     /// Maps a coordinator error for a Produce response. Transient errors become NOT_ENOUGH_REPLICAS, which
     /// every client retries without refreshing its metadata.
-    pub fn told_to_producer(self, error: ErrorCode) -> ErrorCode {
+    pub fn produce_error(self, error: ErrorCode) -> ErrorCode {
         use ErrorCode::*;
-        match self.told(error) {
+        match self.client_error(error) {
             NetworkException | CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator => {
                 NotEnoughReplicas
             }
@@ -74,9 +74,9 @@ impl Support {
     }
 
     /// Maps a coordinator error for a TxnOffsetCommit response.
-    pub fn told_to_committer(self, error: ErrorCode) -> ErrorCode {
+    pub fn txn_offset_commit_error(self, error: ErrorCode) -> ErrorCode {
         use ErrorCode::*;
-        match self.told(error) {
+        match self.client_error(error) {
             // The client retries this error without looking for another coordinator.
             NetworkException => CoordinatorLoadInProgress,
             UnknownTopicOrPartition | NotEnoughReplicas | RequestTimedOut => CoordinatorNotAvailable,
@@ -88,7 +88,7 @@ impl Support {
 
 /// Maps a group coordinator's error for a marker to a partition error that the transaction coordinator
 /// retries.
-pub fn told_of_marker(error: ErrorCode) -> ErrorCode {
+pub fn marker_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable
         | ErrorCode::CoordinatorLoadInProgress
@@ -108,16 +108,16 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_told_what_they_can_do() {
+    fn errors_are_mapped_for_each_client_version() {
         use ErrorCode::*;
         let (old, joining) = (Support::Nothing, Support::Joining);
-        assert_eq!(joining.told_to_producer(NotCoordinator), NotEnoughReplicas);
-        assert_eq!(Support::Abortable.told_to_producer(ConcurrentTransactions), NotEnoughReplicas);
-        assert_eq!(joining.told_to_producer(ConcurrentTransactions), ConcurrentTransactions);
-        assert_eq!(old.told_to_producer(ProducerFenced), InvalidProducerEpoch);
-        assert_eq!(old.told_to_producer(TransactionAbortable), InvalidTxnState, "as old clients know it");
-        assert_eq!(joining.told_to_committer(NetworkException), CoordinatorLoadInProgress);
-        assert_eq!(joining.told_to_committer(ProducerFenced), InvalidProducerEpoch);
-        assert_eq!(told_of_marker(NotCoordinator), NotLeaderOrFollower);
+        assert_eq!(joining.produce_error(NotCoordinator), NotEnoughReplicas);
+        assert_eq!(Support::Abortable.produce_error(ConcurrentTransactions), NotEnoughReplicas);
+        assert_eq!(joining.produce_error(ConcurrentTransactions), ConcurrentTransactions);
+        assert_eq!(old.produce_error(ProducerFenced), InvalidProducerEpoch);
+        assert_eq!(old.produce_error(TransactionAbortable), InvalidTxnState, "as old clients know it");
+        assert_eq!(joining.txn_offset_commit_error(NetworkException), CoordinatorLoadInProgress);
+        assert_eq!(joining.txn_offset_commit_error(ProducerFenced), InvalidProducerEpoch);
+        assert_eq!(marker_error(NotCoordinator), NotLeaderOrFollower);
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct Txn {
 
 /// The reason that a transition is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum Rejected {
     /// The producer's epoch is not the current one.
     Fenced,
 }
@@ -126,7 +126,7 @@ impl Txn {
         expected: Option<ProducerEpoch>,
         timeout_ms: i32,
         now_ms: TimestampMs,
-    ) -> Result<Txn, Refused> {
+    ) -> Result<Txn, Rejected> {
         let (epoch, last_epoch) = match expected {
             None => (self.bumped(), NO_PRODUCER_EPOCH),
             Some(expected) if self.epoch == NO_PRODUCER_EPOCH || expected == self.epoch => {
@@ -134,7 +134,7 @@ impl Txn {
             }
             // A retry after a lost response. Another producer in between would have reset `last_epoch` to -1.
             Some(expected) if expected == self.last_epoch => (self.epoch, self.last_epoch),
-            Some(_) => return Err(Refused::Fenced),
+            Some(_) => return Err(Rejected::Fenced),
         };
         Ok(Txn { epoch, last_epoch, ..self.at_rest(timeout_ms, now_ms) })
     }

@@ -79,14 +79,14 @@ fn range(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Partit
 }
 
 /// An assignment under construction.
-struct Dealt<'a> {
+struct AssignmentBuilder<'a> {
     members: &'a [Subscriber<'a>],
     assigned: Vec<Partitions>,
     /// How many partitions each member has.
     sizes: Vec<usize>,
 }
 
-impl Dealt<'_> {
+impl AssignmentBuilder<'_> {
     fn give(&mut self, to: usize, topic: Uuid, partition: i32) {
         self.assigned[to].entry(topic).or_default().insert(partition);
         self.sizes[to] += 1;
@@ -106,7 +106,7 @@ impl Dealt<'_> {
 
 fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Partitions> {
     let (sizes, assigned) = (vec![0; members.len()], vec![Partitions::new(); members.len()]);
-    let mut dealt = Dealt { members, assigned, sizes };
+    let mut builder = AssignmentBuilder { members, assigned, sizes };
     // Each member keeps the partitions that still exist and that it still subscribes to, unless an earlier
     // member has them.
     let mut taken = BTreeSet::new();
@@ -115,7 +115,7 @@ fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Part
             let count = topics.get(topic).copied().unwrap_or(0);
             for partition in partitions.range(0..count.max(0)) {
                 if taken.insert((*topic, *partition)) {
-                    dealt.give(at, *topic, *partition);
+                    builder.give(at, *topic, *partition);
                 }
             }
         }
@@ -135,7 +135,7 @@ fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Part
     };
     if is_alike {
         let free = free(&wanted);
-        dealt.level(free);
+        builder.level(free);
     } else {
         // Assign the topics with the most partitions per subscriber first; later topics can even out the
         // imbalance.
@@ -144,49 +144,49 @@ fn uniform(members: &[Subscriber<'_>], topics: &BTreeMap<Uuid, i32>) -> Vec<Part
             b_load.cmp(&a_load).then(a_readers.cmp(b_readers)).then(java_order(a).cmp(&java_order(b)))
         });
         for topic in &wanted {
-            let readers = dealt.readers(topic.0);
+            let readers = builder.readers(topic.0);
             for (topic, partition) in free(std::slice::from_ref(topic)) {
-                let to = dealt.emptiest(&readers);
-                dealt.give(to, topic, partition);
+                let to = builder.least_loaded(&readers);
+                builder.give(to, topic, partition);
             }
         }
-        dealt.balance(&wanted);
+        builder.balance(&wanted);
     }
-    dealt.assigned
+    builder.assigned
 }
 
-impl Dealt<'_> {
+impl AssignmentBuilder<'_> {
     /// Balances a homogeneous subscription: partition counts differ by at most one.
     fn level(&mut self, mut free: Vec<(Uuid, i32)>) {
         let count = self.members.len();
         let total = free.len() + self.sizes.iter().sum::<usize>();
         let Some(least) = total.checked_div(count) else { return };
         let mut extra = total % count;
-        let mut rooms = Vec::new();
+        let mut open_slots = Vec::new();
         for (at, assigned) in self.assigned.iter_mut().enumerate() {
             let mut takes_extra = extra > 0;
-            let mut room = least + usize::from(takes_extra);
+            let mut slots = least + usize::from(takes_extra);
             for (topic, partitions) in assigned.iter_mut() {
-                if let Some(first) = partitions.iter().nth(room).copied() {
+                if let Some(first) = partitions.iter().nth(slots).copied() {
                     free.extend(
                         partitions.split_off(&first).into_iter().map(|partition| (*topic, partition)),
                     );
                 }
-                room -= partitions.len();
+                slots -= partitions.len();
             }
             assigned.retain(|_, partitions| !partitions.is_empty());
             // A member that does not already have an extra partition leaves it to later members, if enough of
             // them remain.
-            if room > 0 && takes_extra && count - at > extra {
-                room -= 1;
+            if slots > 0 && takes_extra && count - at > extra {
+                slots -= 1;
                 takes_extra = false;
             }
-            rooms.push(room);
+            open_slots.push(slots);
             extra -= usize::from(takes_extra);
         }
         let mut free = free.into_iter();
-        for (at, room) in rooms.into_iter().enumerate() {
-            for (topic, partition) in free.by_ref().take(room) {
+        for (at, slots) in open_slots.into_iter().enumerate() {
+            for (topic, partition) in free.by_ref().take(slots) {
                 self.assigned[at].entry(topic).or_default().insert(partition);
             }
         }
@@ -202,9 +202,9 @@ impl Dealt<'_> {
     }
 
     /// Returns the least loaded of `readers`; the first one wins a tie.
-    fn emptiest(&self, readers: &[usize]) -> usize {
-        let emptiest = readers.iter().min_by_key(|at| self.sizes[**at]);
-        *emptiest.expect("GROUPS-25 a wanted topic has a reader")
+    fn least_loaded(&self, readers: &[usize]) -> usize {
+        let least_loaded = readers.iter().min_by_key(|at| self.sizes[**at]);
+        *least_loaded.expect("GROUPS-25 a wanted topic has a reader")
     }
 
     /// Moves partitions from the most to the least loaded members while that improves the balance.
@@ -230,7 +230,7 @@ impl Dealt<'_> {
                 givers.swap_remove(place);
                 continue;
             }
-            let to = self.emptiest(&readers);
+            let to = self.least_loaded(&readers);
             if self.sizes[from] <= self.sizes[to] + 1 {
                 break;
             }

@@ -17,7 +17,7 @@ use ottla_protocol::wire::Message;
 use uuid::Uuid;
 
 use crate::api::Record;
-use crate::modern::{self, GroupMetadata, Held, Kind, MemberState, Partitions, collected, listed};
+use crate::modern::{self, GroupMetadata, Kind, MemberState, PartitionEpochs, Partitions, collected, listed};
 use crate::record::{ReplayError, of_group, read_optional};
 
 /// A member's metadata record: its subscription, client and timeouts.
@@ -105,7 +105,7 @@ impl Kind for Consumer {
     fn current_of(value: ConsumerGroupCurrentMemberAssignmentValue) -> Current {
         let epoch = value.member_epoch;
         let held = |topics: Vec<TopicPartitions>| {
-            let mut all = Held::new();
+            let mut all = PartitionEpochs::new();
             for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
                 // Kafka before 4.3 did not write assignment epochs.
                 let epochs = topic.assignment_epochs.filter(|epochs| epochs.len() == topic.partitions.len());
@@ -125,7 +125,7 @@ impl Kind for Consumer {
     }
 
     fn current_value(current: &Current) -> ConsumerGroupCurrentMemberAssignmentValue {
-        let held = |held: &Held| {
+        let held = |held: &PartitionEpochs| {
             let of_topic = |(topic_id, partitions): (&Uuid, &BTreeMap<i32, i32>)| TopicPartitions {
                 topic_id: *topic_id,
                 partitions: partitions.keys().copied().collect(),

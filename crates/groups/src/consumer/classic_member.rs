@@ -14,9 +14,11 @@ use uuid::Uuid;
 
 use super::group::ConsumerGroup;
 use super::request::ConsumerConfig;
-use super::step::{Step, Subscribes, new_member};
+use super::step::{Step, SubscriptionChange, new_member};
 use crate::member::Protocol;
-use crate::modern::{Held, Lost, MemberState, Sender, Taken, Topics, collected};
+use crate::modern::{
+    MemberState, PartitionEpochs, Sender, StepBuilder, Topics, UnknownMemberState, collected,
+};
 use crate::subscription;
 
 /// A JoinGroup request to a consumer group.
@@ -82,8 +84,8 @@ impl ConsumerGroup {
         config: &ConsumerConfig,
     ) -> Result<Step, ErrorCode> {
         let protocol = join.protocols.first().ok_or(ErrorCode::InconsistentGroupProtocol)?;
-        let said = subscription::subscription(&protocol.metadata);
-        let said = said.map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
+        let parsed = subscription::subscription(&protocol.metadata);
+        let parsed = parsed.map_err(|_| ErrorCode::InconsistentGroupProtocol)?;
         let holder = join.instance.and_then(|instance| self.own.instances.get(instance)).cloned();
         let replaced = match (&holder, join.instance) {
             (Some(holder), _) if holder != join.member && !join.is_new => {
@@ -93,16 +95,16 @@ impl ConsumerGroup {
             (Some(holder), _) if holder != join.member => Some(holder.clone()),
             _ => None,
         };
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if let Some(old) = replaced {
             step.replace(&old, join.member);
         }
         let mut member = step.group.members.get(join.member).cloned().unwrap_or_else(new_member);
         member.instance_id = join.instance.map(str::to_owned).or(member.instance_id);
-        member.rack_id = said.rack_id.or(member.rack_id);
+        member.rack_id = parsed.rack_id.or(member.rack_id);
         member.client_id = join.sender.client_id.to_owned();
         member.client_host = join.sender.client_host.to_owned();
-        member.subscribed_topic_names = said.topics;
+        member.subscribed_topic_names = parsed.topics;
         member.subscribed_topic_names.sort();
         member.subscribed_topic_names.dedup();
         // The static member it replaces may have had a regex subscription; classic members have none.
@@ -116,20 +118,20 @@ impl ConsumerGroup {
             session_timeout_ms: join.session_timeout_ms,
             supported_protocols: join.protocols.iter().map(known).collect(),
         });
-        let is_new = step.put_member(join.member, member) != Subscribes::AsBefore;
-        step.follow_topics(is_new, topics);
+        let is_new = step.put_member(join.member, member) != SubscriptionChange::Unchanged;
+        step.refresh_topics(is_new, topics);
         if join.is_last && step.group.epoch() > step.group.target_epoch() {
             // The group is being downgraded, so the members will compute the assignment.
             return Ok(step.done());
         }
         step.assign_partitions(join.sender.wall_ms, topics, config);
-        let owned = said.owned_partitions.into_iter();
+        let owned = parsed.owned_partitions.into_iter();
         let owned = collected(owned.filter_map(|it| Some((topics.topic(&it.topic)?.id, it.partitions))));
-        match step.follow_target(join.member, Some(&owned), is_new, topics) {
+        match step.reconcile_member(join.member, Some(&owned), is_new, topics) {
             // Classic members use join and sync timeouts instead of the rebalance timer.
             Ok(_) => Ok(step.done()),
-            Err(Lost) => {
-                step.give_up();
+            Err(UnknownMemberState) => {
+                step.abort();
                 Err(ErrorCode::UnknownMemberId)
             }
         }
@@ -137,8 +139,8 @@ impl ConsumerGroup {
 
     /// Computes a deferred target assignment. Needed only when no consumer-protocol heartbeat triggers it.
     pub(crate) fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ConsumerConfig) -> Step {
-        let mut step = Taken::of(self);
-        step.follow_topics(false, topics);
+        let mut step = StepBuilder::of(self);
+        step.refresh_topics(false, topics);
         step.assign_partitions(wall_ms, topics, config);
         step.done()
     }
@@ -187,7 +189,7 @@ impl ConsumerGroup {
             }
     }
 
-    fn awaited_are_free(&self, member: &str, assigned: &Held) -> bool {
+    fn awaited_are_free(&self, member: &str, assigned: &PartitionEpochs) -> bool {
         let targets = self.targets.get(member).into_iter().flatten();
         let mut awaited = targets.flat_map(|(topic, partitions)| partitions.iter().map(|it| (*topic, *it)));
         awaited.all(|(topic, partition)| {

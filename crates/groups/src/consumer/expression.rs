@@ -7,7 +7,7 @@ use ottla_pattern::Re2Pattern;
 use ottla_protocol::error_code::ErrorCode;
 
 use super::change::Resolved;
-use crate::modern::{Refused, refuse};
+use crate::modern::{RequestError, reject};
 use crate::settings::CoordinatorMetadataImage;
 
 /// A predicate for the topics that a client is authorized to describe.
@@ -45,10 +45,10 @@ impl PartialEq for VisibleTopics {
 }
 
 /// Validates a regular expression.
-pub(super) fn check_expression(expression: &str) -> Result<(), Refused> {
+pub(super) fn check_expression(expression: &str) -> Result<(), RequestError> {
     match Re2Pattern::for_topics(expression) {
         Ok(_) => Ok(()),
-        Err(error) => refuse(
+        Err(error) => reject(
             ErrorCode::InvalidRegularExpression,
             format!("SubscribedTopicRegex `{expression}` is not a valid regular expression: {error}."),
         ),

@@ -27,7 +27,7 @@ impl ConsumerGroup {
     /// Counts a heartbeat of a member that previously `had` this many partitions. Returns whether it has just
     /// received more and should heartbeat again immediately. The Java consumer's `poll` sleeps until its next
     /// heartbeat or backoff, and only then starts to fetch new partitions.
-    pub(crate) fn answers_starting(&mut self, member: &str, had: usize) -> bool {
+    pub(crate) fn needs_early_heartbeat(&mut self, member: &str, had: usize) -> bool {
         let left = self.own.starting.remove(member).unwrap_or(0);
         let left = if self.partition_count(member) > had { STARTING_HEARTBEATS } else { left };
         if left > 1 {
@@ -54,8 +54,8 @@ impl ConsumerGroup {
     /// Returns the assignor that most members prefer, or `usual` on a tie.
     pub(super) fn assignor(&self, usual: Assignor) -> Assignor {
         let votes = |of: Assignor| {
-            let asks = |member: &&MemberMetadata| member.server_assignor.as_deref() == Some(of.name());
-            self.members.values().filter(asks).count()
+            let requests = |member: &&MemberMetadata| member.server_assignor.as_deref() == Some(of.name());
+            self.members.values().filter(requests).count()
         };
         let other = if usual == Assignor::Uniform { Assignor::Range } else { Assignor::Uniform };
         if votes(other) > votes(usual) { other } else { usual }
@@ -64,17 +64,19 @@ impl ConsumerGroup {
     /// Prepares the computation of the next target assignment.
     pub(crate) fn assignment(&self, topics: &dyn Topics, config: &ConsumerConfig) -> Assignment<Consumer> {
         // Most members share a subscription, so resolve each distinct one once.
-        let mut wishes = BTreeMap::new();
+        let mut subscriptions = BTreeMap::new();
         let mut wanted: Vec<(Option<String>, Arc<BTreeSet<Uuid>>)> = Vec::new();
         for member in self.members.values() {
-            let wish = wishes.entry((&member.subscribed_topic_names, &member.subscribed_topic_regex));
-            let (_, ids) = wish.or_insert_with(|| (member, Arc::new(self.subscribed_by(member, topics))));
+            let subscription =
+                subscriptions.entry((&member.subscribed_topic_names, &member.subscribed_topic_regex));
+            let (_, ids) =
+                subscription.or_insert_with(|| (member, Arc::new(self.subscribed_by(member, topics))));
             wanted.push((member.instance_id.clone(), ids.clone()));
         }
-        let named = wishes.values().flat_map(|(member, _)| self.own.names_of(member));
+        let named = subscriptions.values().flat_map(|(member, _)| self.own.names_of(member));
         let there = named.collect::<BTreeSet<&str>>().into_iter().filter_map(|name| topics.topic(name));
         let counts: BTreeMap<Uuid, i32> = there.map(|topic| (topic.id, topic.partitions)).collect();
-        let assignor = self.assignor(config.usual_assignor());
+        let assignor = self.assignor(config.default_assignor());
         self.assignment_by(move |members| {
             let nothing = Partitions::new();
             let members = members.iter().zip(&wanted).map(|((id, target), (instance, topics))| Subscriber {

@@ -11,10 +11,10 @@ use super::change::{Change, MemberMetadata, Own, Resolved};
 use super::expression::check_expression;
 use super::group::ConsumerGroup;
 use super::request::ConsumerConfig;
-use super::step::{Step, Subscribes};
+use super::step::{Step, SubscriptionChange};
 use crate::modern::{
-    Current, Held, LEAVING, Lost, Partitions, RebalanceTimer, Refused, Sender, Taken, Topics, collected,
-    is_part, listed, plain,
+    Current, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, Partitions, RebalanceTimer, RequestError, Sender,
+    StepBuilder, Topics, UnknownMemberState, collected, is_part, listed, plain,
 };
 use crate::settings::CoordinatorMetadataImage;
 
@@ -36,7 +36,7 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         topics: &dyn Topics,
         config: &ConsumerConfig,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, RequestError> {
         let id = request.member_id.as_str();
         if request.member_epoch < 0 {
             return self.leave(request, topics);
@@ -49,29 +49,29 @@ impl ConsumerGroup {
             check_expression(expression)?;
         }
         let before = self.currents.get(replaced.as_deref().unwrap_or(id)).cloned().unwrap_or_default();
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if let Some(old) = replaced {
             step.replace(&old, id);
         }
-        let subscribes = step.describe_member(sender, request);
-        step.follow_topics(subscribes == Subscribes::ToOthers, topics);
+        let subscribes = step.update_member(sender, request);
+        step.refresh_topics(subscribes == SubscriptionChange::TopicsChanged, topics);
         step.assign_partitions(sender.wall_ms, topics, config);
-        let is_new = subscribes != Subscribes::AsBefore;
-        let rebalance_timer = match step.follow_target(id, owned.as_ref(), is_new, topics) {
+        let is_new = subscribes != SubscriptionChange::Unchanged;
+        let rebalance_timer = match step.reconcile_member(id, owned.as_ref(), is_new, topics) {
             Ok(timer) => timer,
-            Err(Lost) => return Err(step.give_up()),
+            Err(UnknownMemberState) => return Err(step.abort()),
         };
         let current = step.group.currents.get(id).expect("GROUPS-28 a reconciled member exists");
         let is_full = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
             && request.topic_partitions.is_some();
-        let tells =
+        let sends_assignment =
             request.member_epoch == 0 || is_full || plain(&before.assigned) != plain(&current.assigned);
         let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(id.to_owned()),
             member_epoch: current.epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
-            assignment: tells.then(|| assignment(&current.assigned)),
+            assignment: sends_assignment.then(|| assignment(&current.assigned)),
             ..Default::default()
         };
         Ok(Step { response, rebalance_timer, ..step.done() })
@@ -83,7 +83,7 @@ impl ConsumerGroup {
         request: &ConsumerGroupHeartbeatRequest,
         owned: Option<&Partitions>,
         config: &ConsumerConfig,
-    ) -> Result<Option<String>, Refused> {
+    ) -> Result<Option<String>, RequestError> {
         let (id, joins) = (&request.member_id, request.member_epoch == 0);
         if !self.has_member(id) {
             self.check_size(config.max_size)?;
@@ -107,7 +107,7 @@ impl ConsumerGroup {
     }
 
     /// Checks that the sender is a member and still owns its instance id.
-    pub(crate) fn find(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refused> {
+    pub(crate) fn find(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), RequestError> {
         let id = &request.member_id;
         if let Some(instance) = &request.instance_id {
             self.check_holder(self.holder(instance), id, instance)?;
@@ -119,7 +119,7 @@ impl ConsumerGroup {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         topics: &dyn Topics,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, RequestError> {
         self.find(request)?;
         let id = &request.member_id;
         let response = ConsumerGroupHeartbeatResponse {
@@ -127,11 +127,11 @@ impl ConsumerGroup {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        if request.member_epoch == LEAVING {
-            let step = self.expel(id, topics).expect("GROUPS-29 a validated member exists");
+        if request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH {
+            let step = self.remove_member(id, topics).expect("GROUPS-29 a validated member exists");
             return Ok(Step { response, ..step });
         }
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         step.pause(id);
         Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() })
     }
@@ -145,11 +145,11 @@ impl ConsumerGroup {
         image: &dyn CoordinatorMetadataImage,
         config: &ConsumerConfig,
     ) -> Vec<String> {
-        let asked = self.members.values().filter_map(|member| member.subscribed_topic_regex.as_ref());
-        let asked: BTreeSet<&String> = asked.filter(|it| !it.is_empty()).collect();
+        let requested = self.members.values().filter_map(|member| member.subscribed_topic_regex.as_ref());
+        let requested: BTreeSet<&String> = requested.filter(|it| !it.is_empty()).collect();
         let last_ms = self.own.expressions.values().map(|resolved| resolved.timestamp).max();
         let since_ms = last_ms.map_or(i64::MAX, |last_ms| wall_ms.saturating_sub(last_ms));
-        if asked.is_empty() || (0..=SHORTEST_REFRESH_MS).contains(&since_ms) {
+        if requested.is_empty() || (0..=SHORTEST_REFRESH_MS).contains(&since_ms) {
             return Vec::new();
         }
         let is_outdated = |it: &&String| {
@@ -157,8 +157,8 @@ impl ConsumerGroup {
             resolved.is_none_or(|resolved| resolved.version < image.newest_topic_version())
         };
         let is_old = !(0..=config.regex_refresh_interval_ms).contains(&since_ms);
-        match is_old || asked.iter().any(is_outdated) {
-            true => asked.into_iter().cloned().collect(),
+        match is_old || requested.iter().any(is_outdated) {
+            true => requested.into_iter().cloned().collect(),
             false => Vec::new(),
         }
     }
@@ -172,17 +172,18 @@ impl ConsumerGroup {
 
     /// Stores the topics that regular expressions match, ignoring expressions without subscribers.
     pub fn resolved(&mut self, found: Vec<(String, Resolved)>, topics: &dyn Topics) -> Step {
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         let mut is_new = false;
         for (expression, resolved) in found {
-            let asks = |member: &MemberMetadata| member.subscribed_topic_regex.as_ref() == Some(&expression);
-            if step.group.members.values().any(asks) {
+            let requests =
+                |member: &MemberMetadata| member.subscribed_topic_regex.as_ref() == Some(&expression);
+            if step.group.members.values().any(requests) {
                 let before = step.group.own.expressions.get(&expression);
                 is_new |= before.map_or(&[][..], |before| &before.topics) != resolved.topics;
                 step.write(Change::Own(Own::Expression(expression, Some(resolved))));
             }
         }
-        step.follow_topics(is_new, topics);
+        step.refresh_topics(is_new, topics);
         step.done()
     }
 }
@@ -193,7 +194,7 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Partitions> {
     Some(collected(topics.map(|topic| (topic.topic_id, topic.partitions.clone()))))
 }
 
-fn assignment(held: &Held) -> response::Assignment {
+fn assignment(held: &PartitionEpochs) -> response::Assignment {
     let of_topic = |(topic_id, partitions)| response::TopicPartitions { topic_id, partitions };
     response::Assignment { topic_partitions: listed(&plain(held)).map(of_topic).collect() }
 }

@@ -4,7 +4,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 
 use super::assignor::Assignor;
-use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
+use crate::modern::{LEAVE_GROUP_STATIC_MEMBER_EPOCH, OFFLOAD_FROM, RequestError, is_blank, reject};
 
 /// `group.consumer.migration.policy`: the allowed online migrations between the classic and consumer
 /// protocols.
@@ -84,7 +84,7 @@ impl Default for ConsumerConfig {
 
 impl ConsumerConfig {
     /// Returns the default assignor.
-    pub fn usual_assignor(&self) -> Assignor {
+    pub fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }
@@ -94,8 +94,8 @@ impl ConsumerConfig {
 /// # Errors
 /// Returns INVALID_REQUEST for a missing or invalid field, UNSUPPORTED_ASSIGNOR for an unknown assignor, and
 /// UNKNOWN_MEMBER_ID for a join that carries only changed fields.
-pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -> Result<(), Refused> {
-    let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
+pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -> Result<(), RequestError> {
+    let invalid = |message: &str| reject(ErrorCode::InvalidRequest, message);
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
     }
@@ -116,7 +116,7 @@ pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -
         0 if subscribes && request.rebalance_timeout_ms == -1 && request.topic_partitions.is_none() => {
             let message =
                 format!("Member {} has left, and must join with a full request.", request.member_id);
-            return refuse(ErrorCode::UnknownMemberId, message);
+            return reject(ErrorCode::UnknownMemberId, message);
         }
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -129,14 +129,16 @@ pub fn check(request: &ConsumerGroupHeartbeatRequest, config: &ConsumerConfig) -
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
             );
         }
-        PAUSED if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
-        PAUSED.. => {}
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.");
+        }
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH.. => {}
         _ => return invalid("MemberEpoch is invalid."),
     }
     match &request.server_assignor {
         Some(name) if !config.assignors.iter().any(|assignor| assignor.name() == name) => {
             let known: Vec<&str> = config.assignors.iter().map(|assignor| assignor.name()).collect();
-            refuse(
+            reject(
                 ErrorCode::UnsupportedAssignor,
                 format!("ServerAssignor {name} is not supported. Supported assignors: {}.", known.join(", ")),
             )

@@ -4,7 +4,9 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 
 use super::change::{Change, Consumer, MemberMetadata};
 use super::request::ConsumerConfig;
-use crate::modern::{self, Aim, Lost, Partitions, RebalanceTimer, Sender, Taken, Topics};
+use crate::modern::{
+    self, Partitions, RebalanceTimer, Reconciler, Sender, StepBuilder, Topics, UnknownMemberState,
+};
 
 /// One atomic update of a consumer group.
 pub type Step = modern::Step<Consumer>;
@@ -23,23 +25,23 @@ pub(crate) fn new_member() -> MemberMetadata {
 
 /// How a member's subscription differs from the one before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Subscribes {
+pub(super) enum SubscriptionChange {
     /// The subscription is unchanged.
-    AsBefore,
+    Unchanged,
     /// It has a new, unresolved regular expression, which matches nothing and triggers no assignment until it
     /// is resolved.
-    ToUnresolved,
+    UnresolvedRegex,
     /// It covers different topics.
-    ToOthers,
+    TopicsChanged,
 }
 
-impl Taken<'_, Consumer> {
+impl StepBuilder<'_, Consumer> {
     /// Updates a member's metadata from its heartbeat.
-    pub(super) fn describe_member(
+    pub(super) fn update_member(
         &mut self,
         sender: Sender<'_>,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Subscribes {
+    ) -> SubscriptionChange {
         let id = &request.member_id;
         let mut member = self.group.members.get(id).cloned().unwrap_or_else(new_member);
         let update = |field: &mut Option<String>, new: &Option<String>| {
@@ -66,10 +68,10 @@ impl Taken<'_, Consumer> {
     }
 
     /// Stores a member.
-    pub(super) fn put_member(&mut self, id: &str, member: MemberMetadata) -> Subscribes {
+    pub(super) fn put_member(&mut self, id: &str, member: MemberMetadata) -> SubscriptionChange {
         let old = self.group.members.get(id);
         if old == Some(&member) {
-            return Subscribes::AsBefore;
+            return SubscriptionChange::Unchanged;
         }
         let none = (Vec::new(), Some(String::new()));
         let (old_names, old_expression) =
@@ -78,13 +80,13 @@ impl Taken<'_, Consumer> {
         let known = &self.group.own.expressions;
         let is_resolved = expression.as_ref().is_none_or(|it| it.is_empty() || known.contains_key(it));
         let subscribes = if *old_names != member.subscribed_topic_names {
-            Subscribes::ToOthers
+            SubscriptionChange::TopicsChanged
         } else if old_expression == expression {
-            Subscribes::AsBefore
+            SubscriptionChange::Unchanged
         } else if is_resolved {
-            Subscribes::ToOthers
+            SubscriptionChange::TopicsChanged
         } else {
-            Subscribes::ToUnresolved
+            SubscriptionChange::UnresolvedRegex
         };
         self.write(Change::Member(id.to_owned(), Some(member)));
         self.forget_unused();
@@ -103,24 +105,26 @@ impl Taken<'_, Consumer> {
     }
 
     /// Reconciles the member with its target assignment.
-    pub(super) fn follow_target(
+    pub(super) fn reconcile_member(
         &mut self,
         id: &str,
         owned: Option<&Partitions>,
         has_new_subscription: bool,
         topics: &dyn Topics,
-    ) -> Result<RebalanceTimer, Lost> {
+    ) -> Result<RebalanceTimer, UnknownMemberState> {
         let group = &self.group;
         let member = group.members.get(id).expect("GROUPS-28 a reconciled member exists");
         let subscribed = group.subscribed_by(member, topics);
         let mut target = group.targets.get(id).cloned().unwrap_or_default();
         target.retain(|topic, _| subscribed.contains(topic));
-        let aim = Aim {
+        let reconciler = Reconciler {
             epoch: group.target_epoch(),
             target: &target,
-            wants_anew: has_new_subscription.then_some(&subscribed),
+            new_subscription: has_new_subscription.then_some(&subscribed),
             owned,
         };
-        self.reconcile(id, &aim, |group, topic, partition| group.own.is_free_for(id, *topic, partition))
+        self.reconcile(id, &reconciler, |group, topic, partition| {
+            group.own.is_free_for(id, *topic, partition)
+        })
     }
 }

@@ -66,13 +66,13 @@ impl Stage {
         let step = match act(&mut self.group, &self.cluster, &self.config) {
             Ok(step) => step,
             Err(refused) => {
-                self.group.doubts_topics = before.doubts_topics;
+                self.group.needs_metadata_refresh = before.needs_metadata_refresh;
                 assert!(self.group == before, "what is refused changes nothing");
                 return Err(refused);
             }
         };
-        self.group.take_back(step.undo);
-        self.group.doubts_topics = before.doubts_topics;
+        self.group.roll_back(step.undo);
+        self.group.needs_metadata_refresh = before.needs_metadata_refresh;
         assert!(self.group == before, "a step that is taken back was never taken");
         let step = act(&mut self.group, &self.cluster, &self.config)?;
         for record in &step.records {
@@ -83,7 +83,7 @@ impl Stage {
             self.written.push(format!("{}{sign}", record.key[1]));
             drop(self.replayed.apply(change));
         }
-        self.replayed.doubts_topics = self.group.doubts_topics;
+        self.replayed.needs_metadata_refresh = self.group.needs_metadata_refresh;
         assert!(self.replayed == self.group, "the log says what the group is");
         Ok(step)
     }
@@ -146,7 +146,7 @@ fn of_instance(request: ConsumerGroupHeartbeatRequest, instance: &str) -> Consum
 
 /// The expected responses and records are those of Apache Kafka 4.3.1.
 #[test]
-fn a_second_member_gets_its_half_when_the_first_has_given_it_up() {
+fn second_member_gets_partitions_after_the_first_revokes_them() {
     let mut stage = Stage::new(&[("t", 4)]);
     assert_eq!(stage.beat(&join("m1", &["t"])), "2 [0,1,2,3]");
     assert_eq!(stage.written(), "5+ 3+ 7+ 6+ 8+");
@@ -170,7 +170,7 @@ fn a_second_member_gets_its_half_when_the_first_has_given_it_up() {
 }
 
 #[test]
-fn a_clock_that_was_ahead_holds_nobody_up() {
+fn future_assignment_timestamp_does_not_delay_assignment() {
     let mut stage = Stage::new(&[("t", 4)]);
     stage.beat(&join("m1", &["t"]));
     // Another coordinator takes over, whose clock is right.
@@ -180,7 +180,7 @@ fn a_clock_that_was_ahead_holds_nobody_up() {
 }
 
 #[test]
-fn who_subscribes_to_nothing_is_a_member_all_the_same() {
+fn member_with_an_empty_subscription_is_accepted() {
     let mut stage = Stage::new(&[("t", 4)]);
     assert_eq!(stage.beat(&join("m1", &[])), "1 []");
     assert_eq!(stage.written(), "5+ 8+");
@@ -201,7 +201,7 @@ fn who_subscribes_to_nothing_is_a_member_all_the_same() {
 }
 
 #[test]
-fn epochs_tell_who_is_behind_and_who_lost_an_answer() {
+fn stale_epoch_is_fenced_unless_a_response_was_lost() {
     let mut stage = Stage::new(&[("t", 2)]);
     stage.beat(&join("m1", &["t"]));
     assert_eq!(stage.beat(&heartbeat("m1", 3)), "FENCED_MEMBER_EPOCH");
@@ -241,7 +241,7 @@ fn a_static_member_pauses_and_comes_back_under_another_id() {
 }
 
 #[test]
-fn an_expression_stands_for_nothing_until_somebody_has_looked() {
+fn regex_matches_nothing_until_it_is_resolved() {
     let mut stage = Stage::new(&[("t", 2), ("u", 1)]);
     let expression =
         |request| ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some("t.*".into()), ..request };
@@ -271,7 +271,7 @@ fn an_expression_stands_for_nothing_until_somebody_has_looked() {
 }
 
 #[test]
-fn who_keeps_what_it_has_to_give_up_is_thrown_out() {
+fn member_that_does_not_revoke_is_removed() {
     let mut stage = Stage::new(&[("t", 4)]);
     stage.beat(&join("m1", &["t"]));
     stage.now_ms += 1_000;
@@ -280,15 +280,15 @@ fn who_keeps_what_it_has_to_give_up_is_thrown_out() {
     assert_eq!(step.rebalance_timer, RebalanceTimer::Start { timeout_ms: 60_000 });
     assert_eq!(stage.send(&heartbeat("m1", 2)).unwrap().rebalance_timer, RebalanceTimer::Unchanged);
     assert!(stage.group.is_revoking("m1") && !stage.group.is_revoking("m2"));
-    let over = stage.step(|group, cluster, _| group.expel("m1", cluster).ok_or(()));
+    let over = stage.step(|group, cluster, _| group.remove_member("m1", cluster).ok_or(()));
     assert_eq!(over.unwrap().records.len(), 4);
-    assert!(stage.group.expel("m1", &stage.cluster).is_none(), "it is gone already");
+    assert!(stage.group.remove_member("m1", &stage.cluster).is_none(), "it is gone already");
     stage.now_ms += 1_000;
     assert_eq!(stage.beat(&heartbeat("m2", 3)), "4 [0,1,2,3]");
 }
 
 #[test]
-fn requests_that_cannot_be_right_are_refused_before_anything() {
+fn invalid_heartbeats_are_rejected() {
     let mut stage = Stage::new(&[]);
     let first = join("m", &[]);
     let with = |change: fn(&mut ConsumerGroupHeartbeatRequest)| {
@@ -318,7 +318,7 @@ fn requests_that_cannot_be_right_are_refused_before_anything() {
 }
 
 #[test]
-fn a_group_is_described_and_taken_back_whole() {
+fn group_is_described_and_deleted_by_its_tombstones() {
     let mut stage = Stage::new(&[("t", 2), ("u", 2)]);
     let request =
         ConsumerGroupHeartbeatRequest { server_assignor: Some("range".into()), ..join("m1", &["u", "t"]) };

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::change::{Change, Partitions, TargetEpoch};
 use super::group::ModernGroup;
 use super::kind::Kind;
-use super::step::{Taken, is_within};
+use super::step::{StepBuilder, is_within};
 use super::topics::Topics;
 
 /// The sum of members and partitions at which assignment is offloaded. Smaller groups take less than a
@@ -17,15 +17,15 @@ use super::topics::Topics;
 pub const OFFLOAD_FROM: usize = 1_000;
 
 /// A member id and its previous target assignment.
-pub(crate) type Before<P> = (String, Option<Partitions<P>>);
+pub(crate) type PreviousTarget<P> = (String, Option<Partitions<P>>);
 
 /// A function that computes each member's target assignment, in member order.
-type Assignor<P> = dyn Fn(&[Before<P>]) -> Vec<Partitions<P>> + Send + Sync;
+type Assignor<P> = dyn Fn(&[PreviousTarget<P>]) -> Vec<Partitions<P>> + Send + Sync;
 
 /// An assignment that is still to be computed.
 pub(crate) struct Assignment<K: Kind> {
     epoch: i32,
-    members: Vec<Before<K::AssignmentKey>>,
+    members: Vec<PreviousTarget<K::AssignmentKey>>,
     assignor: Box<Assignor<K::AssignmentKey>>,
 }
 
@@ -51,7 +51,7 @@ impl PartialEq for Ticket {
 pub(crate) struct Assigning {
     ticket: Ticket,
     /// Whether its snapshot is stale.
-    is_void: bool,
+    is_stale: bool,
 }
 
 impl<K: Kind> Assignment<K> {
@@ -92,7 +92,7 @@ impl<K: Kind> ModernGroup<K> {
     /// Takes a snapshot of the group for `assignor` to run on.
     pub(crate) fn assignment_by(
         &self,
-        assignor: impl Fn(&[Before<K::AssignmentKey>]) -> Vec<Partitions<K::AssignmentKey>>
+        assignor: impl Fn(&[PreviousTarget<K::AssignmentKey>]) -> Vec<Partitions<K::AssignmentKey>>
         + Send
         + Sync
         + 'static,
@@ -104,25 +104,25 @@ impl<K: Kind> ModernGroup<K> {
     /// Marks an offloaded assignment as started.
     pub(crate) fn begin_assigning(&mut self) -> Ticket {
         let ticket = Ticket(Arc::new(()));
-        self.assigning = Some(Assigning { ticket: ticket.clone(), is_void: false });
+        self.assigning = Some(Assigning { ticket: ticket.clone(), is_stale: false });
         ticket
     }
 
     /// Ends an offloaded assignment and returns whether its result is still valid, or `None` if the ticket is
     /// not the current one.
     pub(crate) fn end_assigning(&mut self, ticket: &Ticket) -> Option<bool> {
-        self.assigning.take_if(|it| it.ticket == *ticket).map(|it| !it.is_void)
+        self.assigning.take_if(|it| it.ticket == *ticket).map(|it| !it.is_stale)
     }
 
     /// Invalidates the offloaded assignment in progress.
-    pub(super) fn void_assigning(&mut self) {
+    pub(super) fn invalidate_assigning(&mut self) {
         if let Some(assigning) = &mut self.assigning {
-            assigning.is_void = true;
+            assigning.is_stale = true;
         }
     }
 }
 
-impl<K: Kind> Taken<'_, K> {
+impl<K: Kind> StepBuilder<'_, K> {
     /// Stores new target assignments, skipping members that have left.
     pub(crate) fn assign(&mut self, wall_ms: i64, targets: Targets<K>) {
         for (id, target) in targets.changed {

@@ -14,7 +14,7 @@ use crate::record::{Parsed, ReplayError, of_group, parse, read_optional};
 /// Partitions by topic id, or tasks by subtopology. No entry is empty.
 pub type Partitions<P = Uuid> = BTreeMap<P, BTreeSet<i32>>;
 /// A member's partitions, each with the member epoch in which it was assigned.
-pub type Held<P = Uuid> = BTreeMap<P, BTreeMap<i32, i32>>;
+pub type PartitionEpochs<P = Uuid> = BTreeMap<P, BTreeMap<i32, i32>>;
 /// The epoch and timestamp of the target assignment. All group types use the same format.
 pub type TargetEpoch = ConsumerGroupTargetAssignmentMetadataValue;
 
@@ -64,9 +64,9 @@ pub struct Current<P: Ord = Uuid> {
     /// The reconciliation state.
     pub state: MemberState,
     /// The assigned partitions.
-    pub assigned: Held<P>,
+    pub assigned: PartitionEpochs<P>,
     /// The partitions pending revocation.
-    pub revoking: Held<P>,
+    pub revoking: PartitionEpochs<P>,
 }
 
 impl<P: Ord> Default for Current<P> {
@@ -75,8 +75,8 @@ impl<P: Ord> Default for Current<P> {
             epoch: 0,
             previous_epoch: 0,
             state: MemberState::Stable,
-            assigned: Held::new(),
-            revoking: Held::new(),
+            assigned: PartitionEpochs::new(),
+            revoking: PartitionEpochs::new(),
         }
     }
 }
@@ -130,7 +130,9 @@ impl<K: Kind> Change<K> {
     pub fn record(&self, group: &str) -> Record {
         match self {
             Change::Group(metadata) => of_group(K::Metadata::KEY, group, None, metadata.as_ref()),
-            Change::Member(member, said) => of_group(K::Member::KEY, group, Some(member), said.as_ref()),
+            Change::Member(member, member_metadata) => {
+                of_group(K::Member::KEY, group, Some(member), member_metadata.as_ref())
+            }
             Change::TargetEpoch(targets) => of_group(K::TARGET_EPOCH, group, None, targets.as_ref()),
             Change::Target(member, target) => {
                 let value = target.as_ref().map(K::target_value);
@@ -160,12 +162,12 @@ pub(crate) fn listed<P: Clone>(all: &Partitions<P>) -> impl Iterator<Item = (P, 
 }
 
 /// Returns the partitions without their assignment epochs.
-pub(crate) fn plain<P: Ord + Clone>(held: &Held<P>) -> Partitions<P> {
+pub(crate) fn plain<P: Ord + Clone>(held: &PartitionEpochs<P>) -> Partitions<P> {
     held.iter().map(|(place, partitions)| (place.clone(), partitions.keys().copied().collect())).collect()
 }
 
 /// Returns whether `partitions` is a subset of `held`.
-pub(crate) fn is_part<P: Ord>(partitions: &Partitions<P>, held: &Held<P>) -> bool {
+pub(crate) fn is_part<P: Ord>(partitions: &Partitions<P>, held: &PartitionEpochs<P>) -> bool {
     partitions.iter().all(|(place, partitions)| {
         let has = held.get(place);
         partitions.iter().all(|partition| has.is_some_and(|has| has.contains_key(partition)))

@@ -7,7 +7,7 @@ use ottla_protocol::error_code::ErrorCode;
 use super::assignment::Assigning;
 use super::change::{Change, Current, MemberState, Partitions, TargetEpoch};
 use super::kind::{GroupMetadata, Kind};
-use super::request::{Refused, refuse};
+use super::request::{RequestError, reject};
 use super::step::{RebalanceTimer, is_within};
 use super::topics::{Topic, Topics, group_hash};
 
@@ -23,7 +23,7 @@ pub struct ModernGroup<K: Kind> {
     /// State specific to this group type.
     pub(crate) own: K,
     /// Whether topic metadata may have changed since the hash was computed.
-    pub(crate) doubts_topics: bool,
+    pub(crate) needs_metadata_refresh: bool,
     /// The offloaded assignment in progress.
     pub(crate) assigning: Option<Assigning>,
 }
@@ -39,7 +39,7 @@ impl<K: Kind> ModernGroup<K> {
             targets: BTreeMap::new(),
             currents: BTreeMap::new(),
             own: K::default(),
-            doubts_topics: true,
+            needs_metadata_refresh: true,
             assigning: None,
         }
     }
@@ -107,7 +107,7 @@ impl<K: Kind> ModernGroup<K> {
     /// metadata.
     pub fn topics_changed<'a>(&mut self, changed: impl IntoIterator<Item = &'a str>) {
         let needs = |topic: &str| self.own.topic_names(&self.members).any(|name| name == topic);
-        self.doubts_topics = self.doubts_topics || changed.into_iter().any(needs);
+        self.needs_metadata_refresh = self.needs_metadata_refresh || changed.into_iter().any(needs);
     }
 
     /// Returns the existing topics that the group uses.
@@ -124,7 +124,7 @@ impl<K: Kind> ModernGroup<K> {
     /// Applies `change`, whether replayed or about to be written, and returns the change that undoes it.
     pub fn apply(&mut self, change: Change<K>) -> Change<K> {
         if matches!(change, Change::Target(_, Some(_)) | Change::TargetEpoch(_)) {
-            self.void_assigning();
+            self.invalidate_assigning();
         }
         match change {
             Change::Group(new) => {
@@ -152,20 +152,20 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     /// Rolls back a step whose write failed.
-    pub fn take_back(&mut self, undo: Vec<Change<K>>) {
+    pub fn roll_back(&mut self, undo: Vec<Change<K>>) {
         if !undo.is_empty() {
-            self.void_assigning();
+            self.invalidate_assigning();
         }
         undo.into_iter().for_each(|change| drop(self.apply(change)));
         // The step may have been the one that refreshed the topic metadata.
-        self.doubts_topics = true;
+        self.needs_metadata_refresh = true;
         self.own.step_taken_back();
     }
 
     /// Returns a copy of the group with only its persistent state.
     pub(crate) fn logged(&self) -> ModernGroup<K> {
         let mut group = self.clone();
-        group.take_back(Vec::new());
+        group.roll_back(Vec::new());
         group.own.forget_unlogged();
         group.assigning = None;
         group
@@ -193,37 +193,37 @@ impl<K: Kind> ModernGroup<K> {
 
     /// Returns a shortened heartbeat interval for a member, if one applies: while it waits for an assignment,
     /// shortly after an assignment (members often join or leave in succession), or when another member
-    /// `is_missing`. `apart_ms` is the assignment interval.
+    /// `is_missing`. `spacing_ms` is the assignment interval.
     pub(crate) fn next_heartbeat_ms(
         &self,
         member: &str,
         wall_ms: i64,
-        apart_ms: i64,
-        usual_ms: i64,
+        spacing_ms: i64,
+        default_ms: i64,
         is_missing: bool,
     ) -> Option<i64> {
         let (prepares, since_ms) = (self.own.prepares()?, self.targeted.assignment_timestamp);
-        let soonest_ms = usual_ms / 10;
+        let soonest_ms = default_ms / 10;
         if self.epoch() > self.target_epoch() {
-            let due_ms = since_ms.saturating_add(apart_ms).saturating_sub(wall_ms);
-            return Some(if is_within(since_ms, apart_ms, wall_ms) {
+            let due_ms = since_ms.saturating_add(spacing_ms).saturating_sub(wall_ms);
+            return Some(if is_within(since_ms, spacing_ms, wall_ms) {
                 due_ms.max(soonest_ms)
             } else {
                 soonest_ms
             });
         }
         // After this long the wait may be indefinite, so members return to the normal interval.
-        let is_new = is_within(since_ms, usual_ms.saturating_mul(6), wall_ms);
+        let is_new = is_within(since_ms, default_ms.saturating_mul(6), wall_ms);
         let current = self.currents.get(member);
         let waits = current.is_some_and(|current| current.state == MemberState::UnreleasedPartitions);
         match is_new && (prepares || waits) {
             true => Some(soonest_ms),
-            false => (is_new || is_missing).then_some(usual_ms / 5),
+            false => (is_new || is_missing).then_some(default_ms / 5),
         }
     }
 
     /// Returns every member with its own session timeout, if it has one, and its rebalance timer.
-    pub(crate) fn waited_for(&self) -> impl Iterator<Item = (&str, Option<i32>, RebalanceTimer)> {
+    pub(crate) fn member_timers(&self) -> impl Iterator<Item = (&str, Option<i32>, RebalanceTimer)> {
         self.members.iter().map(|(id, member)| {
             let classic_ms = K::classic_session_ms(member);
             let timer = match self.is_revoking(id) && classic_ms.is_none() {
@@ -235,21 +235,21 @@ impl<K: Kind> ModernGroup<K> {
     }
 
     /// Checks that `member` is in the group.
-    pub(crate) fn check_known(&self, member: &str) -> Result<(), Refused> {
+    pub(crate) fn check_known(&self, member: &str) -> Result<(), RequestError> {
         if self.has_member(member) {
             return Ok(());
         }
-        refuse(ErrorCode::UnknownMemberId, format!("Member {member} is not a member of group {}.", self.id))
+        reject(ErrorCode::UnknownMemberId, format!("Member {member} is not a member of group {}.", self.id))
     }
 
     /// Checks that the group can take another member.
-    pub(crate) fn check_size(&self, most: usize) -> Result<(), Refused> {
-        if self.members.len() < most {
+    pub(crate) fn check_size(&self, max_size: usize) -> Result<(), RequestError> {
+        if self.members.len() < max_size {
             return Ok(());
         }
-        refuse(
+        reject(
             ErrorCode::GroupMaxSizeReached,
-            format!("The {} group has reached its maximum capacity of {most} members.", K::NAME),
+            format!("The {} group has reached its maximum capacity of {max_size} members.", K::NAME),
         )
     }
 
@@ -260,7 +260,7 @@ impl<K: Kind> ModernGroup<K> {
         member: &str,
         epoch: i32,
         lost: impl FnOnce(&Current<K::AssignmentKey>) -> bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         self.check_known(member)?;
         let nothing = Current::default();
         let current = self.currents.get(member).unwrap_or(&nothing);
@@ -269,7 +269,7 @@ impl<K: Kind> ModernGroup<K> {
             return Ok(());
         }
         let than = if epoch > known { "greater" } else { "smaller" };
-        refuse(
+        reject(
             ErrorCode::FencedMemberEpoch,
             format!(
                 "The {} group member has a {than} member epoch ({epoch}) than the one known by the group coordinator ({known}). The member must abandon all its partitions and rejoin.",

@@ -3,14 +3,14 @@
 
 use ottla_protocol::error_code::ErrorCode;
 
-use super::change::{Change, Current, Held};
+use super::change::{Change, Current, PartitionEpochs};
 use super::group::ModernGroup;
 use super::kind::Kind;
-use super::request::{Refused, refuse};
-use super::step::Taken;
+use super::request::{RequestError, reject};
+use super::step::StepBuilder;
 
 /// The epoch of a static member that has left temporarily (Kafka's `LEAVE_GROUP_STATIC_MEMBER_EPOCH`).
-pub(crate) const PAUSED: i32 = -2;
+pub(crate) const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 
 impl<K: Kind> ModernGroup<K> {
     /// Checks that `member` may join with an instance id owned by `holder`: either they are the same, or
@@ -20,14 +20,14 @@ impl<K: Kind> ModernGroup<K> {
         holder: &str,
         member: &str,
         instance: &str,
-    ) -> Result<Option<String>, Refused> {
-        if self.currents.get(holder).is_some_and(|current| current.epoch == PAUSED) {
+    ) -> Result<Option<String>, RequestError> {
+        if self.currents.get(holder).is_some_and(|current| current.epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH) {
             return Ok(Some(holder.to_owned()));
         }
         if holder == member {
             return Ok(None);
         }
-        refuse(
+        reject(
             ErrorCode::UnreleasedInstanceId,
             format!(
                 "Static member {member} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."
@@ -41,10 +41,10 @@ impl<K: Kind> ModernGroup<K> {
         holder: Option<&str>,
         member: &str,
         instance: &str,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         match holder {
-            None => refuse(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")),
-            Some(holder) if holder != member => refuse(
+            None => reject(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown.")),
+            Some(holder) if holder != member => reject(
                 ErrorCode::FencedInstanceId,
                 format!("Static member {member} with instance id {instance} was fenced by member {holder}."),
             ),
@@ -53,7 +53,7 @@ impl<K: Kind> ModernGroup<K> {
     }
 }
 
-impl<K: Kind> Taken<'_, K> {
+impl<K: Kind> StepBuilder<'_, K> {
     /// Moves a static member's state and assignment to its new member id.
     pub(crate) fn replace(&mut self, old: &str, new: &str) {
         let member = self.group.members.get(old).cloned();
@@ -69,7 +69,7 @@ impl<K: Kind> Taken<'_, K> {
     /// Marks a static member as having left temporarily.
     pub(crate) fn pause(&mut self, member: &str) {
         let mut paused = self.group.currents.get(member).cloned().unwrap_or_default();
-        (paused.epoch, paused.revoking) = (PAUSED, Held::new());
+        (paused.epoch, paused.revoking) = (LEAVE_GROUP_STATIC_MEMBER_EPOCH, PartitionEpochs::new());
         let assigned = paused.assigned.values_mut().flat_map(|partitions| partitions.values_mut());
         assigned.for_each(|epoch| *epoch = 0);
         self.write(Change::Current(member.to_owned(), Some(paused)));

@@ -8,36 +8,36 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_records::mutant;
 
-use super::change::{Current, Held, MemberState, Partitions};
+use super::change::{Current, MemberState, PartitionEpochs, Partitions};
 use super::kind::Kind;
 
 /// The input for reconciling one member.
-pub(crate) struct Aim<'a, K: Kind> {
+pub(crate) struct Reconciler<'a, K: Kind> {
     /// The epoch of the target assignment.
     pub(crate) epoch: i32,
     /// The member's target assignment, limited to its subscription.
     pub(crate) target: &'a Partitions<K::AssignmentKey>,
     /// The new subscription, if it changed. Other topics are revoked without waiting for the next target
     /// assignment.
-    pub(crate) wants_anew: Option<&'a BTreeSet<K::AssignmentKey>>,
+    pub(crate) new_subscription: Option<&'a BTreeSet<K::AssignmentKey>>,
     /// The partitions that the member reports as owned, if it does.
     pub(crate) owned: Option<&'a Partitions<K::AssignmentKey>>,
 }
 
 /// The member's state is unknown to this release, so it must rejoin without partitions.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Lost;
+pub(crate) struct UnknownMemberState;
 
-impl<K: Kind> Aim<'_, K> {
+impl<K: Kind> Reconciler<'_, K> {
     /// Returns whether the member cannot advance: it is up to date, or still owns partitions that it must
     /// revoke.
-    pub(crate) fn stays(&self, current: &Current<K::AssignmentKey>) -> Result<bool, Lost> {
+    pub(crate) fn stays(&self, current: &Current<K::AssignmentKey>) -> Result<bool, UnknownMemberState> {
         match current.state {
             MemberState::Stable => Ok(current.epoch == self.epoch),
             MemberState::UnrevokedPartitions => Ok(self.still_has(&current.revoking)),
             MemberState::UnreleasedPartitions => Ok(false),
             MemberState::Unknown if self.owned.is_some_and(BTreeMap::is_empty) => Ok(false),
-            MemberState::Unknown => Err(Lost),
+            MemberState::Unknown => Err(UnknownMemberState),
         }
     }
 
@@ -47,9 +47,9 @@ impl<K: Kind> Aim<'_, K> {
         &self,
         current: &Current<K::AssignmentKey>,
         is_free: impl Fn(&K::AssignmentKey, i32) -> bool,
-    ) -> Result<Current<K::AssignmentKey>, Lost> {
+    ) -> Result<Current<K::AssignmentKey>, UnknownMemberState> {
         if self.stays(current)? {
-            return Ok(match self.wants_anew {
+            return Ok(match self.new_subscription {
                 Some(wanted) => self.without_others(current, wanted),
                 None => current.clone(),
             });
@@ -59,7 +59,7 @@ impl<K: Kind> Aim<'_, K> {
     }
 
     /// Returns whether the client may still own one of the `revoked` partitions.
-    fn still_has(&self, revoked: &Held<K::AssignmentKey>) -> bool {
+    fn still_has(&self, revoked: &PartitionEpochs<K::AssignmentKey>) -> bool {
         let has = |(place, partitions): (&K::AssignmentKey, &BTreeSet<i32>)| {
             let revoked = revoked.get(place);
             revoked.is_some_and(|revoked| partitions.iter().any(|it| revoked.contains_key(it)))
@@ -96,7 +96,13 @@ impl<K: Kind> Aim<'_, K> {
                 }
             }
         }
-        Current { epoch: self.epoch, previous_epoch: current.epoch, state, assigned, revoking: Held::new() }
+        Current {
+            epoch: self.epoch,
+            previous_epoch: current.epoch,
+            state,
+            assigned,
+            revoking: PartitionEpochs::new(),
+        }
     }
 
     /// Revokes the partitions of unsubscribed topics without waiting for the next target assignment.
@@ -122,8 +128,11 @@ impl<K: Kind> Aim<'_, K> {
 }
 
 /// Splits `held` into the partitions to keep and those to revoke.
-fn split<P: Ord + Clone>(held: &Held<P>, is_wanted: impl Fn(&P, &i32) -> bool) -> (Held<P>, Held<P>) {
-    let (mut kept, mut gone) = (Held::new(), Held::new());
+fn split<P: Ord + Clone>(
+    held: &PartitionEpochs<P>,
+    is_wanted: impl Fn(&P, &i32) -> bool,
+) -> (PartitionEpochs<P>, PartitionEpochs<P>) {
+    let (mut kept, mut gone) = (PartitionEpochs::new(), PartitionEpochs::new());
     for (place, partitions) in held {
         for (partition, epoch) in partitions {
             let side = if is_wanted(place, partition) { &mut kept } else { &mut gone };

@@ -3,7 +3,7 @@
 use ottla_protocol::error_code::ErrorCode;
 
 /// The epoch of a leaving member (Kafka's `LEAVE_GROUP_MEMBER_EPOCH`).
-pub(crate) const LEAVING: i32 = -1;
+pub(crate) const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 
 /// The client that sent a heartbeat, and the time it arrived.
 #[derive(Debug, Clone, Copy)]
@@ -18,15 +18,15 @@ pub struct Sender<'a> {
 
 /// An error code and message that reject a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct RequestError {
     /// The response's error code.
     pub error: ErrorCode,
     /// The response's error message.
     pub message: String,
 }
 
-pub(crate) fn refuse<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, Refused> {
-    Err(Refused { error, message: message.into() })
+pub(crate) fn reject<T>(error: ErrorCode, message: impl Into<String>) -> Result<T, RequestError> {
+    Err(RequestError { error, message: message.into() })
 }
 
 /// Returns whether an id is present but blank.

@@ -6,8 +6,8 @@ use ottla_records::mutant;
 use super::change::{Change, Current, MemberState, TargetEpoch};
 use super::group::ModernGroup;
 use super::kind::{GroupMetadata, Kind};
-use super::reconcile::{Aim, Lost};
-use super::request::Refused;
+use super::reconcile::{Reconciler, UnknownMemberState};
+use super::request::RequestError;
 use super::topics::Topics;
 use crate::api::Record;
 
@@ -31,7 +31,7 @@ pub enum RebalanceTimer {
 pub struct Step<K: Kind> {
     /// The records to write as one batch. The response must wait until they are committed.
     pub records: Vec<Record>,
-    /// The changes to pass to [`ModernGroup::take_back`] if the write fails.
+    /// The changes to pass to [`ModernGroup::roll_back`] if the write fails.
     pub undo: Vec<Change<K>>,
     /// The heartbeat response.
     pub response: K::Response,
@@ -49,15 +49,15 @@ pub(crate) fn is_within(since_ms: i64, interval_ms: i64, wall_ms: i64) -> bool {
 }
 
 /// A step under construction. It applies each change and collects the record and the undo entry.
-pub(crate) struct Taken<'a, K: Kind> {
+pub(crate) struct StepBuilder<'a, K: Kind> {
     pub(crate) group: &'a mut ModernGroup<K>,
     records: Vec<Record>,
     undo: Vec<Change<K>>,
 }
 
-impl<'a, K: Kind> Taken<'a, K> {
-    pub(crate) fn of(group: &'a mut ModernGroup<K>) -> Taken<'a, K> {
-        Taken { group, records: Vec::new(), undo: Vec::new() }
+impl<'a, K: Kind> StepBuilder<'a, K> {
+    pub(crate) fn of(group: &'a mut ModernGroup<K>) -> StepBuilder<'a, K> {
+        StepBuilder { group, records: Vec::new(), undo: Vec::new() }
     }
 
     pub(crate) fn write(&mut self, change: Change<K>) {
@@ -78,14 +78,14 @@ impl<'a, K: Kind> Taken<'a, K> {
     }
 
     /// Rolls the step back because a member is in an unknown state, and returns the error that fences it.
-    pub(crate) fn give_up(mut self) -> Refused {
+    pub(crate) fn abort(mut self) -> RequestError {
         self.undo.reverse();
-        self.group.take_back(self.undo);
+        self.group.roll_back(self.undo);
         let message = format!(
             "The {} group member is in a unknown state. The member must abandon all its partitions and rejoin.",
             K::NAME
         );
-        Refused { error: ErrorCode::FencedMemberEpoch, message }
+        RequestError { error: ErrorCode::FencedMemberEpoch, message }
     }
 
     /// Removes a member, which releases its partitions immediately.
@@ -115,13 +115,13 @@ impl<'a, K: Kind> Taken<'a, K> {
     }
 
     /// Bumps the group epoch if subscriptions or the metadata of subscribed topics changed.
-    pub(crate) fn follow_topics(&mut self, has_new_wishes: bool, topics: &dyn Topics) {
-        if !has_new_wishes && !self.group.doubts_topics {
+    pub(crate) fn refresh_topics(&mut self, has_new_subscription: bool, topics: &dyn Topics) {
+        if !has_new_subscription && !self.group.needs_metadata_refresh {
             return;
         }
-        self.group.doubts_topics = false;
+        self.group.needs_metadata_refresh = false;
         let metadata_hash = self.group.hash(topics);
-        if has_new_wishes || metadata_hash != self.group.metadata.metadata_hash() {
+        if has_new_subscription || metadata_hash != self.group.metadata.metadata_hash() {
             self.raise_epoch(metadata_hash);
         }
     }
@@ -130,13 +130,13 @@ impl<'a, K: Kind> Taken<'a, K> {
     pub(crate) fn reconcile(
         &mut self,
         id: &str,
-        aim: &Aim<'_, K>,
+        reconciler: &Reconciler<'_, K>,
         is_free: impl Fn(&ModernGroup<K>, &K::AssignmentKey, i32) -> bool,
-    ) -> Result<RebalanceTimer, Lost> {
+    ) -> Result<RebalanceTimer, UnknownMemberState> {
         let group = &self.group;
         let (current, nothing) = (group.currents.get(id), Current::default());
-        let next =
-            aim.next(current.unwrap_or(&nothing), |place, partition| is_free(group, place, partition))?;
+        let next = reconciler
+            .next(current.unwrap_or(&nothing), |place, partition| is_free(group, place, partition))?;
         Ok(self.put_current(id, next))
     }
 
@@ -158,17 +158,17 @@ impl<'a, K: Kind> Taken<'a, K> {
 
 impl<K: Kind> ModernGroup<K> {
     /// Removes a member that left or timed out. Returns `None` if it is not in the group.
-    pub fn expel(&mut self, member: &str, topics: &dyn Topics) -> Option<Step<K>> {
-        self.has_member(member).then(|| self.expel_all([member], topics))
+    pub fn remove_member(&mut self, member: &str, topics: &dyn Topics) -> Option<Step<K>> {
+        self.has_member(member).then(|| self.remove_members([member], topics))
     }
 
     /// Removes several members with a single epoch bump.
-    pub(crate) fn expel_all<'a>(
+    pub(crate) fn remove_members<'a>(
         &mut self,
         members: impl IntoIterator<Item = &'a str>,
         topics: &dyn Topics,
     ) -> Step<K> {
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         members.into_iter().for_each(|member| step.remove(member));
         step.forget_unused();
         let metadata_hash = match K::IS_READ_FOR_MEMBERS {

@@ -8,7 +8,7 @@ use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::list_groups_request::ListGroupsRequest;
 use ottla_protocol::messages::list_groups_response::{ListGroupsResponse, ListedGroup};
 
-use super::commit::Issue;
+use super::commit::OffsetBatch;
 use super::context::{Timer, Undo};
 use super::{Group, Shard};
 use crate::api::{Record, Response, Token};
@@ -84,7 +84,7 @@ impl Shard {
     }
 
     pub(super) fn delete_groups(&mut self, token: Token, groups: Vec<String>) {
-        let mut issue = Issue::default();
+        let mut issue = OffsetBatch::default();
         let mut tombstones = Vec::new();
         let mut undo = Vec::new();
         let mut results = Vec::with_capacity(groups.len());
@@ -92,7 +92,7 @@ impl Shard {
             let error = match self.check_delete(&id) {
                 Err(error) => error,
                 Ok(()) => {
-                    for place in self.places_of(&id) {
+                    for place in self.partitions_of(&id) {
                         issue.delete(place);
                     }
                     undo.extend(self.remove_group(&id, &mut tombstones));
@@ -111,7 +111,7 @@ impl Shard {
     }
 
     /// Returns every partition for which the group has an offset, including pending transactional ones.
-    pub(super) fn places_of(&self, id: &str) -> Vec<GroupPartition> {
+    pub(super) fn partitions_of(&self, id: &str) -> Vec<GroupPartition> {
         let group: Arc<str> = id.into();
         let latest = self.offsets.all_latest(id).map(|(topic, partition, _)| (topic.clone(), partition));
         let open = self.offsets.all_open(id).map(|(topic, partition)| (topic.clone(), partition));

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::Shard;
 use super::context::{ShardEffect, Timer};
-use super::modern::{Kept, Opened};
-use crate::api::Errand;
+use super::modern::{OpenedGroup, StoredKind};
+use crate::api::BackgroundTask;
 use crate::consumer::Consumer;
-use crate::modern::{Assignment, ModernGroup, Taken, Targets, Ticket};
+use crate::modern::{Assignment, ModernGroup, StepBuilder, Targets, Ticket};
 use crate::settings::Settings;
 use crate::share::Share;
 use crate::streams::Streams;
@@ -49,10 +49,10 @@ impl fmt::Debug for Assigned {
 }
 
 /// A group type whose assignment can be offloaded.
-pub(super) trait Offloaded: Kept {
+pub(super) trait Offloaded: StoredKind {
     fn assignment(group: &ModernGroup<Self>, wall_ms: i64, settings: &Settings) -> Assignment<Self>;
 
-    fn note(step: &mut Taken<'_, Self>, wall_ms: i64, targets: Targets<Self>, _settings: &Settings) {
+    fn note(step: &mut StepBuilder<'_, Self>, wall_ms: i64, targets: Targets<Self>, _settings: &Settings) {
         step.assign(wall_ms, targets);
     }
 }
@@ -74,14 +74,14 @@ impl Offloaded for Streams {
         group.assignment(wall_ms, &settings.of_streams_group(group.id()))
     }
 
-    fn note(step: &mut Taken<'_, Self>, wall_ms: i64, targets: Targets<Self>, settings: &Settings) {
+    fn note(step: &mut StepBuilder<'_, Self>, wall_ms: i64, targets: Targets<Self>, settings: &Settings) {
         let config = settings.of_streams_group(step.group.id());
         step.note_tasks(wall_ms, targets, &config);
     }
 }
 
 impl Shard {
-    /// Applies the result of an [`Errand::Assign`]. A shard that is not waiting for this result ignores it.
+    /// Applies the result of an [`BackgroundTask::Assign`]. A shard that is not waiting for this result ignores it.
     pub fn assigned(&mut self, now_ms: i64, assigned: Assigned) {
         self.context.now_ms = now_ms;
         assigned.0(self);
@@ -89,14 +89,14 @@ impl Shard {
 
     /// Offloads a group's assignment if it is still due after a step, which assigns small groups inline.
     /// Returns whether it did.
-    pub(super) fn assign_elsewhere<K: Offloaded>(&mut self, id: &Arc<str>) -> bool {
+    pub(super) fn offload_assignment<K: Offloaded>(&mut self, id: &Arc<str>) -> bool {
         let Shard { groups, context, is_classic_only: false, .. } = self else { return false };
         let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return false };
         let (settings, wall_ms) = (&context.settings, context.wall_ms());
         // If the topic metadata may be stale, the next heartbeat refreshes it first.
         if group.epoch() == group.target_epoch()
             || group.is_empty()
-            || group.doubts_topics
+            || group.needs_metadata_refresh
             || context.timers.is_set(&Timer::InitialRebalance { group: id.clone() })
             || !group.is_assignment_due(wall_ms, K::assignment_interval_ms(settings, id))
         {
@@ -109,7 +109,7 @@ impl Shard {
             Assigned(Box::new(move |shard| shard.take_targets(&id, &ticket, targets)))
         };
         let assign = Assign { group: id.clone(), run: Arc::new(run) };
-        context.effects.push_back(ShardEffect::Errand(Errand::Assign(assign)));
+        context.effects.push_back(ShardEffect::Task(BackgroundTask::Assign(assign)));
         true
     }
 
@@ -118,12 +118,12 @@ impl Shard {
         let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return };
         let Some(is_good) = group.end_assigning(ticket) else { return };
         if !is_good {
-            self.assign_elsewhere::<K>(id);
+            self.offload_assignment::<K>(id);
             return;
         }
-        let mut step = Taken::of(group);
+        let mut step = StepBuilder::of(group);
         K::note(&mut step, context.wall_ms(), targets, &context.settings);
         let step = step.done();
-        self.write_step(id, Opened::default(), step, Vec::new());
+        self.write_step(id, OpenedGroup::default(), step, Vec::new());
     }
 }

@@ -15,15 +15,15 @@ use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
-use super::context::{ShardContext, Then, Timer, Undo, Write};
+use super::context::{OnComplete, ShardContext, Timer, Undo, Write};
 use super::join::MEMBER_ID_REQUIRED_FROM;
 use super::leave::left;
-use super::modern::{Opened, TakeBack};
+use super::modern::{OpenedGroup, Rollback};
 use super::{Group, Shard};
-use crate::answer;
 use crate::api::{AppendId, Client, Response, Token};
 use crate::consumer::{ClassicJoin, Consumer, MigrationPolicy, Sender, Step};
-use crate::member::{Parked, protocols_of};
+use crate::member::{PendingJoin, protocols_of};
+use crate::responses;
 use crate::{migration, subscription};
 
 impl Shard {
@@ -35,17 +35,17 @@ impl Shard {
         request: JoinGroupRequest,
         fresh: Uuid,
     ) {
-        let parked = Parked { token, api_version: client.api_version };
-        if let Err((member, error)) = self.try_join_consumer_group(client, parked, request, fresh) {
+        let pending_join = PendingJoin { token, api_version: client.api_version };
+        if let Err((member, error)) = self.try_join_consumer_group(client, pending_join, request, fresh) {
             // As in Apache Kafka, only MEMBER_ID_REQUIRED carries a member id.
-            self.context.refuse_join(parked, &member.unwrap_or_default(), error);
+            self.context.reject_join(pending_join, &member.unwrap_or_default(), error);
         }
     }
 
     fn try_join_consumer_group(
         &mut self,
         client: Client<'_>,
-        parked: Parked,
+        pending_join: PendingJoin,
         request: JoinGroupRequest,
         fresh: Uuid,
     ) -> Result<(), (Option<String>, ErrorCode)> {
@@ -101,18 +101,18 @@ impl Shard {
         };
         let mut step = Some(step);
         let append = if is_last { self.downgrade(&id, &[], &mut step) } else { None };
-        let append = append.or_else(|| self.write_step(&id, Opened::default(), step?, Vec::new()));
-        self.context.reply_behind(append, parked.token, answer::join(parked, response));
-        self.assign_elsewhere::<Consumer>(&id);
+        let append = append.or_else(|| self.write_step(&id, OpenedGroup::default(), step?, Vec::new()));
+        self.context.reply_in_order(append, pending_join.token, responses::join(pending_join, response));
+        self.offload_assignment::<Consumer>(&id);
         Ok(())
     }
 
     pub(super) fn sync_in_consumer_group(&mut self, token: Token, request: &SyncGroupRequest) {
         let response = match self.try_sync(request) {
             Ok(response) => Response::SyncGroup(response),
-            Err(error) => answer::sync_error(error),
+            Err(error) => responses::sync_error(error),
         };
-        self.context.reply_behind(None, token, response);
+        self.context.reply_in_order(None, token, response);
     }
 
     fn try_sync(&mut self, request: &SyncGroupRequest) -> Result<SyncGroupResponse, ErrorCode> {
@@ -123,7 +123,9 @@ impl Shard {
         };
         let member: Arc<str> = request.member_id.as_str().into();
         group.check_classic(&member, request.group_instance_id.as_deref(), request.generation_id)?;
-        let is_other = |said: &Option<String>, known| said.as_deref().is_some_and(|said| Some(said) != known);
+        let is_other = |requested: &Option<String>, known| {
+            requested.as_deref().is_some_and(|requested| Some(requested) != known)
+        };
         if is_other(&request.protocol_type, Some(subscription::CONSUMER))
             || is_other(&request.protocol_name, group.classic_protocol(&member))
         {
@@ -154,8 +156,8 @@ impl Shard {
         let (config, wall_ms) = (context.settings.of_consumer_group(id), context.wall_ms());
         if group.is_assignment_due(wall_ms, config.assignment_interval_ms) && group.is_classic_without(&[]) {
             let step = group.assign_late(wall_ms, &*context.settings.image, &config);
-            self.write_step(id, Opened::default(), step, Vec::new());
-            self.assign_elsewhere::<Consumer>(id);
+            self.write_step(id, OpenedGroup::default(), step, Vec::new());
+            self.offload_assignment::<Consumer>(id);
         }
     }
 
@@ -189,7 +191,7 @@ impl Shard {
     ) -> (Vec<MemberResponse>, Option<AppendId>) {
         let id = self.key_of(id);
         let Some(Group::Consumer(group)) = self.groups.get(&id) else { return (Vec::new(), None) };
-        let (mut answers, mut gone) = (Vec::new(), BTreeSet::<Arc<str>>::new());
+        let (mut results, mut gone) = (Vec::new(), BTreeSet::<Arc<str>>::new());
         for identity in leaving {
             let instance = identity.group_instance_id.as_deref();
             let member = match instance.and_then(|instance| group.holder(instance)) {
@@ -201,10 +203,10 @@ impl Shard {
             if error == ErrorCode::None {
                 gone.insert(member.into());
             }
-            answers.push(left(identity, error));
+            results.push(left(identity, error));
         }
         if gone.is_empty() {
-            return (answers, None);
+            return (results, None);
         }
         gone.iter().for_each(|member| self.context.end_member_timers(&id, member));
         let leaving: Vec<&str> = gone.iter().map(|member| &**member).collect();
@@ -212,10 +214,10 @@ impl Shard {
         let append = append.or_else(|| {
             let Shard { groups, context, .. } = self;
             let Some(Group::Consumer(group)) = groups.get_mut(&id) else { return None };
-            let step = group.expel_all(leaving, &*context.settings.image);
-            self.write_step(&id, Opened::default(), step, gone.iter().cloned().collect())
+            let step = group.remove_members(leaving, &*context.settings.image);
+            self.write_step(&id, OpenedGroup::default(), step, gone.iter().cloned().collect())
         });
-        (answers, append)
+        (results, append)
     }
 
     /// Downgrades a consumer group to a classic group if only classic members remain after `leaving`. If it
@@ -248,7 +250,7 @@ impl Shard {
         for member in classic.member_ids() {
             context.renew_session(&classic, &member);
         }
-        classic.records_on_the_way += 1;
+        classic.in_flight_writes += 1;
         let of = Some((id.clone(), classic.incarnation));
         if !is_settled {
             context.prepare_rebalance(
@@ -260,11 +262,13 @@ impl Shard {
         let (mut records, mut undo) = (Vec::new(), Vec::new());
         if let Some(step) = step.take() {
             records.extend(step.records);
-            undo.push(Undo::Step { group: id.clone(), step: TakeBack::of(step.undo), gone: Vec::new() });
+            undo.push(Undo::Step { group: id.clone(), step: Rollback::of(step.undo), gone: Vec::new() });
         }
         records.extend(tombstones);
         undo.push(Undo::Replaced(id.clone(), before));
-        Some(context.append(records, Write { group: of, then: Then::Nothing, undo, ..Write::default() }))
+        Some(
+            context.append(records, Write { group: of, then: OnComplete::Nothing, undo, ..Write::default() }),
+        )
     }
 }
 

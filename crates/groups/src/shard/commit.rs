@@ -14,12 +14,12 @@ use ottla_protocol::messages::offset_delete_response::{
 
 use super::context::{Undo, Write};
 use super::{Group, Shard};
-use crate::answer;
 use crate::api::{AppendId, Record, Response, Token};
 use crate::classic::State;
 use crate::modern::Committer;
 use crate::offsets::{Committed, GroupPartition};
 use crate::record;
+use crate::responses;
 
 /// The first version that may return GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 9;
@@ -33,14 +33,14 @@ pub(super) fn is_too_long(metadata: &str, limit: usize) -> bool {
 
 /// Offsets and their records, collected for one append.
 #[derive(Debug, Default)]
-pub(super) struct Issue {
+pub(super) struct OffsetBatch {
     pub(super) records: Vec<Record>,
     pub(super) values: Vec<(GroupPartition, Option<Committed>)>,
     /// The approximate size of the tombstones.
     pub(super) bytes: usize,
 }
 
-impl Issue {
+impl OffsetBatch {
     fn commit(&mut self, place: GroupPartition, value: Committed) {
         self.records.push(record::offset(&place.group, &place.topic, place.partition, &value));
         self.values.push((place, Some(value)));
@@ -57,7 +57,7 @@ impl Issue {
 
 impl Shard {
     /// Appends the offsets and any records that follow them. Returns `None` if there are no records.
-    pub(super) fn issue(&mut self, issue: Issue, undo: Vec<Undo>) -> Option<AppendId> {
+    pub(super) fn issue(&mut self, issue: OffsetBatch, undo: Vec<Undo>) -> Option<AppendId> {
         if issue.records.is_empty() {
             return None;
         }
@@ -98,7 +98,7 @@ impl Shard {
 
     pub(super) fn commit(&mut self, api_version: i16, token: Token, request: OffsetCommitRequest) {
         if let Err(error) = self.check_commit(api_version, &request) {
-            return self.context.reply(token, answer::commit_error(&request, error));
+            return self.context.reply(token, responses::commit_error(&request, error));
         }
         let known = self.groups.get_key_value(&*request.group_id).map(|(id, _)| id.clone());
         let group: Arc<str> = known.unwrap_or_else(|| request.group_id.as_str().into());
@@ -106,7 +106,7 @@ impl Shard {
             -1 => None,
             retention => Some(self.context.wall_ms().saturating_add(retention)),
         };
-        let mut issue = Issue::default();
+        let mut issue = OffsetBatch::default();
         let mut response = OffsetCommitResponse::default();
         for topic in request.topics {
             let is_unknown = api_version >= TOPIC_IDS_FROM && topic.name.is_empty();
@@ -160,7 +160,7 @@ impl Shard {
         match self.groups.get(group) {
             None => Err(ErrorCode::GroupIdNotFound),
             Some(Group::Classic(group)) if group.is_empty() || group.is_of_consumers() => Ok(()),
-            // What members of another protocol subscribe to is not known, so they must be gone.
+            // The subscriptions of other protocol types are unknown, so the group must be empty.
             Some(Group::Classic(_)) => Err(ErrorCode::NonEmptyGroup),
             Some(group) if group.is_share() => Err(ErrorCode::GroupIdNotFound),
             Some(_) => Ok(()),
@@ -173,10 +173,10 @@ impl Shard {
 
     pub(super) fn delete_offsets(&mut self, token: Token, request: OffsetDeleteRequest) {
         if let Err(error) = self.check_offset_delete(&request.group_id) {
-            return self.context.reply(token, answer::offset_delete_error(error));
+            return self.context.reply(token, responses::offset_delete_error(error));
         }
         let group: Arc<str> = request.group_id.as_str().into();
-        let mut issue = Issue::default();
+        let mut issue = OffsetBatch::default();
         let mut response = OffsetDeleteResponse::default();
         for topic in request.topics {
             let name: Arc<str> = topic.name.as_str().into();

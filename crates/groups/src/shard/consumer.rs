@@ -7,12 +7,12 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 use ottla_protocol::messages::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
 use super::context::ShardEffect;
-use super::modern::{Kept, Opened};
+use super::modern::{OpenedGroup, StoredKind};
 use super::{Group, Shard};
-use crate::api::{AppendId, Client, Errand, GroupResponse, Token};
+use crate::api::{AppendId, BackgroundTask, Client, GroupResponse, Token};
 use crate::consumer::{Consumer, Resolve, Resolved, VisibleTopics, check};
-use crate::modern::{LEAVING, Refused, refuse};
-use crate::{answer, migration};
+use crate::modern::{LEAVE_GROUP_MEMBER_EPOCH, RequestError, reject};
+use crate::{migration, responses};
 
 impl Shard {
     /// Handles a ConsumerGroupHeartbeat, with the same contract as [`Shard::handle`]. For version 0 the
@@ -27,16 +27,16 @@ impl Shard {
         visible: VisibleTopics,
     ) {
         self.context.now_ms = now_ms;
-        if let Some(error) = self.absent() {
-            return self.context.reply(token, answer::consumer_heartbeat_error(error, None));
+        if let Some(error) = self.inactive_error() {
+            return self.context.reply(token, responses::consumer_heartbeat_error(error, None));
         }
         match self.consumer_heartbeat(client, request, visible) {
             Ok((append, response)) => {
                 let response = GroupResponse::ConsumerGroupHeartbeat(response);
-                self.context.reply_behind(append, token, response);
+                self.context.reply_in_order(append, token, response);
             }
-            Err(Refused { error, message }) => {
-                self.context.reply(token, answer::consumer_heartbeat_error(error, Some(message)));
+            Err(RequestError { error, message }) => {
+                self.context.reply(token, responses::consumer_heartbeat_error(error, Some(message)));
             }
         }
     }
@@ -46,7 +46,7 @@ impl Shard {
         client: Client<'_>,
         request: &ConsumerGroupHeartbeatRequest,
         visible: VisibleTopics,
-    ) -> Result<(Option<AppendId>, ConsumerGroupHeartbeatResponse), Refused> {
+    ) -> Result<(Option<AppendId>, ConsumerGroupHeartbeatResponse), RequestError> {
         let config = self.context.settings.of_consumer_group(&request.group_id);
         check(request, &config)?;
         let id = self.key_of(&request.group_id);
@@ -55,26 +55,29 @@ impl Shard {
             Some(upgraded) => upgraded,
             None => self.open::<Consumer>(&id, epoch)?,
         };
-        if epoch == LEAVING
+        if epoch == LEAVE_GROUP_MEMBER_EPOCH
             && let Some(group) = self.groups.get(&id).and_then(Consumer::of)
         {
             group.find(request)?;
             if let Some(append) = self.downgrade(&id, &[member], &mut None) {
-                let (member_id, member_epoch) = (Some(member.to_owned()), LEAVING);
+                let (member_id, member_epoch) = (Some(member.to_owned()), LEAVE_GROUP_MEMBER_EPOCH);
                 let response =
                     ConsumerGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() };
                 return Ok((Some(append), response));
             }
         }
         let had = self.groups.get(&id).and_then(Consumer::of).map_or(0, |it| it.partition_count(member));
-        let (append, mut response, ()) =
-            self.beat::<Consumer>(&id, (member, epoch), client, opened, |group, sender, settings| {
-                group.heartbeat(sender, request, &*settings.image, &config)
-            })?;
+        let (append, mut response, ()) = self.run_heartbeat::<Consumer>(
+            &id,
+            (member, epoch),
+            client,
+            opened,
+            |group, sender, settings| group.heartbeat(sender, request, &*settings.image, &config),
+        )?;
         if self.context.settings.early_heartbeats
             && epoch >= 0
             && let Some(group) = self.groups.get_mut(&id).and_then(Consumer::of_mut)
-            && group.answers_starting(member, had)
+            && group.needs_early_heartbeat(member, had)
         {
             response.heartbeat_interval_ms = (config.heartbeat_interval_ms / 500).max(1);
         }
@@ -83,7 +86,7 @@ impl Shard {
     }
 
     /// Upgrades a non-empty classic group, if allowed, when the first consumer-protocol member joins.
-    fn upgrade(&mut self, id: &Arc<str>, epoch: i32) -> Result<Option<Opened>, Refused> {
+    fn upgrade(&mut self, id: &Arc<str>, epoch: i32) -> Result<Option<OpenedGroup>, RequestError> {
         let settings = &self.context.settings;
         let Some(Group::Classic(group)) = self.groups.get(id) else { return Ok(None) };
         let may = epoch == 0
@@ -96,13 +99,13 @@ impl Shard {
         }
         let (group, records) = match migration::upgrade(group, &*settings.image) {
             Ok(upgraded) => upgraded,
-            Err(why) => {
-                let message = format!("Cannot upgrade classic group {id} to consumer group because {why}");
-                return refuse(ErrorCode::GroupIdNotFound, message);
+            Err(cause) => {
+                let message = format!("Cannot upgrade classic group {id} to consumer group because {cause}");
+                return reject(ErrorCode::GroupIdNotFound, message);
             }
         };
-        let before = self.groups.insert(id.clone(), Consumer::kept(group));
-        Ok(Some(Opened { replaced: Some(before.map(Box::new)), records }))
+        let before = self.groups.insert(id.clone(), Consumer::into_group(group));
+        Ok(Some(OpenedGroup { replaced: Some(before.map(Box::new)), records }))
     }
 
     /// Starts a task that resolves the group's regular expressions, if that is due.
@@ -113,11 +116,11 @@ impl Shard {
         let expressions = group.outdated_expressions(wall_ms, &*image, &settings.consumer);
         if !expressions.is_empty() && self.matching.insert(id.clone()) {
             let resolve = Resolve { group: id.clone(), expressions, image, visible };
-            self.context.effects.push_back(ShardEffect::Errand(Errand::Resolve(resolve)));
+            self.context.effects.push_back(ShardEffect::Task(BackgroundTask::Resolve(resolve)));
         }
     }
 
-    /// Applies the result of an [`Errand::Resolve`].
+    /// Applies the result of an [`BackgroundTask::Resolve`].
     pub fn resolved(&mut self, now_ms: i64, id: &str, found: Vec<(String, Resolved)>) {
         self.context.now_ms = now_ms;
         self.matching.remove(id);
@@ -125,16 +128,16 @@ impl Shard {
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(&id).and_then(Consumer::of_mut) else { return };
         let step = group.resolved(found, &*context.settings.image);
-        self.write_step(&id, Opened::default(), step, Vec::new());
+        self.write_step(&id, OpenedGroup::default(), step, Vec::new());
     }
 
     /// Handles a ConsumerGroupDescribe for the groups that belong to this shard.
     pub fn consumer_group_describe(&mut self, token: Token, groups: Vec<String>) {
         let settings = &self.context.settings;
-        let usual = settings.consumer.usual_assignor();
+        let usual = settings.consumer.default_assignor();
         let described = groups.into_iter().map(|id| match self.described::<Consumer>(&id) {
             Ok(group) => group.describe(usual, |topic| settings.image.topic_name(topic)),
-            Err((error, message)) => answer::undescribed(id, error, message),
+            Err((error, message)) => responses::undescribed(id, error, message),
         });
         let response = GroupResponse::ConsumerGroupDescribe(described.collect());
         self.context.reply(token, response);

@@ -9,12 +9,12 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 
 use super::group::Group;
-use super::modern::TakeBack;
-use crate::answer;
-use crate::api::{Append, AppendId, Errand, GroupResponse, InTransaction, Notice, Record, Token};
+use super::modern::Rollback;
+use crate::api::{Append, AppendId, BackgroundTask, GroupResponse, InTransaction, Notice, Record, Token};
 use crate::classic::Classic;
-use crate::member::{Member, Parked, Protocol};
+use crate::member::{Member, PendingJoin, Protocol};
 use crate::offsets::{Committed, GroupPartition};
+use crate::responses;
 use crate::settings::Settings;
 
 /// The key of a timer.
@@ -44,7 +44,7 @@ pub(super) enum Timer {
 
 /// The action to take on a classic group when its append completes.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum OnComplete {
     Nothing,
     /// The group is new. It is removed if the write fails.
     Created,
@@ -55,11 +55,11 @@ pub(super) enum Then {
         assignments: BTreeMap<String, Bytes>,
     },
     /// A static member rejoined with a new id. The old id is restored if the write fails.
-    Renamed(Box<Renamed>),
+    StaticReplacement(Box<StaticReplacement>),
 }
 
 #[derive(Debug)]
-pub(super) struct Renamed {
+pub(super) struct StaticReplacement {
     pub(super) generation: i32,
     pub(super) old: Arc<str>,
     pub(super) new: Arc<str>,
@@ -78,7 +78,7 @@ pub(super) enum Undo {
     /// Restores the group that a new group with the same id replaced.
     Replaced(Arc<str>, Option<Box<Group>>),
     /// Rolls back a step. `gone` lists the members that it removed.
-    Step { group: Arc<str>, step: TakeBack, gone: Vec<Arc<str>> },
+    Step { group: Arc<str>, step: Rollback, gone: Vec<Arc<str>> },
     /// Removes a simple group that was created for this append's offsets.
     Uncreate(Arc<str>, u64),
 }
@@ -93,7 +93,7 @@ pub(super) struct Write {
     /// The transaction it belongs to. `in_transaction` holds its offsets.
     pub(super) transaction: Option<InTransaction>,
     pub(super) in_transaction: Vec<(GroupPartition, Committed)>,
-    pub(super) then: Then,
+    pub(super) then: OnComplete,
     pub(super) undo: Vec<Undo>,
     pub(super) replies: Vec<(Token, GroupResponse)>,
     /// Whether it has timed out. A response that starts to wait for it afterwards gets a new timeout.
@@ -107,7 +107,7 @@ impl Default for Write {
             offsets: Vec::new(),
             transaction: None,
             in_transaction: Vec::new(),
-            then: Then::Nothing,
+            then: OnComplete::Nothing,
             undo: Vec::new(),
             replies: Vec::new(),
             is_late: false,
@@ -121,7 +121,7 @@ pub(super) enum ShardEffect {
     Append(Append),
     Reply(Token, GroupResponse),
     Notice(Notice),
-    Errand(Errand),
+    Task(BackgroundTask),
 }
 
 #[derive(Debug)]
@@ -133,7 +133,7 @@ pub(crate) struct ShardContext {
     pub(super) timers: Timers<Timer>,
     /// Groups with a disconnected member, each with that member's deadline. The other members heartbeat
     /// sooner until then.
-    pub(super) missed: BTreeMap<Arc<str>, i64>,
+    pub(super) disconnected: BTreeMap<Arc<str>, i64>,
     pub(super) effects: VecDeque<ShardEffect>,
     pub(super) writes: BTreeMap<AppendId, Write>,
     pub(super) issued: AppendId,
@@ -146,7 +146,7 @@ impl ShardContext {
             now_ms: 0,
             wall_ahead_ms: 0,
             timers: Timers::default(),
-            missed: BTreeMap::new(),
+            disconnected: BTreeMap::new(),
             effects: VecDeque::new(),
             writes: BTreeMap::new(),
             issued: 0,
@@ -157,12 +157,12 @@ impl ShardContext {
         self.effects.push_back(ShardEffect::Reply(token, response.into()));
     }
 
-    pub(super) fn reply_join(&mut self, parked: Parked, response: JoinGroupResponse) {
-        self.reply(parked.token, answer::join(parked, response));
+    pub(super) fn reply_join(&mut self, pending_join: PendingJoin, response: JoinGroupResponse) {
+        self.reply(pending_join.token, responses::join(pending_join, response));
     }
 
-    pub(super) fn refuse_join(&mut self, parked: Parked, member_id: &str, error: ErrorCode) {
-        self.reply_join(parked, answer::join_error(member_id, error));
+    pub(super) fn reject_join(&mut self, pending_join: PendingJoin, member_id: &str, error: ErrorCode) {
+        self.reply_join(pending_join, responses::join_error(member_id, error));
     }
 
     pub(super) fn notice(&mut self, notice: Notice) {
@@ -194,8 +194,13 @@ impl ShardContext {
     }
 
     /// Queues an append that contains the record of `group`.
-    pub(super) fn append_group(&mut self, group: &mut Classic, records: Vec<Record>, then: Then) -> AppendId {
-        group.records_on_the_way += 1;
+    pub(super) fn append_group(
+        &mut self,
+        group: &mut Classic,
+        records: Vec<Record>,
+        then: OnComplete,
+    ) -> AppendId {
+        group.in_flight_writes += 1;
         let group = Some((group.id.clone(), group.incarnation));
         self.append(records, Write { group, then, ..Write::default() })
     }
@@ -218,7 +223,7 @@ impl ShardContext {
 
     /// Like [`ShardContext::reply_after`], but without an append of its own the response waits for the
     /// earlier ones. Clients thus never see state that may still be rolled back.
-    pub(super) fn reply_behind(
+    pub(super) fn reply_in_order(
         &mut self,
         id: Option<AppendId>,
         token: Token,
@@ -252,12 +257,12 @@ impl ShardContext {
     }
 
     /// Fails the pending JoinGroup and SyncGroup of a removed member.
-    pub(super) fn dismiss(&mut self, member: &Member, member_id: &str, error: ErrorCode) {
-        if let Some(parked) = member.joining {
-            self.refuse_join(parked, member_id, error);
+    pub(super) fn fail_pending_requests(&mut self, member: &Member, member_id: &str, error: ErrorCode) {
+        if let Some(pending_join) = member.joining {
+            self.reject_join(pending_join, member_id, error);
         }
         if let Some(token) = member.syncing {
-            self.reply(token, answer::sync_error(error));
+            self.reply(token, responses::sync_error(error));
         }
     }
 
@@ -266,7 +271,7 @@ impl ShardContext {
     pub(super) fn remove_member(&mut self, group: &mut Classic, id: &Arc<str>, reason: &'static str) {
         self.end_session(group, id);
         if let Some(member) = group.remove(id) {
-            self.dismiss(&member, "", ErrorCode::UnknownMemberId);
+            self.fail_pending_requests(&member, "", ErrorCode::UnknownMemberId);
             self.notice(Notice::MemberRemoved { group: group.id.clone(), member: id.clone(), reason });
         }
     }

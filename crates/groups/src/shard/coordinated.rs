@@ -1,19 +1,19 @@
 //! The [`CoordinatorShard`] implementation of the group coordinator.
 
-use ottla_coordinator::{CoordinatorShard, Effect, Logged, Moment, Said};
+use ottla_coordinator::{CoordinatorShard, Effect, LogRecord, Moment, ShardOutput};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::{Offset, ProducerId};
 
 use super::Shard;
 use super::context::ShardEffect;
-use crate::api::{AppendId, Errand, GroupResponse, Notice};
+use crate::api::{AppendId, BackgroundTask, GroupResponse, Notice};
 use crate::record::ReplayError;
 use crate::settings::Settings;
 
 impl CoordinatorShard for Shard {
     type Config = Settings;
     type Response = GroupResponse;
-    type Errand = Errand;
+    type Errand = BackgroundTask;
     type Notice = Notice;
     type ReplayError = ReplayError;
     const NAME: &str = "GroupCoordinator";
@@ -23,7 +23,7 @@ impl CoordinatorShard for Shard {
         Shard::with(settings)
     }
 
-    fn replay(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
+    fn replay(&mut self, record: LogRecord<'_>) -> Result<(), ReplayError> {
         Shard::replay(self, record)
     }
 
@@ -54,9 +54,9 @@ impl CoordinatorShard for Shard {
     fn next_effect(&mut self) -> Option<Effect<Shard>> {
         Some(match self.context.effects.pop_front()? {
             ShardEffect::Append(append) => Effect::Append(append),
-            ShardEffect::Reply(token, response) => Effect::Say(Said::Reply { token, response }),
-            ShardEffect::Notice(notice) => Effect::Say(Said::Notice(notice)),
-            ShardEffect::Errand(errand) => Effect::Say(Said::Errand(errand)),
+            ShardEffect::Reply(token, response) => Effect::Say(ShardOutput::Reply { token, response }),
+            ShardEffect::Notice(notice) => Effect::Say(ShardOutput::Notice(notice)),
+            ShardEffect::Task(errand) => Effect::Say(ShardOutput::Errand(errand)),
         })
     }
 

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use super::context::{ShardContext, Timer};
-use super::modern::Kept;
+use super::modern::StoredKind;
 use super::{Group, Shard};
 use crate::modern::ModernGroup;
 
 /// The allowance for a delayed response. A SyncGroup response waits for the log and then restarts the
 /// session, so a session that started within this time of a request is attributed to that request.
-const ANSWERED_MS: i64 = 1_000;
+const RESPONSE_DELAY_MS: i64 = 1_000;
 
 /// `heartbeat.interval.ms` of classic clients that do not set it.
 const CLASSIC_INTERVAL_MS: i32 = 3_000;
@@ -18,7 +18,7 @@ const CLASSIC_INTERVAL_MS: i32 = 3_000;
 impl Shard {
     /// Reports that the client closed the connection that carried a member's last request.
     ///
-    /// `heard_ms` is the time of that request and `apart_ms` the interval since the one before. The member
+    /// `last_request_ms` is the time of that request and `spacing_ms` the interval since the one before. The member
     /// gets two fifths of its session timeout, and at least two heartbeat intervals, to reconnect. Static
     /// members keep their full session, because they are expected to return.
     pub fn member_disconnected(
@@ -26,8 +26,8 @@ impl Shard {
         now_ms: i64,
         group: &str,
         member: &str,
-        heard_ms: i64,
-        apart_ms: i64,
+        last_request_ms: i64,
+        spacing_ms: i64,
     ) {
         self.context.now_ms = now_ms;
         let Some((id, group)) = self.groups.get_key_value(group) else { return };
@@ -41,25 +41,28 @@ impl Shard {
             Group::Streams(group) => self.context.times_of(group, member),
         };
         let Some((session_ms, interval_ms)) = times else { return };
-        let (session_ms, interval_ms) = (i64::from(session_ms), apart_ms.max(interval_ms.into()));
+        let (session_ms, interval_ms) = (i64::from(session_ms), spacing_ms.max(interval_ms.into()));
         let timer = Timer::Session { group: id.clone(), member: Arc::from(member) };
         let Some(deadline) = self.context.timers.deadline(&timer) else { return };
         let sooner = self.context.after(interval_ms.saturating_mul(2).max(session_ms * 2 / 5));
         // A member that has since used another connection has a later deadline, and keeps it.
-        if deadline <= heard_ms.saturating_add(session_ms + ANSWERED_MS) && sooner < deadline {
+        if deadline <= last_request_ms.saturating_add(session_ms + RESPONSE_DELAY_MS) && sooner < deadline {
             self.context.timers.set(timer, sooner);
-            self.context.missed.retain(|_, until_ms| *until_ms >= now_ms);
-            self.context.missed.insert(id.clone(), sooner);
+            self.context.disconnected.retain(|_, until_ms| *until_ms >= now_ms);
+            self.context.disconnected.insert(id.clone(), sooner);
         }
     }
 }
 
 impl ShardContext {
     /// Returns the session timeout and heartbeat interval of a dynamic member.
-    fn times_of<K: Kept>(&self, group: &ModernGroup<K>, member: &str) -> Option<(i32, i32)> {
-        let said = group.members.get(member).filter(|member| !K::is_static(member))?;
+    fn times_of<K: StoredKind>(&self, group: &ModernGroup<K>, member: &str) -> Option<(i32, i32)> {
+        let member_metadata = group.members.get(member).filter(|member| !K::is_static(member))?;
         let (settings, id) = (&self.settings, group.id());
-        let usual = || (K::session_timeout_ms(settings, id), K::usual_interval_ms(settings, id));
-        Some(K::classic_session_ms(said).map_or_else(usual, |session_ms| (session_ms, CLASSIC_INTERVAL_MS)))
+        let usual = || (K::session_timeout_ms(settings, id), K::configured_interval_ms(settings, id));
+        Some(
+            K::classic_session_ms(member_metadata)
+                .map_or_else(usual, |session_ms| (session_ms, CLASSIC_INTERVAL_MS)),
+        )
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::commit::Issue;
+use super::commit::OffsetBatch;
 use super::context::{ShardContext, Timer, Undo};
 use super::{Group, Shard};
 use crate::api::Notice;
@@ -36,7 +36,7 @@ fn retention_of(group: &Classic) -> Option<Since> {
 }
 
 impl ShardContext {
-    pub(super) fn plan_expiry(&mut self) {
+    pub(super) fn schedule_expiry(&mut self) {
         let deadline = self.after(self.settings.classic.offsets_retention_check_interval_ms);
         self.timers.set(Timer::Expiry, deadline);
     }
@@ -56,7 +56,7 @@ impl ShardContext {
 impl Shard {
     /// Deletes expired offsets and empty groups, and schedules the next check.
     pub(super) fn expire(&mut self) {
-        let mut issue = Issue::default();
+        let mut issue = OffsetBatch::default();
         let (mut offsets, mut groups) = (0, 0);
         let ids: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -78,10 +78,10 @@ impl Shard {
         if offsets + groups > 0 {
             self.context.notice(Notice::Expired { offsets, groups });
         }
-        self.context.plan_expiry();
+        self.context.schedule_expiry();
     }
 
-    fn flush_if_large(&mut self, issue: &mut Issue) {
+    fn flush_if_large(&mut self, issue: &mut OffsetBatch) {
         if issue.bytes >= APPEND_BYTES {
             self.issue(std::mem::take(issue), Vec::new());
         }
@@ -117,7 +117,7 @@ impl Shard {
     pub fn topics_deleted(&mut self, now_ms: i64, topics: &[(&str, Uuid)]) {
         self.context.now_ms = now_ms;
         let gone = |name: &str, id: Uuid| topics.iter().any(|t| t.0 == name && (id.is_nil() || t.1 == id));
-        let mut issue = Issue::default();
+        let mut issue = OffsetBatch::default();
         for place in self.offsets.of_topics(gone) {
             issue.delete(place);
             self.flush_if_large(&mut issue);

@@ -43,8 +43,8 @@ impl Shard {
             self.fetches.push_back(WaitingFetch { after, api_version, token, group });
             return;
         }
-        let answer = self.offsets_of(api_version, &group, require_stable);
-        self.context.reply(token, Response::OffsetFetch(answer));
+        let result = self.offsets_of(api_version, &group, require_stable);
+        self.context.reply(token, Response::OffsetFetch(result));
     }
 
     /// Completes the fetches whose preceding appends have all finished.
@@ -53,23 +53,23 @@ impl Shard {
         while self.fetches.front().is_some_and(|fetch| fetch.after < oldest) {
             let Some(fetch) = self.fetches.pop_front() else { return };
             self.context.timers.cancel(&Timer::Fetch { token: fetch.token });
-            let answer = self.offsets_of(fetch.api_version, &fetch.group, true);
-            self.context.reply(fetch.token, Response::OffsetFetch(answer));
+            let result = self.offsets_of(fetch.api_version, &fetch.group, true);
+            self.context.reply(fetch.token, Response::OffsetFetch(result));
         }
     }
 
     /// Times out a waiting fetch with NOT_COORDINATOR, because consumers before 3.9 do not retry on a milder
     /// error.
-    pub(super) fn fetch_time_over(&mut self, token: Token) {
+    pub(super) fn on_fetch_timeout(&mut self, token: Token) {
         let at = self.fetches.iter().position(|fetch| fetch.token == token);
         if let Some(fetch) = at.and_then(|at| self.fetches.remove(at)) {
-            self.refuse_fetch(&fetch, ErrorCode::NotCoordinator);
+            self.reject_fetch(&fetch, ErrorCode::NotCoordinator);
         }
     }
 
-    pub(super) fn refuse_fetch(&mut self, fetch: &WaitingFetch, error: ErrorCode) {
-        let answer = group_error(&fetch.group, error, fetch.api_version);
-        self.context.reply(fetch.token, Response::OffsetFetch(answer));
+    pub(super) fn reject_fetch(&mut self, fetch: &WaitingFetch, error: ErrorCode) {
+        let result = group_error(&fetch.group, error, fetch.api_version);
+        self.context.reply(fetch.token, Response::OffsetFetch(result));
     }
 
     fn offsets_of(
@@ -118,8 +118,8 @@ impl Shard {
                     topics[at].partitions.push(give(topic, partition, Some(committed)));
                 }
             }
-            Some(asked) => {
-                for topic in asked {
+            Some(requested) => {
+                for topic in requested {
                     if api_version >= TOPIC_IDS_FROM && topic.name.is_empty() {
                         topics.push(topic_error(topic, ErrorCode::UnknownTopicId));
                         continue;

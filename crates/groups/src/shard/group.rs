@@ -21,13 +21,13 @@ pub(crate) enum Group {
 }
 
 /// Evaluates one expression for the modern group types and another for classic groups.
-macro_rules! ask {
-    ($group:expr, $modern:ident => $answer:expr, $classic:ident => $other:expr) => {
+macro_rules! dispatch {
+    ($group:expr, $modern:ident => $result:expr, $classic:ident => $other:expr) => {
         match $group {
             Group::Classic($classic) => $other,
-            Group::Consumer($modern) => $answer,
-            Group::Share($modern) => $answer,
-            Group::Streams($modern) => $answer,
+            Group::Consumer($modern) => $result,
+            Group::Share($modern) => $result,
+            Group::Streams($modern) => $result,
         }
     };
 }
@@ -44,11 +44,11 @@ impl Group {
     }
 
     pub(super) fn state_name(&self) -> &'static str {
-        ask!(self, group => group.state(), classic => classic.state.name())
+        dispatch!(self, group => group.state(), classic => classic.state.name())
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        ask!(self, group => group.is_empty(), classic => classic.is_empty())
+        dispatch!(self, group => group.is_empty(), classic => classic.is_empty())
     }
 
     /// Returns whether this is a share group. These have no offsets and are never replaced by another type.
@@ -60,12 +60,12 @@ impl Group {
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         // A share group's subscription does not affect offsets.
         !self.is_share()
-            && ask!(self, group => group.is_subscribed_to(topic), classic => classic.is_subscribed_to(topic))
+            && dispatch!(self, group => group.is_subscribed_to(topic), classic => classic.is_subscribed_to(topic))
     }
 
     /// Returns whether a member has partitions pending revocation.
     pub(super) fn is_revoking(&self, member: &str) -> bool {
-        ask!(self, group => group.is_revoking(member), _classic => false)
+        dispatch!(self, group => group.is_revoking(member), _classic => false)
     }
 
     /// Whether a member may commit offsets of these partitions, each with the name and the id of its topic.
@@ -85,17 +85,17 @@ impl Group {
 
     /// Reports changed topics to the group.
     pub(super) fn topics_changed<'a>(&mut self, changed: impl Iterator<Item = &'a str>) {
-        ask!(self, group => group.topics_changed(changed), _classic => {});
+        dispatch!(self, group => group.topics_changed(changed), _classic => {});
     }
 
     /// Abandons the offloaded assignment in progress.
     pub(super) fn forget_assigning(&mut self) {
-        ask!(self, group => group.assigning = None, _classic => {});
+        dispatch!(self, group => group.assigning = None, _classic => {});
     }
 
     /// Tombstones for every record of the group.
     pub(super) fn tombstones(&self) -> Vec<Record> {
-        ask!(
+        dispatch!(
             self,
             group => group.tombstones().iter().map(|it| it.record(group.id())).collect(),
             classic => vec![record::group_tombstone(&classic.id)]

@@ -7,12 +7,12 @@ use ottla_protocol::messages::join_group_request::JoinGroupRequest;
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 use uuid::Uuid;
 
-use super::context::{Renamed, ShardContext, Then, Undo, Write};
+use super::context::{OnComplete, ShardContext, StaticReplacement, Undo, Write};
 use super::{Group, Shard};
 use crate::api::{Client, Token};
 use crate::classic::{Classic, State};
 use crate::config::NEW_MEMBER_JOIN_TIMEOUT_MS;
-use crate::member::{Member, Parked, Protocol, protocols_of};
+use crate::member::{Member, PendingJoin, Protocol, protocols_of};
 use crate::record;
 
 /// From this version on a new dynamic member is given an id first, and joins with it (KIP-394).
@@ -22,7 +22,7 @@ const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 /// The fields of a JoinGroup request that the handlers need.
 struct Join<'a> {
-    parked: Parked,
+    pending_join: PendingJoin,
     client: Client<'a>,
     member_id: String,
     instance: Option<Arc<str>>,
@@ -35,14 +35,14 @@ struct Join<'a> {
 }
 
 impl Join<'_> {
-    fn reason(&self, what: &str) -> String {
-        format!("{what}; client reason: {}", self.reason)
+    fn reason(&self, action: &str) -> String {
+        format!("{action}; client reason: {}", self.reason)
     }
 }
 
 impl Shard {
     pub(super) fn join(&mut self, client: Client<'_>, token: Token, request: JoinGroupRequest, fresh: Uuid) {
-        let parked = Parked { token, api_version: client.api_version };
+        let pending_join = PendingJoin { token, api_version: client.api_version };
         let is_new_member = request.member_id.is_empty();
         let mut replaced = None;
         match self.groups.get(&*request.group_id) {
@@ -51,10 +51,14 @@ impl Shard {
                 return self.join_consumer_group(client, token, request, fresh);
             }
             Some(group) if !group.is_empty() || group.is_share() => {
-                return self.context.refuse_join(parked, "", ErrorCode::InconsistentGroupProtocol);
+                return self.context.reject_join(pending_join, "", ErrorCode::InconsistentGroupProtocol);
             }
             _ if !is_new_member => {
-                return self.context.refuse_join(parked, &request.member_id, ErrorCode::UnknownMemberId);
+                return self.context.reject_join(
+                    pending_join,
+                    &request.member_id,
+                    ErrorCode::UnknownMemberId,
+                );
             }
             // An empty group of another type is replaced.
             _ => replaced = self.groups.remove_entry(&*request.group_id),
@@ -67,7 +71,7 @@ impl Shard {
             unreachable!("it is classic or was just created");
         };
         let join = Join {
-            parked,
+            pending_join,
             client,
             member_id: request.member_id,
             instance: request.group_instance_id.map(Into::into),
@@ -98,12 +102,12 @@ impl ShardContext {
         }
         records.push(record::new_group(group));
         let undo = replaced.map(|(id, group)| Undo::Restore(id, group));
-        group.records_on_the_way += 1;
+        group.in_flight_writes += 1;
         self.append(
             records,
             Write {
                 group: Some((group.id.clone(), group.incarnation)),
-                then: Then::Created,
+                then: OnComplete::Created,
                 undo: undo.into_iter().collect(),
                 ..Write::default()
             },
@@ -111,7 +115,7 @@ impl ShardContext {
     }
 
     fn join(&mut self, group: &mut Classic, join: Join<'_>) {
-        if !self.has_room(group, &join.member_id) {
+        if !self.has_capacity(group, &join.member_id) {
             if let Some((id, _)) = group.pending.get_key_value(&*join.member_id) {
                 let id = id.clone();
                 self.end_session(group, &id);
@@ -119,7 +123,7 @@ impl ShardContext {
             } else if let Some(id) = group.member(&join.member_id).map(|member| member.id.clone()) {
                 self.remove_member(group, &id, "the group has reached its maximum size");
             }
-            self.refuse_join(join.parked, "", ErrorCode::GroupMaxSizeReached);
+            self.reject_join(join.pending_join, "", ErrorCode::GroupMaxSizeReached);
             self.complete_if_everyone_joined(group);
         } else if join.member_id.is_empty() {
             self.join_as_new(group, join);
@@ -130,7 +134,7 @@ impl ShardContext {
 
     /// Returns whether `group.max.size` admits the member. During a rebalance only members that have rejoined
     /// count, so a group that exceeds a lowered limit keeps the first to rejoin.
-    fn has_room(&self, group: &Classic, id: &str) -> bool {
+    fn has_capacity(&self, group: &Classic, id: &str) -> bool {
         match group.state {
             State::Empty => true,
             State::PreparingRebalance => {
@@ -145,21 +149,21 @@ impl ShardContext {
 
     fn join_as_new(&mut self, group: &mut Classic, join: Join<'_>) {
         if !group.accepts(&join.protocol_type, &join.protocols) {
-            return self.refuse_join(join.parked, "", ErrorCode::InconsistentGroupProtocol);
+            return self.reject_join(join.pending_join, "", ErrorCode::InconsistentGroupProtocol);
         }
         let prefix = join.instance.as_deref().unwrap_or(join.client.id);
         let id: Arc<str> = format!("{prefix}-{}", join.fresh).into();
         if id.len() > i16::MAX as usize {
             // The id is too long for any message or record.
-            return self.refuse_join(join.parked, "", ErrorCode::InvalidRequest);
+            return self.reject_join(join.pending_join, "", ErrorCode::InvalidRequest);
         }
         let holder = join.instance.as_deref().and_then(|instance| group.static_member(instance)).cloned();
         if let Some(holder) = holder {
-            self.return_of_static(group, &holder, id, join);
-        } else if join.instance.is_none() && join.parked.api_version >= MEMBER_ID_REQUIRED_FROM {
+            self.replace_static_member(group, &holder, id, join);
+        } else if join.instance.is_none() && join.pending_join.api_version >= MEMBER_ID_REQUIRED_FROM {
             group.pending.insert(id.clone(), join.session_timeout_ms);
             self.set_session(group, &id, join.session_timeout_ms);
-            self.refuse_join(join.parked, &id, ErrorCode::MemberIdRequired);
+            self.reject_join(join.pending_join, &id, ErrorCode::MemberIdRequired);
         } else {
             self.add_member(group, id, join);
         }
@@ -185,7 +189,7 @@ impl ShardContext {
                 session_timeout_ms: join.session_timeout_ms,
                 protocols: join.protocols,
                 assignment: Default::default(),
-                joining: Some(join.parked),
+                joining: Some(join.pending_join),
                 syncing: None,
                 is_new: true,
             },
@@ -199,23 +203,23 @@ impl ShardContext {
     fn join_again(&mut self, group: &mut Classic, join: Join<'_>) {
         let id = join.member_id.clone();
         if !group.accepts(&join.protocol_type, &join.protocols) {
-            return self.refuse_join(join.parked, &id, ErrorCode::InconsistentGroupProtocol);
+            return self.reject_join(join.pending_join, &id, ErrorCode::InconsistentGroupProtocol);
         }
         if let Some((pending, _)) = group.pending.get_key_value(&*id) {
             if join.instance.is_some() {
                 // Only dynamic members can be pending.
-                return self.refuse_join(join.parked, "", ErrorCode::UnknownServerError);
+                return self.reject_join(join.pending_join, "", ErrorCode::UnknownServerError);
             }
             let pending = pending.clone();
             return self.add_member(group, pending, join);
         }
         if let Err(error) = group.check_member(&id, join.instance.as_deref()) {
-            return self.refuse_join(join.parked, &id, error);
+            return self.reject_join(join.pending_join, &id, error);
         }
         let is_unchanged = group.member(&id).is_some_and(|member| member.protocols == join.protocols);
         let reason = match group.state {
             // An empty group has no members.
-            State::Empty => return self.refuse_join(join.parked, &id, ErrorCode::UnknownMemberId),
+            State::Empty => return self.reject_join(join.pending_join, &id, ErrorCode::UnknownMemberId),
             State::PreparingRebalance => format!("Member {id} is joining"),
             // The leader rejoins to trigger a rebalance for changes that its metadata does not show, such as
             // new partitions.
@@ -223,40 +227,46 @@ impl ShardContext {
             // The member may have missed the previous JoinGroup response.
             State::CompletingRebalance | State::Stable if is_unchanged => {
                 let response = self.current_generation(group, &id);
-                return self.reply_join(join.parked, response);
+                return self.reply_join(join.pending_join, response);
             }
             State::CompletingRebalance | State::Stable => format!("Updating metadata for member {id}"),
         };
         let reason = join.reason(&reason);
         group.update(&id, join.protocols, join.rebalance_timeout_ms, join.session_timeout_ms);
-        self.park_join(group, &id, join.parked);
+        self.store_pending_join(group, &id, join.pending_join);
         self.rebalance_or_complete(group, reason);
     }
 
     /// Stores a pending JoinGroup. An earlier one belongs to an abandoned connection and gets a retriable
     /// error.
-    fn park_join(&mut self, group: &mut Classic, id: &str, parked: Parked) {
-        if let Some(earlier) = group.park_join(id, parked) {
-            self.refuse_join(earlier, id, ErrorCode::CoordinatorLoadInProgress);
+    fn store_pending_join(&mut self, group: &mut Classic, id: &str, pending_join: PendingJoin) {
+        if let Some(earlier) = group.store_pending_join(id, pending_join) {
+            self.reject_join(earlier, id, ErrorCode::CoordinatorLoadInProgress);
         }
     }
 
     /// Handles a static member that rejoins without a member id. It replaces `holder` under the new `id`, and
     /// the old id is fenced. Unless the group's protocol changes, it keeps its assignment without a
     /// rebalance.
-    fn return_of_static(&mut self, group: &mut Classic, holder: &Arc<str>, id: Arc<str>, join: Join<'_>) {
+    fn replace_static_member(
+        &mut self,
+        group: &mut Classic,
+        holder: &Arc<str>,
+        id: Arc<str>,
+        join: Join<'_>,
+    ) {
         let leader = group.leader.clone();
         self.end_session(group, holder);
         let (joining, syncing) = group.rename(holder, &id);
-        if let Some(parked) = joining {
-            self.refuse_join(parked, holder, ErrorCode::FencedInstanceId);
+        if let Some(pending_join) = joining {
+            self.reject_join(pending_join, holder, ErrorCode::FencedInstanceId);
         }
         if let Some(token) = syncing {
-            self.reply(token, crate::answer::sync_error(ErrorCode::FencedInstanceId));
+            self.reply(token, crate::responses::sync_error(ErrorCode::FencedInstanceId));
         }
         let generation = group.generation;
         let member = group.expect_member(&id);
-        let before = Renamed {
+        let before = StaticReplacement {
             generation,
             old: holder.clone(),
             new: id.clone(),
@@ -268,14 +278,14 @@ impl ShardContext {
         let instance = join.instance.as_deref().unwrap_or_default();
         let reason = join.reason(&format!("static member {id} with instance id {instance} rejoined"));
         group.update(&id, join.protocols, join.rebalance_timeout_ms, join.session_timeout_ms);
-        self.park_join(group, &id, join.parked);
+        self.store_pending_join(group, &id, join.pending_join);
         self.renew_session(group, &id);
         match group.state {
             State::Stable if group.protocol_name.as_deref() == Some(&*group.select_protocol()) => {
                 let assignments =
                     |id: &str| group.member(id).map(|m| m.assignment.clone()).unwrap_or_default();
                 let record = record::group(group, assignments);
-                self.append_group(group, vec![record], Then::Renamed(Box::new(before)));
+                self.append_group(group, vec![record], OnComplete::StaticReplacement(Box::new(before)));
             }
             // The leader may already have the old id and would assign partitions to it.
             State::Stable | State::CompletingRebalance => drop(self.prepare_rebalance(group, reason)),
@@ -286,25 +296,25 @@ impl ShardContext {
 
     /// Completes the write of a static member's new id. If a rebalance has started since, that rebalance
     /// sends the response and stores the id instead.
-    pub(super) fn static_returned(
+    pub(super) fn on_static_replacement_written(
         &mut self,
         group: &mut Classic,
-        renamed: Renamed,
+        renamed: StaticReplacement,
         outcome: Result<(), ErrorCode>,
     ) {
-        let Renamed { old, new, leader, .. } = renamed;
+        let StaticReplacement { old, new, leader, .. } = renamed;
         let is_same = group.state == State::Stable && group.generation == renamed.generation;
         if !is_same || group.member(&new).is_none() {
             return;
         }
-        let Some(parked) = group.take_join(&new) else { return };
+        let Some(pending_join) = group.take_join(&new) else { return };
         let leader = leader.as_deref().unwrap_or("").to_owned();
         if let Err(error) = outcome {
             group.update(&new, renamed.protocols, renamed.rebalance_timeout_ms, renamed.session_timeout_ms);
             self.end_session(group, &new);
             let (_, syncing) = group.rename(&new, &old);
             if let Some(token) = syncing {
-                self.reply(token, crate::answer::sync_error(ErrorCode::UnknownMemberId));
+                self.reply(token, crate::responses::sync_error(ErrorCode::UnknownMemberId));
             }
             self.renew_session(group, &old);
             let response = JoinGroupResponse {
@@ -313,10 +323,10 @@ impl ShardContext {
                 members: Vec::new(),
                 ..self.current_generation(group, "")
             };
-            return self.reply_join(parked, response);
+            return self.reply_join(pending_join, response);
         }
         let mut response = self.current_generation(group, &new);
-        if parked.api_version >= SKIP_ASSIGNMENT_FROM {
+        if pending_join.api_version >= SKIP_ASSIGNMENT_FROM {
             response.skip_assignment = group.is_leader(&new);
         } else {
             // If it saw itself as the leader it would compute an assignment, which the stable group ignores.
@@ -324,7 +334,7 @@ impl ShardContext {
             response.leader = leader;
             response.members = Vec::new();
         }
-        self.reply_join(parked, response);
+        self.reply_join(pending_join, response);
         self.renew_session(group, &new);
     }
 }

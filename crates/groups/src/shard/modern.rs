@@ -15,7 +15,9 @@ use super::{Group, Shard};
 use crate::api::{AppendId, Client, Notice, Record};
 use crate::classic::Classic;
 use crate::consumer::Consumer;
-use crate::modern::{Change, Kind, LEAVING, ModernGroup, RebalanceTimer, Refused, Sender, Step, refuse};
+use crate::modern::{
+    Change, Kind, LEAVE_GROUP_MEMBER_EPOCH, ModernGroup, RebalanceTimer, RequestError, Sender, Step, reject,
+};
 use crate::record;
 use crate::settings::Settings;
 use crate::share::Share;
@@ -25,7 +27,7 @@ use crate::streams::Streams;
 const RETRY_MS: i32 = 500;
 
 /// A group type that the shard stores in a [`Group`].
-pub(super) trait Kept: Kind {
+pub(super) trait StoredKind: Kind {
     /// Whether it may replace an empty classic group.
     const REPLACES_CLASSIC: bool;
 
@@ -33,21 +35,21 @@ pub(super) trait Kept: Kind {
 
     fn of_mut(group: &mut Group) -> Option<&mut ModernGroup<Self>>;
 
-    fn kept(group: ModernGroup<Self>) -> Group;
+    fn into_group(group: ModernGroup<Self>) -> Group;
 
     /// Returns the session timeout.
     fn session_timeout_ms(settings: &Settings, group: &str) -> i32;
 
     /// Returns the heartbeat interval.
-    fn usual_interval_ms(settings: &Settings, group: &str) -> i32;
+    fn configured_interval_ms(settings: &Settings, group: &str) -> i32;
 
     /// The shortest time between two assignments.
     fn assignment_interval_ms(settings: &Settings, group: &str) -> i64;
 }
 
-macro_rules! kept {
+macro_rules! into_group {
     ($kind:ident, $settings:ident, $replaces_classic:literal) => {
-        impl Kept for $kind {
+        impl StoredKind for $kind {
             const REPLACES_CLASSIC: bool = $replaces_classic;
 
             fn of(group: &Group) -> Option<&ModernGroup<$kind>> {
@@ -58,7 +60,7 @@ macro_rules! kept {
                 if let Group::$kind(group) = group { Some(group) } else { None }
             }
 
-            fn kept(group: ModernGroup<$kind>) -> Group {
+            fn into_group(group: ModernGroup<$kind>) -> Group {
                 Group::$kind(Box::new(group))
             }
 
@@ -66,7 +68,7 @@ macro_rules! kept {
                 settings.$settings(group).session_timeout_ms
             }
 
-            fn usual_interval_ms(settings: &Settings, group: &str) -> i32 {
+            fn configured_interval_ms(settings: &Settings, group: &str) -> i32 {
                 settings.$settings(group).heartbeat_interval_ms
             }
 
@@ -77,13 +79,13 @@ macro_rules! kept {
     };
 }
 
-kept!(Consumer, of_consumer_group, true);
-kept!(Share, of_share_group, false);
-kept!(Streams, of_streams_group, true);
+into_group!(Consumer, of_consumer_group, true);
+into_group!(Share, of_share_group, false);
+into_group!(Streams, of_streams_group, true);
 
 /// The result of [`Shard::open`]: the extra state that a step needs when its group was just created.
 #[derive(Debug, Default)]
-pub(super) struct Opened {
+pub(super) struct OpenedGroup {
     /// Set if the group is new, to the group it replaced, if any.
     pub(super) replaced: Option<Option<Box<Group>>>,
     /// Records to write before the step's own.
@@ -91,26 +93,26 @@ pub(super) struct Opened {
 }
 
 /// A type-erased rollback of one step.
-pub(super) struct TakeBack(Box<dyn FnOnce(&mut Group) + Send + Sync>);
+pub(super) struct Rollback(Box<dyn FnOnce(&mut Group) + Send + Sync>);
 
-impl TakeBack {
-    pub(super) fn of<K: Kept>(changes: Vec<Change<K>>) -> TakeBack {
-        TakeBack(Box::new(move |group| {
+impl Rollback {
+    pub(super) fn of<K: StoredKind>(changes: Vec<Change<K>>) -> Rollback {
+        Rollback(Box::new(move |group| {
             if let Some(group) = K::of_mut(group) {
-                group.take_back(changes);
+                group.roll_back(changes);
             }
         }))
     }
 }
 
-impl fmt::Debug for TakeBack {
+impl fmt::Debug for Rollback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TakeBack")
     }
 }
 
 /// The append that a heartbeat response waits for, the response, and the follow-up work.
-type Beat<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
+type HeartbeatResult<K> = (Option<AppendId>, <K as Kind>::Response, <K as Kind>::Errand);
 
 impl Shard {
     /// Returns the group id as an `Arc`, shared with the group table if the group exists.
@@ -119,27 +121,31 @@ impl Shard {
     }
 
     /// Ensures that a group of type `K` exists under `id`. Only a joining member (epoch 0) may create one.
-    pub(super) fn open<K: Kept>(&mut self, id: &Arc<str>, epoch: i32) -> Result<Opened, Refused> {
-        let refuse = |message: String| refuse(ErrorCode::GroupIdNotFound, message);
+    pub(super) fn open<K: StoredKind>(
+        &mut self,
+        id: &Arc<str>,
+        epoch: i32,
+    ) -> Result<OpenedGroup, RequestError> {
+        let reject = |message: String| reject(ErrorCode::GroupIdNotFound, message);
         let records = match self.groups.get(id) {
-            Some(group) if K::of(group).is_some() => return Ok(Opened::default()),
+            Some(group) if K::of(group).is_some() => return Ok(OpenedGroup::default()),
             None if epoch == 0 => Vec::new(),
-            None => return refuse(format!("Group {id} not found.")),
+            None => return reject(format!("Group {id} not found.")),
             Some(Group::Classic(group)) if K::REPLACES_CLASSIC && epoch == 0 && group.is_empty() => {
                 vec![record::group_tombstone(id)]
             }
-            Some(_) => return refuse(format!("Group {id} is not a {} group.", K::NAME)),
+            Some(_) => return reject(format!("Group {id} is not a {} group.", K::NAME)),
         };
-        let before = self.groups.insert(id.clone(), K::kept(ModernGroup::new(&**id)));
-        Ok(Opened { replaced: Some(before.map(Box::new)), records })
+        let before = self.groups.insert(id.clone(), K::into_group(ModernGroup::new(&**id)));
+        Ok(OpenedGroup { replaced: Some(before.map(Box::new)), records })
     }
 
     /// Looks up a group for a describe request.
-    pub(super) fn described<K: Kept>(
+    pub(super) fn described<K: StoredKind>(
         &self,
         id: &str,
     ) -> Result<&ModernGroup<K>, (ErrorCode, Option<String>)> {
-        if let Some(error) = self.absent() {
+        if let Some(error) = self.inactive_error() {
             return Err((error, None));
         }
         let message = match self.groups.get(id) {
@@ -154,37 +160,37 @@ impl Shard {
 
     /// Runs a heartbeat step on a group from [`Shard::open`], updates the member's timers and writes the
     /// records.
-    pub(super) fn beat<K: Offloaded>(
+    pub(super) fn run_heartbeat<K: Offloaded>(
         &mut self,
         id: &Arc<str>,
         (member, epoch): (&str, i32),
         client: Client<'_>,
-        mut opened: Opened,
-        step: impl FnOnce(&mut ModernGroup<K>, Sender<'_>, &Settings) -> Result<Step<K>, Refused>,
-    ) -> Result<Beat<K>, Refused> {
+        mut opened: OpenedGroup,
+        step: impl FnOnce(&mut ModernGroup<K>, Sender<'_>, &Settings) -> Result<Step<K>, RequestError>,
+    ) -> Result<HeartbeatResult<K>, RequestError> {
         let Shard { groups, context, .. } = self;
         let group = groups.get_mut(id).and_then(K::of_mut).expect("GROUPS-35 the group is open");
         let sender = Sender { client_id: client.id, client_host: client.host, wall_ms: context.wall_ms() };
         let step = match step(group, sender, &context.settings) {
             Ok(step) => step,
-            Err(refused) => {
+            Err(error) => {
                 match opened.replaced {
                     None => {}
                     Some(None) => drop(groups.remove(id)),
                     Some(Some(before)) => drop(groups.insert(id.clone(), *before)),
                 }
-                return Err(refused);
+                return Err(error);
             }
         };
         if let Some(Some(before)) = &mut opened.replaced
             && let Group::Classic(classic) = &mut **before
         {
-            context.leave_behind(classic);
+            context.dissolve_classic(classic);
             context.begin_sessions(id, group);
         }
         let member: Arc<str> = member.into();
         match epoch {
-            LEAVING => context.end_member_timers(id, &member),
+            LEAVE_GROUP_MEMBER_EPOCH => context.end_member_timers(id, &member),
             0.. => {
                 let session_ms = K::session_timeout_ms(&context.settings, id);
                 context.begin_session(id, &member, session_ms);
@@ -194,42 +200,42 @@ impl Shard {
         }
         context.follow_rebalance(id, &member, step.rebalance_timer);
         let (mut response, errand) = (step.response.clone(), step.errand.clone());
-        let usual_ms = *K::heartbeat_interval_ms(&mut response);
-        let hurries = context.settings.early_heartbeats && epoch >= 0;
-        if hurries {
-            context.hurry(id, group, &member, K::heartbeat_interval_ms(&mut response));
+        let default_ms = *K::heartbeat_interval_ms(&mut response);
+        let is_early = context.settings.early_heartbeats && epoch >= 0;
+        if is_early {
+            context.shorten_heartbeat_interval(id, group, &member, K::heartbeat_interval_ms(&mut response));
         }
-        let gone = if epoch == LEAVING { vec![member] } else { Vec::new() };
+        let gone = if epoch == LEAVE_GROUP_MEMBER_EPOCH { vec![member] } else { Vec::new() };
         let append = self.write_step(id, opened, step, gone);
-        if epoch >= 0 && self.assign_elsewhere::<K>(id) && hurries {
+        if epoch >= 0 && self.offload_assignment::<K>(id) && is_early {
             // Only this member gets the short interval. If all did, a slow assignment would make them poll
             // constantly.
-            *K::heartbeat_interval_ms(&mut response) = (usual_ms / 100).max(1);
+            *K::heartbeat_interval_ms(&mut response) = (default_ms / 100).max(1);
         }
         Ok((append, response, errand))
     }
 
     /// Appends a step's records and registers its rollback. `gone` lists the members that it removes.
-    pub(super) fn write_step<K: Kept>(
+    pub(super) fn write_step<K: StoredKind>(
         &mut self,
         id: &Arc<str>,
-        opened: Opened,
+        opened: OpenedGroup,
         step: Step<K>,
         gone: Vec<Arc<str>>,
     ) -> Option<AppendId> {
-        let Opened { replaced, mut records } = opened;
+        let OpenedGroup { replaced, mut records } = opened;
         records.extend(step.records);
         if records.is_empty() {
             return None;
         }
         let mut undo = Vec::new();
         undo.extend(replaced.map(|before| Undo::Replaced(id.clone(), before)));
-        undo.push(Undo::Step { group: id.clone(), step: TakeBack::of(step.undo), gone });
+        undo.push(Undo::Step { group: id.clone(), step: Rollback::of(step.undo), gone });
         Some(self.context.append(records, Write { undo, ..Write::default() }))
     }
 
     /// Rolls back a step whose write failed.
-    pub(super) fn undo_step(&mut self, id: &Arc<str>, step: TakeBack, gone: Vec<Arc<str>>) {
+    pub(super) fn undo_step(&mut self, id: &Arc<str>, step: Rollback, gone: Vec<Arc<str>>) {
         let Some(group) = self.groups.get_mut(id) else { return };
         step.0(group);
         for member in gone {
@@ -238,16 +244,16 @@ impl Shard {
     }
 
     /// Removes a member of a non-classic group after a timeout.
-    pub(super) fn throw_out(&mut self, id: &Arc<str>, member: &Arc<str>, reason: &'static str) {
+    pub(super) fn expire_member(&mut self, id: &Arc<str>, member: &Arc<str>, reason: &'static str) {
         match self.groups.get(id) {
-            Some(Group::Consumer(_)) => self.throw_out_of::<Consumer>(id, member, reason),
-            Some(Group::Share(_)) => self.throw_out_of::<Share>(id, member, reason),
-            Some(Group::Streams(_)) => self.throw_out_of::<Streams>(id, member, reason),
+            Some(Group::Consumer(_)) => self.expire_member_of::<Consumer>(id, member, reason),
+            Some(Group::Share(_)) => self.expire_member_of::<Share>(id, member, reason),
+            Some(Group::Streams(_)) => self.expire_member_of::<Streams>(id, member, reason),
             Some(Group::Classic(_)) | None => {}
         }
     }
 
-    fn throw_out_of<K: Kept>(&mut self, id: &Arc<str>, member: &Arc<str>, reason: &'static str) {
+    fn expire_member_of<K: StoredKind>(&mut self, id: &Arc<str>, member: &Arc<str>, reason: &'static str) {
         let is_there = self.groups.get(id).and_then(K::of).is_some_and(|group| group.has_member(member));
         if !is_there || mutant::is("silent-member-stays") {
             return;
@@ -259,22 +265,22 @@ impl Shard {
         }
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(id).and_then(K::of_mut) else { return };
-        if let Some(step) = group.expel(member, &*context.settings.image) {
-            self.write_step(id, Opened::default(), step, vec![member.clone()]);
+        if let Some(step) = group.remove_member(member, &*context.settings.image) {
+            self.write_step(id, OpenedGroup::default(), step, vec![member.clone()]);
         }
     }
 }
 
 impl ShardContext {
     /// Cleans up a replaced classic group: cancels its timers and tells waiting members to rejoin.
-    fn leave_behind(&mut self, group: &mut Classic) {
+    fn dissolve_classic(&mut self, group: &mut Classic) {
         self.end_timers(group);
         for id in group.member_ids() {
-            if let Some(parked) = group.take_join(&id) {
-                self.refuse_join(parked, &id, ErrorCode::RebalanceInProgress);
+            if let Some(pending_join) = group.take_join(&id) {
+                self.reject_join(pending_join, &id, ErrorCode::RebalanceInProgress);
             }
         }
-        self.answer_syncs(group, ErrorCode::RebalanceInProgress);
+        self.complete_syncs(group, ErrorCode::RebalanceInProgress);
         self.end_timers(group);
     }
 
@@ -304,14 +310,21 @@ impl ShardContext {
     }
 
     /// Shortens a member's heartbeat interval if an assignment change is likely.
-    fn hurry<K: Kept>(&self, id: &Arc<str>, group: &ModernGroup<K>, member: &str, interval_ms: &mut i32) {
-        let (apart_ms, usual_ms) = (K::assignment_interval_ms(&self.settings, id), i64::from(*interval_ms));
-        let is_missing = self.missed.get(id).is_some_and(|until_ms| *until_ms >= self.now_ms);
-        let soon_ms = group.next_heartbeat_ms(member, self.wall_ms(), apart_ms, usual_ms, is_missing);
+    fn shorten_heartbeat_interval<K: StoredKind>(
+        &self,
+        id: &Arc<str>,
+        group: &ModernGroup<K>,
+        member: &str,
+        interval_ms: &mut i32,
+    ) {
+        let (spacing_ms, default_ms) =
+            (K::assignment_interval_ms(&self.settings, id), i64::from(*interval_ms));
+        let is_missing = self.disconnected.get(id).is_some_and(|until_ms| *until_ms >= self.now_ms);
+        let soon_ms = group.next_heartbeat_ms(member, self.wall_ms(), spacing_ms, default_ms, is_missing);
         let Some(soon_ms) = soon_ms else { return };
         let delay = self.timers.deadline(&Timer::InitialRebalance { group: id.clone() });
         let delay_ms = delay.map_or(0, |deadline| deadline.saturating_sub(self.now_ms));
-        *interval_ms = i32::try_from(soon_ms.max(delay_ms).min(usual_ms)).unwrap_or(*interval_ms);
+        *interval_ms = i32::try_from(soon_ms.max(delay_ms).min(default_ms)).unwrap_or(*interval_ms);
     }
 
     /// Calls [`ShardContext::begin_sessions`] for any non-classic group.
@@ -325,11 +338,11 @@ impl ShardContext {
     }
 
     /// Starts the timers of all members, after the group was loaded or converted.
-    pub(super) fn begin_sessions<K: Kept>(&mut self, id: &Arc<str>, group: &ModernGroup<K>) {
-        let usual_ms = K::session_timeout_ms(&self.settings, id);
-        for (member, classic_ms, rebalance_timer) in group.waited_for() {
+    pub(super) fn begin_sessions<K: StoredKind>(&mut self, id: &Arc<str>, group: &ModernGroup<K>) {
+        let default_ms = K::session_timeout_ms(&self.settings, id);
+        for (member, classic_ms, rebalance_timer) in group.member_timers() {
             let member: Arc<str> = member.into();
-            self.begin_session(id, &member, classic_ms.unwrap_or(usual_ms));
+            self.begin_session(id, &member, classic_ms.unwrap_or(default_ms));
             self.follow_rebalance(id, &member, rebalance_timer);
         }
     }

@@ -7,7 +7,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::join_group_response::JoinGroupResponse;
 use ottla_protocol::messages::sync_group_response::SyncGroupResponse;
 
-use super::context::{ShardContext, Then, Timer};
+use super::context::{OnComplete, ShardContext, Timer};
 use crate::api::{AppendId, Notice, Response};
 use crate::classic::{Classic, JoinTimer, State};
 use crate::record;
@@ -68,7 +68,7 @@ impl ShardContext {
     }
 
     /// Handles the expiry of a group's join timer.
-    pub(super) fn join_time_over(&mut self, group: &mut Classic) {
+    pub(super) fn on_join_timeout(&mut self, group: &mut Classic) {
         if group.state != State::PreparingRebalance {
             return;
         }
@@ -107,7 +107,7 @@ impl ShardContext {
         if group.is_empty() {
             self.notice(Notice::GroupEmpty { group: group.id.clone(), generation: group.generation });
             let record = record::group(group, |_| Bytes::new());
-            return Some(self.append_group(group, vec![record], Then::Nothing));
+            return Some(self.append_group(group, vec![record], OnComplete::Nothing));
         }
         self.notice(Notice::GenerationStarted {
             group: group.id.clone(),
@@ -115,9 +115,9 @@ impl ShardContext {
             members: group.member_count(),
         });
         for id in group.member_ids() {
-            if let Some(parked) = group.take_join(&id) {
+            if let Some(pending_join) = group.take_join(&id) {
                 let response = self.current_generation(group, &id);
-                self.reply_join(parked, response);
+                self.reply_join(pending_join, response);
             }
             group.expect_member(&id).is_new = false;
             self.renew_session(group, &id);
@@ -142,7 +142,7 @@ impl ShardContext {
     }
 
     /// Handles the expiry of a group's sync timer by removing the members that have not synced.
-    pub(super) fn sync_time_over(&mut self, group: &mut Classic) {
+    pub(super) fn on_sync_timeout(&mut self, group: &mut Classic) {
         let waits = matches!(group.state, State::CompletingRebalance | State::Stable);
         if !waits || group.unsynced.is_empty() {
             return;
@@ -156,11 +156,11 @@ impl ShardContext {
     }
 
     /// Handles the session expiry of a member or pending member.
-    pub(super) fn session_over(&mut self, group: &mut Classic, id: &Arc<str>) {
+    pub(super) fn on_session_timeout(&mut self, group: &mut Classic, id: &Arc<str>) {
         if group.pending.contains_key(id) {
             group.remove(id);
             self.complete_if_all_joined_now(group);
-        } else if group.member(id).is_some_and(|member| !member.is_excused()) {
+        } else if group.member(id).is_some_and(|member| !member.survives_session_timeout()) {
             self.remove_member(group, id, "its session timed out");
             if group.state == State::PreparingRebalance {
                 self.complete_if_all_joined_now(group);
@@ -181,12 +181,12 @@ impl ShardContext {
     /// Clears every member's assignment and fails the pending SyncGroup requests with `error`.
     pub(super) fn withdraw_assignment(&mut self, group: &mut Classic, error: ErrorCode) {
         group.assign(|_| Bytes::new());
-        self.answer_syncs(group, error);
+        self.complete_syncs(group, error);
     }
 
     /// Completes all pending SyncGroup requests with the assignment or an error. It restarts the sessions,
     /// whose expiry was ignored during the wait.
-    pub(super) fn answer_syncs(&mut self, group: &mut Classic, error: ErrorCode) {
+    pub(super) fn complete_syncs(&mut self, group: &mut Classic, error: ErrorCode) {
         for id in group.member_ids() {
             let Some(token) = group.expect_member(&id).syncing.take() else { continue };
             let response = self.assignment_of(group, &id, error);

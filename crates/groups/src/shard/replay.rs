@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla_coordinator::Logged;
+use ottla_coordinator::LogRecord;
 use ottla_protocol::coordinator_records::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use ottla_records::ids::{NO_PRODUCER_ID, Offset, ProducerId};
 use ottla_records::mutant;
 
 use super::context::Write;
-use super::modern::Kept;
+use super::modern::StoredKind;
 use super::{Group, Shard};
 use crate::api::AppendId;
 use crate::classic::{Classic, State};
@@ -28,7 +28,7 @@ impl Shard {
     ///
     /// # Errors
     /// Fails if the record is malformed or inconsistent. The shard must not serve requests after that.
-    pub fn replay(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
+    pub fn replay(&mut self, record: LogRecord<'_>) -> Result<(), ReplayError> {
         match parse(record.key, record.value)? {
             Parsed::Offset { group, topic, partition, value } => {
                 let id: Arc<str> = match self.groups.get_key_value(&*group) {
@@ -72,7 +72,7 @@ impl Shard {
         &mut self,
         id: AppendId,
         base: Offset,
-        record: Logged<'_>,
+        record: LogRecord<'_>,
     ) -> Result<(), ReplayError> {
         let parsed = parse(record.key, record.value)?;
         let Parsed::Offset { group, topic, partition, value } = parsed else { return self.replay(record) };
@@ -127,7 +127,7 @@ impl Shard {
         Ok(())
     }
 
-    fn replay_modern<K: Kept>(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
+    fn replay_modern<K: StoredKind>(&mut self, record: LogRecord<'_>) -> Result<(), ReplayError> {
         let Some((id, change)) = Change::<K>::parse(record.key, record.value)? else { return Ok(()) };
         if self.groups.get(&*id).and_then(K::of).is_none() {
             if record.value.is_none() {
@@ -135,7 +135,7 @@ impl Shard {
             }
             // Any earlier group with this id was either deleted by tombstones or a simple group without a
             // record.
-            self.groups.insert(id.as_str().into(), K::kept(ModernGroup::new(id.as_str())));
+            self.groups.insert(id.as_str().into(), K::into_group(ModernGroup::new(id.as_str())));
         }
         let is_over = change == Change::Group(None);
         if let Some(group) = self.groups.get_mut(&*id).and_then(K::of_mut) {

@@ -5,24 +5,24 @@ use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
 use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use uuid::Uuid;
 
-use super::modern::{Kept, Opened};
+use super::modern::{OpenedGroup, StoredKind};
 use super::{Phase, Shard};
 use crate::api::{AppendId, Client, GroupResponse, Token};
-use crate::modern::Refused;
+use crate::modern::RequestError;
 use crate::share::{Share, ShareGroup, ShareRequest, ShareResponse, Step, check};
 
 impl Shard {
     /// Handles a share group request, with the same contract as [`Shard::handle`].
     pub fn share_group(&mut self, now_ms: i64, client: Client<'_>, token: Token, request: ShareRequest) {
         self.context.now_ms = now_ms;
-        if let Some(error) = self.absent() {
-            return self.context.reply(token, GroupResponse::Share(request.refused(error)));
+        if let Some(error) = self.inactive_error() {
+            return self.context.reply(token, GroupResponse::Share(request.rejected(error)));
         }
         let (append, response) = match request {
             ShareRequest::Heartbeat(request) => match self.share_heartbeat(client, &request) {
                 Ok(done) => done,
-                Err(Refused { error, message }) => {
-                    let response = ShareResponse::heartbeat_refused(error, Some(message));
+                Err(RequestError { error, message }) => {
+                    let response = ShareResponse::heartbeat_error(error, Some(message));
                     return self.context.reply(token, GroupResponse::Share(response));
                 }
             },
@@ -35,7 +35,7 @@ impl Shard {
                 return self.context.reply(token, GroupResponse::Share(ShareResponse::Known(known)));
             }
             ShareRequest::Initialized { group, known, failed } => {
-                let done = self.share_step(&group, Opened::default(), |group, _| {
+                let done = self.share_step(&group, OpenedGroup::default(), |group, _| {
                     (group.initialized_by(&known, &failed), ())
                 });
                 let (append, outcome) = parted(done);
@@ -43,7 +43,7 @@ impl Shard {
             }
             ShareRequest::BeginAt { group, offsets } => {
                 let id = self.key_of(&group);
-                let opened = self.open::<Share>(&id, 0).map_err(|refused| refused.error);
+                let opened = self.open::<Share>(&id, 0).map_err(|rejected| rejected.error);
                 let done = opened.and_then(|opened| {
                     self.empty_share_group(&group)?;
                     self.share_step(&group, opened, |group, wall_ms| {
@@ -57,19 +57,21 @@ impl Shard {
             }
             ShareRequest::BeginDelete { group, topics } => {
                 let done = self.empty_share_group(&group).and_then(|()| {
-                    self.share_step(&group, Opened::default(), |group, _| group.begin_delete(topics.as_ref()))
+                    self.share_step(&group, OpenedGroup::default(), |group, _| {
+                        group.begin_delete(topics.as_ref())
+                    })
                 });
                 let (append, outcome) = parted(done);
                 (append, ShareResponse::Gone(outcome))
             }
             ShareRequest::Deleted { group, topics } => {
                 let done =
-                    self.share_step(&group, Opened::default(), |group, _| (group.deleted(&topics), ()));
+                    self.share_step(&group, OpenedGroup::default(), |group, _| (group.deleted(&topics), ()));
                 let (append, outcome) = parted(done);
                 (append, ShareResponse::Done(outcome))
             }
         };
-        self.context.reply_behind(append, token, GroupResponse::Share(response));
+        self.context.reply_in_order(append, token, GroupResponse::Share(response));
     }
 
     fn shared(&mut self, id: &str) -> Result<&mut ShareGroup, ErrorCode> {
@@ -84,7 +86,7 @@ impl Shard {
     fn share_step<R>(
         &mut self,
         id: &str,
-        opened: Opened,
+        opened: OpenedGroup,
         step: impl FnOnce(&mut ShareGroup, i64) -> (Step, R),
     ) -> Result<(Option<AppendId>, R), ErrorCode> {
         let wall_ms = self.context.wall_ms();
@@ -97,14 +99,14 @@ impl Shard {
         &mut self,
         client: Client<'_>,
         request: &ShareGroupHeartbeatRequest,
-    ) -> Result<(Option<AppendId>, ShareResponse), Refused> {
+    ) -> Result<(Option<AppendId>, ShareResponse), RequestError> {
         check(request)?;
         let id = self.key_of(&request.group_id);
         let config = self.context.settings.of_share_group(&id);
         let (member, epoch) = (&*request.member_id, request.member_epoch);
         let opened = self.open::<Share>(&id, epoch)?;
         let (append, response, begin) =
-            self.beat::<Share>(&id, (member, epoch), client, opened, |group, sender, settings| {
+            self.run_heartbeat::<Share>(&id, (member, epoch), client, opened, |group, sender, settings| {
                 group.heartbeat(sender, request, &*settings.image, &config)
             })?;
         Ok((append, ShareResponse::Heartbeat(response, begin)))
@@ -119,7 +121,7 @@ impl Shard {
         let steps =
             shares.filter_map(|(id, group)| Some((id.clone(), Share::of_mut(group)?.topics_deleted(topics))));
         for (id, step) in steps.collect::<Vec<_>>() {
-            self.write_step(&id, Opened::default(), step, Vec::new());
+            self.write_step(&id, OpenedGroup::default(), step, Vec::new());
         }
     }
 

@@ -9,14 +9,14 @@ use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHear
 
 use super::Shard;
 use super::context::Timer;
-use super::modern::{Kept, Opened};
-use crate::answer;
+use super::modern::{OpenedGroup, StoredKind};
 use crate::api::{AppendId, Client, GroupResponse, Token};
-use crate::modern::Refused;
+use crate::modern::RequestError;
+use crate::responses;
 use crate::streams::{Streams, check};
 
 /// The append to wait for, the response, and the internal topics to create.
-type Beaten = (Option<AppendId>, StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
+type StreamsHeartbeatResult = (Option<AppendId>, StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
 
 impl Shard {
     /// Handles a StreamsGroupHeartbeat, with the same contract as [`Shard::handle`].
@@ -28,16 +28,16 @@ impl Shard {
         request: &StreamsGroupHeartbeatRequest,
     ) {
         self.context.now_ms = now_ms;
-        if let Some(error) = self.absent() {
-            return self.context.reply(token, answer::streams_heartbeat_error(error, None));
+        if let Some(error) = self.inactive_error() {
+            return self.context.reply(token, responses::streams_heartbeat_error(error, None));
         }
         match self.streams_heartbeat(client, request) {
             Ok((append, response, missing)) => {
                 let response = GroupResponse::StreamsGroupHeartbeat(response, missing);
-                self.context.reply_behind(append, token, response);
+                self.context.reply_in_order(append, token, response);
             }
-            Err(Refused { error, message }) => {
-                self.context.reply(token, answer::streams_heartbeat_error(error, Some(message)));
+            Err(RequestError { error, message }) => {
+                self.context.reply(token, responses::streams_heartbeat_error(error, Some(message)));
             }
         }
     }
@@ -46,7 +46,7 @@ impl Shard {
         &mut self,
         client: Client<'_>,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<Beaten, Refused> {
+    ) -> Result<StreamsHeartbeatResult, RequestError> {
         check(request)?;
         let id = self.key_of(&request.group_id);
         let config = self.context.settings.of_streams_group(&id);
@@ -60,13 +60,14 @@ impl Shard {
             let deadline = self.context.after(config.initial_rebalance_delay_ms);
             self.context.timers.set(delay.clone(), deadline);
         }
-        let beaten = self.beat::<Streams>(&id, (member, epoch), client, opened, |group, sender, settings| {
-            group.heartbeat(sender, request, &*settings.image, &config, was_delayed || begins)
-        });
-        if begins && beaten.is_err() {
+        let result =
+            self.run_heartbeat::<Streams>(&id, (member, epoch), client, opened, |group, sender, settings| {
+                group.heartbeat(sender, request, &*settings.image, &config, was_delayed || begins)
+            });
+        if begins && result.is_err() {
             self.context.timers.cancel(&delay);
         }
-        let (append, mut response, missing) = beaten?;
+        let (append, mut response, missing) = result?;
         // Version 0 has no MISSING_CLIENT_TAGS status.
         if client.api_version > 0 && epoch >= 0 {
             let group = self.groups.get(&id).and_then(Streams::of);
@@ -77,13 +78,13 @@ impl Shard {
     }
 
     /// Assigns tasks when the initial rebalance delay ends.
-    pub(super) fn initial_delay_over(&mut self, id: &Arc<str>) {
+    pub(super) fn on_initial_delay_end(&mut self, id: &Arc<str>) {
         let Shard { groups, context, .. } = self;
         let Some(group) = groups.get_mut(id).and_then(Streams::of_mut) else { return };
         let settings = &context.settings;
         let step = group.assign_late(context.wall_ms(), &*settings.image, &settings.of_streams_group(id));
-        self.write_step(id, Opened::default(), step, Vec::new());
-        self.assign_elsewhere::<Streams>(id);
+        self.write_step(id, OpenedGroup::default(), step, Vec::new());
+        self.offload_assignment::<Streams>(id);
     }
 
     /// Handles a StreamsGroupDescribe for the groups that belong to this shard.

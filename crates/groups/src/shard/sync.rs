@@ -8,19 +8,19 @@ use ottla_protocol::messages::heartbeat_request::HeartbeatRequest;
 use ottla_protocol::messages::sync_group_request::SyncGroupRequest;
 use ottla_records::mutant;
 
-use super::context::{ShardContext, Then, Timer};
+use super::context::{OnComplete, ShardContext, Timer};
 use super::{Group, Shard};
-use crate::answer;
 use crate::api::{Notice, Token};
 use crate::classic::{Classic, State};
 use crate::record;
+use crate::responses;
 
 impl Shard {
     pub(super) fn sync(&mut self, token: Token, request: SyncGroupRequest) {
         match self.groups.get_mut(&*request.group_id) {
             Some(Group::Classic(group)) if !group.is_empty() => self.context.sync(group, token, request),
             Some(Group::Consumer(_)) => self.sync_in_consumer_group(token, &request),
-            _ => self.context.reply(token, answer::sync_error(ErrorCode::UnknownMemberId)),
+            _ => self.context.reply(token, responses::sync_error(ErrorCode::UnknownMemberId)),
         }
     }
 
@@ -29,17 +29,17 @@ impl Shard {
             Some(Group::Classic(group)) => self.context.heartbeat(group, request),
             Some(Group::Consumer(_)) => {
                 let error = self.heartbeat_in_consumer_group(request).err().unwrap_or(ErrorCode::None);
-                return self.context.reply_behind(None, token, answer::heartbeat(error));
+                return self.context.reply_in_order(None, token, responses::heartbeat(error));
             }
             _ => ErrorCode::UnknownMemberId,
         };
-        self.context.reply(token, answer::heartbeat(error));
+        self.context.reply(token, responses::heartbeat(error));
     }
 }
 
 /// Returns whether both values are present and differ.
-fn contradicts(asked: Option<&str>, known: Option<&str>) -> bool {
-    matches!((asked, known), (Some(asked), Some(known)) if asked != known)
+fn contradicts(requested: Option<&str>, known: Option<&str>) -> bool {
+    matches!((requested, known), (Some(requested), Some(known)) if requested != known)
 }
 
 fn check_sync(group: &Classic, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
@@ -61,7 +61,7 @@ fn check_sync(group: &Classic, request: &SyncGroupRequest) -> Result<(), ErrorCo
 impl ShardContext {
     fn sync(&mut self, group: &mut Classic, token: Token, request: SyncGroupRequest) {
         if let Err(error) = check_sync(group, &request) {
-            return self.reply(token, answer::sync_error(error));
+            return self.reply(token, responses::sync_error(error));
         }
         let id = &*request.member_id;
         group.unsynced.remove(id);
@@ -74,7 +74,7 @@ impl ShardContext {
         }
         if let Some(earlier) = group.expect_member(id).syncing.replace(token) {
             // The earlier request belongs to an abandoned connection.
-            self.reply(earlier, answer::sync_error(ErrorCode::RebalanceInProgress));
+            self.reply(earlier, responses::sync_error(ErrorCode::RebalanceInProgress));
         }
         // If the leader syncs twice, its first assignment wins, because that is the one being written.
         if group.is_leader(id) && !group.is_assigning {
@@ -94,7 +94,7 @@ impl ShardContext {
             return self.assigned(group, generation, &assignments, Ok(()));
         }
         group.is_assigning = true;
-        self.append_group(group, vec![record], Then::Assigned { generation, assignments });
+        self.append_group(group, vec![record], OnComplete::Assigned { generation, assignments });
     }
 
     /// Completes the write of a generation's assignment. Does nothing if the next rebalance has started.
@@ -112,7 +112,7 @@ impl ShardContext {
         match outcome {
             Ok(()) => {
                 group.assign(|id| assignments.get(id).cloned().unwrap_or_default());
-                self.answer_syncs(group, ErrorCode::None);
+                self.complete_syncs(group, ErrorCode::None);
                 group.transition(State::Stable, self.wall_ms());
                 self.notice(Notice::RebalanceCompleted { group: group.id.clone(), generation });
             }

@@ -13,11 +13,11 @@ use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 use super::commit::is_too_long;
 use super::context::{Undo, Write};
 use super::{Group, Shard};
-use crate::answer;
 use crate::api::{InTransaction, Marker, Response, Token};
 use crate::modern::Committer;
 use crate::offsets::{Committed, GroupPartition};
 use crate::record;
+use crate::responses;
 
 /// The first version of TxnOffsetCommit with topic ids and the error codes for member epochs.
 const EPOCHS_FROM: i16 = 6;
@@ -61,7 +61,7 @@ impl Shard {
         guard: Option<u64>,
     ) {
         if let Err(error) = self.check_commit_in_transaction(version, &request) {
-            return self.context.reply(token, answer::txn_commit_error(&request, error));
+            return self.context.reply(token, responses::txn_commit_error(&request, error));
         }
         let known = self.groups.get_key_value(&*request.group_id).map(|(id, _)| id.clone());
         let group: Arc<str> = known.unwrap_or_else(|| request.group_id.as_str().into());

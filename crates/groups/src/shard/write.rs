@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use ottla_protocol::error_code::ErrorCode;
 
-use super::context::{ShardContext, Then, Timer, Undo, Write};
+use super::context::{OnComplete, ShardContext, Timer, Undo, Write};
 use super::{Group, Phase, Shard};
-use crate::answer;
 use crate::api::{AppendId, GroupResponse, Notice, Token};
 use crate::classic::{Classic, State};
+use crate::responses;
 
 impl Shard {
     /// Reports the outcome of append `id`: its base offset once committed, or the error if the records will
@@ -31,18 +31,18 @@ impl Shard {
         for (place, index) in std::mem::take(&mut write.offsets) {
             let record_offset = outcome.ok().map(|base| base.saturating_add(index as i64));
             touched.push(place.group.clone());
-            self.offsets.settle(id, place, record_offset);
+            self.offsets.complete_write(id, place, record_offset);
         }
         if let (Some(transaction), Ok(base)) = (write.transaction, outcome) {
             let offsets = std::mem::take(&mut write.in_transaction);
             self.transaction_written(transaction, offsets, base);
         }
-        let told = outcome.map(drop).map_err(answer::of_write);
+        let result = outcome.map(drop).map_err(responses::map_write_error);
         if let Err(error) = outcome {
             self.report_failure(&write, touched.first(), error);
         }
         if let Some((group, incarnation)) = write.group.take() {
-            self.group_written(&group, incarnation, write.then, told);
+            self.group_written(&group, incarnation, write.then, result);
             touched.push(group);
         }
         if outcome.is_err() {
@@ -55,9 +55,9 @@ impl Shard {
             }
         }
         for (token, response) in write.replies {
-            let response = match told {
+            let response = match result {
                 Ok(()) => response,
-                Err(error) => answer::spoiled(response, error),
+                Err(error) => responses::into_write_error(response, error),
             };
             self.context.reply(token, response);
         }
@@ -74,24 +74,26 @@ impl Shard {
         }
     }
 
-    fn group_written(&mut self, id: &str, incarnation: u64, then: Then, told: Result<(), ErrorCode>) {
+    fn group_written(&mut self, id: &str, incarnation: u64, then: OnComplete, result: Result<(), ErrorCode>) {
         let Shard { groups, context, .. } = self;
         let group = match groups.get_mut(id) {
             Some(Group::Classic(group)) if group.incarnation == incarnation => group,
             _ => return,
         };
-        group.records_on_the_way -= 1;
+        group.in_flight_writes -= 1;
         match then {
-            Then::Nothing => {}
-            Then::Created => {
-                if let Err(error) = told {
+            OnComplete::Nothing => {}
+            OnComplete::Created => {
+                if let Err(error) = result {
                     self.uncreate(id, error);
                 }
             }
-            Then::Assigned { generation, assignments } => {
-                context.assigned(group, generation, &assignments, told)
+            OnComplete::Assigned { generation, assignments } => {
+                context.assigned(group, generation, &assignments, result)
             }
-            Then::Renamed(renamed) => context.static_returned(group, *renamed, told),
+            OnComplete::StaticReplacement(renamed) => {
+                context.on_static_replacement_written(group, *renamed, result)
+            }
         }
     }
 
@@ -99,13 +101,13 @@ impl Shard {
     fn uncreate(&mut self, id: &str, error: ErrorCode) {
         let Shard { groups, context, .. } = self;
         let Some(Group::Classic(group)) = groups.get_mut(id) else { return };
-        if group.records_on_the_way > 0 {
+        if group.in_flight_writes > 0 {
             return;
         }
         context.end_timers(group);
         for member in group.member_ids() {
             if let Some(member) = group.remove(&member) {
-                context.dismiss(&member, "", error);
+                context.fail_pending_requests(&member, "", error);
             }
         }
         groups.remove(id);
@@ -153,19 +155,19 @@ impl Shard {
 
     /// Times out an append. Its waiting responses fail, but its outcome still applies when it arrives. If it
     /// carries a generation's assignment, the group rebalances.
-    pub(super) fn write_time_over(&mut self, id: AppendId) {
-        let error = answer::of_write(ErrorCode::RequestTimedOut);
+    pub(super) fn on_write_timeout(&mut self, id: AppendId) {
+        let error = responses::map_write_error(ErrorCode::RequestTimedOut);
         let Shard { groups, context, .. } = self;
         let Some(write) = context.writes.get_mut(&id) else { return };
         let replies = std::mem::take(&mut write.replies);
         write.is_late = true;
         let assigned = match &write.then {
-            Then::Assigned { .. } => {
-                Some((std::mem::replace(&mut write.then, Then::Nothing), write.group.clone()))
+            OnComplete::Assigned { .. } => {
+                Some((std::mem::replace(&mut write.then, OnComplete::Nothing), write.group.clone()))
             }
             _ => None,
         };
-        if let Some((Then::Assigned { generation, assignments }, Some((id, incarnation)))) = assigned {
+        if let Some((OnComplete::Assigned { generation, assignments }, Some((id, incarnation)))) = assigned {
             match groups.get_mut(&id) {
                 Some(Group::Classic(group)) if group.incarnation == incarnation => {
                     context.assigned(group, generation, &assignments, Err(error));
@@ -173,7 +175,7 @@ impl Shard {
                 _ => {}
             }
         }
-        context.answer_late(replies, error);
+        context.fail_replies(replies, error);
     }
 }
 
@@ -194,9 +196,9 @@ impl ShardContext {
         }
     }
 
-    fn answer_late(&mut self, replies: Vec<(Token, GroupResponse)>, error: ErrorCode) {
+    fn fail_replies(&mut self, replies: Vec<(Token, GroupResponse)>, error: ErrorCode) {
         for (token, response) in replies {
-            self.reply(token, answer::spoiled(response, error));
+            self.reply(token, responses::into_write_error(response, error));
         }
     }
 }

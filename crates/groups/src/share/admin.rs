@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::change::{Change, StatePartitions, TopicState};
 use super::group::ShareGroup;
 use super::step::Step;
-use crate::modern::{GroupMetadata, Taken};
+use crate::modern::{GroupMetadata, StepBuilder};
 
 impl ShareGroup {
     /// Applies the result of InitializeShareGroupState. `known` partitions are initialized; `failed` ones are
@@ -15,12 +15,12 @@ impl ShareGroup {
     pub fn initialized_by(&mut self, known: &[(Uuid, i32)], failed: &[(Uuid, i32)]) -> Step {
         let mut state = self.own.state.clone().unwrap_or_default();
         for (topic, partition) in known.iter().chain(failed) {
-            let Some(told) = state.initializing.get_mut(topic) else { continue };
-            if !told.partitions.remove(partition) {
+            let Some(initializing) = state.initializing.get_mut(topic) else { continue };
+            if !initializing.partitions.remove(partition) {
                 continue;
             }
-            let name = told.name.clone();
-            if told.partitions.is_empty() {
+            let name = initializing.name.clone();
+            if initializing.partitions.is_empty() {
                 state.initializing.remove(topic);
             }
             if known.contains(&(*topic, *partition)) {
@@ -44,7 +44,7 @@ impl ShareGroup {
         for topic in fresh.keys() {
             state.deleting.remove(topic);
         }
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if step.group.epoch() == 1 {
             // Nothing is stored of the group yet.
             let metadata_hash = step.group.metadata.metadata_hash();
@@ -87,7 +87,7 @@ impl ShareGroup {
     }
 
     fn with_state(&mut self, state: StatePartitions) -> Step {
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if state != step.group.own.state.clone().unwrap_or_default() {
             step.write(Change::Own(Some(state)));
         }

@@ -50,12 +50,13 @@ fn spread(
         return;
     };
     // Index the previous assignment in both directions.
-    let (mut readers_of, mut places_of) = (vec![Vec::new(); places.len()], vec![Vec::new(); readers.len()]);
+    let (mut readers_of, mut partitions_of) =
+        (vec![Vec::new(); places.len()], vec![Vec::new(); readers.len()]);
     for (reader, member) in readers.iter().enumerate() {
         for (topic, all) in members[*member].target.range(*first..=*last) {
             for place in all.iter().filter_map(|partition| places.binary_search(&(*topic, *partition)).ok()) {
                 readers_of[place].push(reader);
-                places_of[reader].push(place);
+                partitions_of[reader].push(place);
             }
         }
     }
@@ -66,7 +67,7 @@ fn spread(
         let chosen = balanced(&readers_of, readers.len());
         chosen.into_iter().enumerate().for_each(|(place, reader)| give(reader, places[place]));
     } else {
-        let chosen = balanced(&places_of, places.len());
+        let chosen = balanced(&partitions_of, places.len());
         chosen.into_iter().enumerate().for_each(|(reader, place)| give(reader, places[place]));
     }
 }
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_more_than_others_and_everything_is_read() {
+    fn assignment_is_balanced_and_complete() {
         for (members, there) in [(1, 4), (3, 4), (4, 4), (5, 2), (7, 3), (200, 1)] {
             let topics = vec![BTreeSet::from([TOPIC]); members];
             let all = assigned(&vec![Partitions::new(); members], &topics, &partitions(&[(TOPIC, there)]));
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn members_keep_what_they_can_keep() {
+    fn assignment_is_sticky() {
         let topics = vec![BTreeSet::from([TOPIC]); 3];
         let there = partitions(&[(TOPIC, 6)]);
         let first = assigned(&vec![Partitions::new(); 3], &topics, &there);
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_other_topics_gets_those() {
+    fn members_get_only_their_subscribed_topics() {
         let topics = [BTreeSet::from([TOPIC]), BTreeSet::from([TOPIC, OTHER])];
         let there = partitions(&[(TOPIC, 2), (OTHER, 2)]);
         let all = assigned(&vec![Partitions::new(); 2], &topics, &there);

@@ -17,7 +17,7 @@ use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbea
 use ottla_protocol::wire::Message;
 use uuid::Uuid;
 
-use super::step::Begin;
+use super::step::PartitionsToInitialize;
 use crate::api::Record;
 use crate::modern::{self, Current, GroupMetadata, Kind, MemberState, Partitions, collected, listed, plain};
 use crate::record::{ReplayError, of_group, read_optional};
@@ -78,7 +78,7 @@ impl Kind for Share {
     type CurrentValue = ShareGroupCurrentMemberAssignmentValue;
     type Own = Option<StatePartitions>;
     type Response = ShareGroupHeartbeatResponse;
-    type Errand = Begin;
+    type Errand = PartitionsToInitialize;
 
     fn target_of(value: ShareGroupTargetAssignmentMemberValue) -> Partitions {
         collected(value.topic_partitions.into_iter().map(|topic| (topic.topic_id, topic.partitions)))

@@ -8,7 +8,9 @@ use ottla_protocol::messages::share_group_heartbeat_response::{
 
 use super::group::{ShareConfig, ShareGroup};
 use super::step::Step;
-use crate::modern::{LEAVING, Refused, Sender, Taken, Topics, is_blank, listed, plain, refuse};
+use crate::modern::{
+    LEAVE_GROUP_MEMBER_EPOCH, RequestError, Sender, StepBuilder, Topics, is_blank, listed, plain, reject,
+};
 
 /// The maximum length of a member id.
 const LONGEST_ID: usize = 36;
@@ -17,8 +19,8 @@ const LONGEST_ID: usize = 36;
 ///
 /// # Errors
 /// Returns INVALID_REQUEST with Kafka's error message.
-pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
-    let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
+pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), RequestError> {
+    let invalid = |message: &str| reject(ErrorCode::InvalidRequest, message);
     if request.member_id.trim().is_empty() {
         return invalid("MemberId can't be empty.");
     }
@@ -34,7 +36,7 @@ pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refused> {
     if request.member_epoch == 0 && request.subscribed_topic_names.as_ref().is_none_or(Vec::is_empty) {
         return invalid("SubscribedTopicNames must be set in first request.");
     }
-    if request.member_epoch < LEAVING {
+    if request.member_epoch < LEAVE_GROUP_MEMBER_EPOCH {
         return invalid("MemberEpoch is invalid.");
     }
     Ok(())
@@ -54,35 +56,36 @@ impl ShareGroup {
         request: &ShareGroupHeartbeatRequest,
         topics: &dyn Topics,
         config: &ShareConfig,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, RequestError> {
         let id = request.member_id.as_str();
-        if request.member_epoch == LEAVING {
+        if request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH {
             self.check_known(id)?;
             let response = ShareGroupHeartbeatResponse {
                 member_id: Some(id.to_owned()),
-                member_epoch: LEAVING,
+                member_epoch: LEAVE_GROUP_MEMBER_EPOCH,
                 ..Default::default()
             };
-            let step = self.expel(id, topics).expect("GROUPS-32 a validated member exists");
+            let step = self.remove_member(id, topics).expect("GROUPS-32 a validated member exists");
             return Ok(Step { response, ..step });
         }
         self.admit(request, config)?;
         let before = self.currents.get(id).map(|current| plain(&current.assigned)).unwrap_or_default();
         let epoch_before = self.epoch();
-        let mut step = Taken::of(self);
-        let has_new_subscription = step.describe_member(sender, request);
+        let mut step = StepBuilder::of(self);
+        let has_new_subscription = step.update_member(sender, request);
         // Unassigned partitions also bump the group epoch.
-        let begins_anew = has_new_subscription || step.has_unread(topics);
-        step.follow_topics(begins_anew, topics);
+        let bumps_epoch = has_new_subscription || step.has_unread(topics);
+        step.refresh_topics(bumps_epoch, topics);
         step.assign_partitions(sender.wall_ms, topics, config);
         // A deleted topic raises the group epoch, and is revoked without waiting for the next target assignment.
         let has_new_epoch = step.group.epoch() != epoch_before;
-        step.follow_target(id, has_new_epoch, topics);
+        step.reconcile_member(id, has_new_epoch, topics);
         let errand = step.begin_new(sender.wall_ms, topics, config);
         let current = step.group.currents.get(id).expect("GROUPS-33 a reconciled member exists");
         let reads = plain(&current.assigned);
-        let tells = request.member_epoch == 0 || request.subscribed_topic_names.is_some() || reads != before;
-        let assignment = tells.then(|| {
+        let sends_assignment =
+            request.member_epoch == 0 || request.subscribed_topic_names.is_some() || reads != before;
+        let assignment = sends_assignment.then(|| {
             let topic = |(topic_id, partitions)| TopicPartitions { topic_id, partitions };
             Assignment { topic_partitions: listed(&reads).map(topic).collect() }
         });
@@ -97,7 +100,7 @@ impl ShareGroup {
     }
 
     /// Checks that the sender is a member or may join.
-    fn admit(&self, request: &ShareGroupHeartbeatRequest, config: &ShareConfig) -> Result<(), Refused> {
+    fn admit(&self, request: &ShareGroupHeartbeatRequest, config: &ShareConfig) -> Result<(), RequestError> {
         if !self.has_member(&request.member_id) {
             self.check_size(config.max_size)?;
         }

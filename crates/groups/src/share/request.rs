@@ -8,7 +8,7 @@ use ottla_protocol::messages::share_group_heartbeat_request::ShareGroupHeartbeat
 use ottla_protocol::messages::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use uuid::Uuid;
 
-use super::step::Begin;
+use super::step::PartitionsToInitialize;
 use crate::modern::Partitions;
 
 /// A share group request. The caller makes any resulting calls to the share coordinator.
@@ -57,13 +57,13 @@ pub enum ShareRequest {
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShareResponse {
     /// The ShareGroupHeartbeat response, and the partitions to initialize in the share coordinator.
-    Heartbeat(ShareGroupHeartbeatResponse, Begin),
+    Heartbeat(ShareGroupHeartbeatResponse, PartitionsToInitialize),
     /// The ShareGroupDescribe results.
     Describe(Vec<DescribedGroup>),
     /// The response to `Known`: the initialized partitions.
     Known(Result<Partitions, ErrorCode>),
     /// The response to `BeginAt`: the partitions to initialize in the share coordinator.
-    Begin(Result<Begin, ErrorCode>),
+    Begin(Result<PartitionsToInitialize, ErrorCode>),
     /// The response to `BeginDelete`: the partitions to delete in the share coordinator.
     Gone(Result<Vec<(Uuid, i32)>, ErrorCode>),
     /// The response to `Initialized` and `Deleted`.
@@ -72,16 +72,16 @@ pub enum ShareResponse {
 
 impl ShareRequest {
     /// Builds the response that rejects the whole request with `error`.
-    pub(crate) fn refused(&self, error: ErrorCode) -> ShareResponse {
+    pub(crate) fn rejected(&self, error: ErrorCode) -> ShareResponse {
         match self {
-            ShareRequest::Heartbeat(_) => ShareResponse::heartbeat_refused(error, None),
+            ShareRequest::Heartbeat(_) => ShareResponse::heartbeat_error(error, None),
             ShareRequest::Describe(groups) => {
-                let refused = |group: &String| DescribedGroup {
+                let rejected = |group: &String| DescribedGroup {
                     group_id: group.clone(),
                     error_code: error.code(),
                     ..Default::default()
                 };
-                ShareResponse::Describe(groups.iter().map(refused).collect())
+                ShareResponse::Describe(groups.iter().map(rejected).collect())
             }
             ShareRequest::Known(_) => ShareResponse::Known(Err(error)),
             ShareRequest::BeginAt { .. } => ShareResponse::Begin(Err(error)),
@@ -94,16 +94,16 @@ impl ShareRequest {
 }
 
 impl ShareResponse {
-    pub(crate) fn heartbeat_refused(error: ErrorCode, error_message: Option<String>) -> ShareResponse {
+    pub(crate) fn heartbeat_error(error: ErrorCode, error_message: Option<String>) -> ShareResponse {
         let response =
             ShareGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() };
-        ShareResponse::Heartbeat(response, Begin::default())
+        ShareResponse::Heartbeat(response, PartitionsToInitialize::default())
     }
 
     /// Turns the response into an error response after its records failed to be written.
-    pub(crate) fn spoiled(self, error: ErrorCode) -> ShareResponse {
+    pub(crate) fn into_write_error(self, error: ErrorCode) -> ShareResponse {
         match self {
-            ShareResponse::Heartbeat(..) => ShareResponse::heartbeat_refused(error, None),
+            ShareResponse::Heartbeat(..) => ShareResponse::heartbeat_error(error, None),
             ShareResponse::Describe(groups) => ShareResponse::Describe(groups),
             ShareResponse::Known(_) => ShareResponse::Known(Err(error)),
             ShareResponse::Begin(_) => ShareResponse::Begin(Err(error)),

@@ -9,11 +9,11 @@ use uuid::Uuid;
 use super::assignor::{Subscriber, assign};
 use super::change::{Change, Share, StatePartitions, TopicState};
 use super::group::{ShareConfig, ShareGroup};
-use crate::modern::{self, Aim, Assignment, Partitions, Sender, Taken, Topics, is_within};
+use crate::modern::{self, Assignment, Partitions, Reconciler, Sender, StepBuilder, Topics, is_within};
 
 /// Partitions to initialize in the share coordinator with InitializeShareGroupState.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Begin {
+pub struct PartitionsToInitialize {
     /// The group epoch, sent as the state epoch.
     pub state_epoch: i32,
     /// Topic id, partition and start offset. With -1, the group's configuration decides the start offset.
@@ -23,13 +23,9 @@ pub struct Begin {
 /// One atomic update of a share group.
 pub type Step = modern::Step<Share>;
 
-impl Taken<'_, Share> {
+impl StepBuilder<'_, Share> {
     /// Updates a member's metadata from its heartbeat. Returns whether its subscription changed.
-    pub(super) fn describe_member(
-        &mut self,
-        sender: Sender<'_>,
-        request: &ShareGroupHeartbeatRequest,
-    ) -> bool {
+    pub(super) fn update_member(&mut self, sender: Sender<'_>, request: &ShareGroupHeartbeatRequest) -> bool {
         let old = self.group.members.get(&request.member_id);
         let mut member = old
             .cloned()
@@ -79,24 +75,29 @@ impl Taken<'_, Share> {
     }
 
     /// Gives the member its whole target assignment; share groups need no revocation step.
-    pub(super) fn follow_target(&mut self, id: &str, has_new_epoch: bool, topics: &dyn Topics) {
+    pub(super) fn reconcile_member(&mut self, id: &str, has_new_epoch: bool, topics: &dyn Topics) {
         let group = &self.group;
         let wanted = group.members.get(id).map(|member| wanted(member, topics)).unwrap_or_default();
         let mut target = group.targets.get(id).cloned().unwrap_or_default();
         target.retain(|topic, _| wanted.contains(topic));
-        let aim = Aim {
+        let reconciler = Reconciler {
             epoch: group.target_epoch(),
             target: &target,
-            wants_anew: has_new_epoch.then_some(&wanted),
+            new_subscription: has_new_epoch.then_some(&wanted),
             owned: Some(&Partitions::new()),
         };
-        self.reconcile(id, &aim, |_, _, _| true)
+        self.reconcile(id, &reconciler, |_, _, _| true)
             .expect("GROUPS-34 a share group's member is in a known state");
     }
 
     /// Returns the subscribed partitions that need initialization, including those whose initialization has
     /// timed out.
-    pub(super) fn begin_new(&mut self, wall_ms: i64, topics: &dyn Topics, config: &ShareConfig) -> Begin {
+    pub(super) fn begin_new(
+        &mut self,
+        wall_ms: i64,
+        topics: &dyn Topics,
+        config: &ShareConfig,
+    ) -> PartitionsToInitialize {
         let since_ms = self.group.own.initializing_since_ms;
         let is_late = !is_within(since_ms, config.initialize_retry_interval_ms, wall_ms);
         let mut state = self.group.own.state.clone().unwrap_or_default();
@@ -126,11 +127,11 @@ impl Taken<'_, Share> {
         state: &mut StatePartitions,
         fresh: BTreeMap<Uuid, TopicState>,
         start: impl Fn(Uuid, i32) -> i64,
-    ) -> Begin {
+    ) -> PartitionsToInitialize {
         if fresh.is_empty() {
-            return Begin::default();
+            return PartitionsToInitialize::default();
         }
-        let mut begin = Begin { state_epoch: self.group.epoch(), partitions: Vec::new() };
+        let mut begin = PartitionsToInitialize { state_epoch: self.group.epoch(), partitions: Vec::new() };
         for (topic, new) in fresh {
             let places = new.partitions.iter().map(|partition| (topic, *partition, start(topic, *partition)));
             begin.partitions.extend(places);

@@ -65,12 +65,15 @@ fn given(step: &Step) -> Option<usize> {
 }
 
 #[test]
-fn partitions_come_once_the_share_coordinator_knows_them() {
+fn partitions_are_assigned_once_initialized() {
     let mut world = World::new();
     let (joined, records) = world.beat("m", 0);
     assert_eq!(records, [10, 11, 13, 12, 14, 15]);
     assert_eq!((joined.response.member_epoch, given(&joined)), (2, Some(0)));
-    assert_eq!(joined.errand, Begin { state_epoch: 2, partitions: vec![(TOPIC, 0, -1), (TOPIC, 1, -1)] });
+    assert_eq!(
+        joined.errand,
+        PartitionsToInitialize { state_epoch: 2, partitions: vec![(TOPIC, 0, -1), (TOPIC, 1, -1)] }
+    );
     let (idle, records) = world.beat("m", 2);
     assert_eq!((records, idle.errand.partitions.len(), given(&idle)), (vec![], 0, None));
     assert_eq!(types(&world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[])), [15]);
@@ -91,7 +94,7 @@ fn a_deleted_topic_is_revoked_before_the_next_target_assignment() {
     world.now_ms += 1_000;
     assert_eq!(given(&world.beat("m", 2).0), Some(2));
     world.cluster.0.clear();
-    world.group.doubts_topics = true;
+    world.group.needs_metadata_refresh = true;
     let (revoked, _) = world.beat("m", 3);
     assert_eq!((revoked.response.member_epoch, given(&revoked)), (3, Some(0)));
     world.now_ms += 1_000;
@@ -100,7 +103,7 @@ fn a_deleted_topic_is_revoked_before_the_next_target_assignment() {
 }
 
 #[test]
-fn what_the_share_coordinator_was_not_told_is_tried_again() {
+fn failed_initialization_is_retried() {
     let mut world = World::new();
     world.beat("m", 0);
     world.group.initialized_by(&[(TOPIC, 0)], &[(TOPIC, 1)]);
@@ -112,7 +115,7 @@ fn what_the_share_coordinator_was_not_told_is_tried_again() {
 }
 
 #[test]
-fn epochs_are_checked_and_the_one_before_is_taken() {
+fn epochs_are_checked_and_the_previous_one_is_accepted() {
     let mut world = World::new();
     world.beat("m", 0);
     world.group.initialized_by(&[(TOPIC, 0), (TOPIC, 1)], &[]);
@@ -137,7 +140,7 @@ fn epochs_are_checked_and_the_one_before_is_taken() {
 }
 
 #[test]
-fn a_group_is_what_its_records_say_and_a_refused_step_was_never_taken() {
+fn replay_and_rollback_reproduce_the_group() {
     let mut world = World::new();
     let mut read = ShareGroup::new("g");
     let mut follow = |step: &Step| {
@@ -154,7 +157,7 @@ fn a_group_is_what_its_records_say_and_a_refused_step_was_never_taken() {
     world.now_ms += 1_000;
     let before = world.group.logged();
     let (next, _) = world.beat("m", 2);
-    world.group.take_back(next.undo);
+    world.group.roll_back(next.undo);
     assert_eq!(world.group, before);
     let (next, _) = world.beat("m", 2);
     let read = follow(&next);
@@ -162,7 +165,7 @@ fn a_group_is_what_its_records_say_and_a_refused_step_was_never_taken() {
 }
 
 #[test]
-fn administrators_move_and_forget_partitions() {
+fn share_group_offsets_are_altered_and_deleted() {
     let mut group = ShareGroup::new("g");
     let offsets = BTreeMap::from([((TOPIC, 0), ("t".to_owned(), 42))]);
     let step = group.begin_at(5, &offsets);

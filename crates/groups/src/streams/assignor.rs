@@ -14,23 +14,23 @@ use ottla_records::mutant;
 
 use super::kind::{AssignedSubtopology, TaskRole, Tasks};
 use super::offsets::Progress;
-use crate::modern::Held;
+use crate::modern::PartitionEpochs;
 pub(super) use warmup::Warmups;
 
 /// A member, as input to the assignor.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Worker<'a> {
+pub(super) struct StreamsMember<'a> {
     /// The process id. A process never has the same task twice.
     pub(super) process: &'a str,
     /// The member's current tasks.
-    pub(super) has: &'a Held<AssignedSubtopology>,
+    pub(super) has: &'a PartitionEpochs<AssignedSubtopology>,
     /// The task offsets it reported, also for tasks it does not own. Clients before 4.4 report none.
     pub(super) progress: Option<&'a Progress>,
 }
 
 /// A subtopology.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Part<'a> {
+pub(super) struct SubtopologySpec<'a> {
     pub(super) id: &'a str,
     /// How many tasks it has.
     pub(super) tasks: i32,
@@ -77,8 +77,8 @@ impl Process {
     }
 }
 
-struct Dealt<'a> {
-    parts: &'a [Part<'a>],
+struct AssignmentBuilder<'a> {
+    parts: &'a [SubtopologySpec<'a>],
     processes: Vec<Process>,
     /// The process of each member.
     process_of: Vec<usize>,
@@ -92,8 +92,8 @@ struct Dealt<'a> {
 /// Computes each member's tasks, in the order of `workers`. Each stateful task gets `copies` standby
 /// replicas, if there are enough processes.
 pub(super) fn assign(
-    workers: &[Worker<'_>],
-    parts: &[Part<'_>],
+    workers: &[StreamsMember<'_>],
+    parts: &[SubtopologySpec<'_>],
     copies: usize,
     warmups: Warmups,
 ) -> Vec<Tasks> {
@@ -108,10 +108,10 @@ pub(super) fn assign(
         processes[process].members.push(at);
         process_of.push(process);
     }
-    let count = |part: &Part<'_>| usize::try_from(part.tasks).unwrap_or(0);
+    let count = |part: &SubtopologySpec<'_>| usize::try_from(part.tasks).unwrap_or(0);
     let active: usize = parts.iter().map(count).sum();
     let copied: usize = parts.iter().filter(|part| part.is_stateful).map(count).sum();
-    let mut dealt = Dealt {
+    let mut builder = AssignmentBuilder {
         parts,
         processes,
         process_of,
@@ -121,26 +121,26 @@ pub(super) fn assign(
         total: Quota::new(active + copied * copies, workers.len()),
     };
     if !workers.is_empty() {
-        let before = Before::of(workers, parts);
-        dealt.deal_active(&before);
-        dealt.hold_back(workers, &before, warmups);
-        dealt.deal_copies(&before, copies);
+        let before = PreviousOwners::of(workers, parts);
+        builder.assign_active(&before);
+        builder.hold_back(workers, &before, warmups);
+        builder.assign_standbys(&before, copies);
     }
-    dealt.assigned
+    builder.assigned
 }
 
 /// The previous owners of each task.
 #[derive(Debug, Default)]
-struct Before {
+struct PreviousOwners {
     active: HashMap<Task, usize>,
     /// The member that is warming up each task.
     warming: HashMap<Task, usize>,
     /// The members with state for each task: standby owners first, then by descending offset.
-    heirs: HashMap<Task, Vec<usize>>,
+    state_owners: HashMap<Task, Vec<usize>>,
 }
 
-impl Before {
-    fn of(workers: &[Worker<'_>], parts: &[Part<'_>]) -> Before {
+impl PreviousOwners {
+    fn of(workers: &[StreamsMember<'_>], parts: &[SubtopologySpec<'_>]) -> PreviousOwners {
         let places: HashMap<&str, usize> = parts.iter().enumerate().map(|(at, part)| (part.id, at)).collect();
         let (mut active, mut found) = (HashMap::new(), HashMap::<Task, Vec<_>>::new());
         let (mut warming, silent) = (HashMap::new(), Progress::default());
@@ -173,18 +173,18 @@ impl Before {
             of.sort_unstable();
             (task, of.into_iter().map(|(.., at)| at).collect())
         };
-        Before { active, warming, heirs: found.into_iter().map(ranked).collect() }
+        PreviousOwners { active, warming, state_owners: found.into_iter().map(ranked).collect() }
     }
 }
 
-impl Dealt<'_> {
+impl AssignmentBuilder<'_> {
     fn put(&mut self, to: usize, task: Task, role: TaskRole) {
         let (part, partition) = task;
         self.assigned[to].entry((role, self.parts[part].id.to_owned())).or_default().insert(partition);
         self.processes[self.process_of[to]].tasks.insert(task);
     }
 
-    /// Like [`Dealt::put`], but counts the task against the member's quota.
+    /// Like [`AssignmentBuilder::put`], but counts the task against the member's quota.
     fn give(&mut self, to: usize, task: Task, role: TaskRole) {
         self.put(to, task, role);
         self.counts[to] += 1;
@@ -200,7 +200,7 @@ impl Dealt<'_> {
     }
 
     /// Returns the first member, unless a later one has both fewer tasks and a less loaded process.
-    fn idlest(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
+    fn least_loaded(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
         let load = |member: usize| (self.processes[self.process_of[member]].load(), self.counts[member]);
         members.reduce(|first, other| {
             let ((process, own), (others_process, others)) = (load(first), load(other));
@@ -209,31 +209,32 @@ impl Dealt<'_> {
     }
 
     /// Picks a member for a standby task from those that already have its state.
-    fn keeper(&self, before: &Before, task: Task) -> Option<usize> {
-        let has_room = |member: &usize| self.counts[*member] < self.total.each;
+    fn standby_candidate(&self, before: &PreviousOwners, task: Task) -> Option<usize> {
+        let has_capacity = |member: &usize| self.counts[*member] < self.total.each;
         let active = before.active.get(&task).copied().filter(|member| !self.has(*member, task));
-        active.filter(has_room).or_else(|| {
-            let heirs = before.heirs.get(&task).into_iter().flatten().copied();
-            self.idlest(heirs.filter(|member| !self.has(*member, task))).filter(has_room)
+        active.filter(has_capacity).or_else(|| {
+            let state_owners = before.state_owners.get(&task).into_iter().flatten().copied();
+            self.least_loaded(state_owners.filter(|member| !self.has(*member, task))).filter(has_capacity)
         })
     }
 
     /// Returns the matching tasks, ordered by partition.
-    fn tasks(&self, is_wanted: impl Fn(&Part<'_>) -> bool) -> BTreeSet<(i32, usize)> {
+    fn tasks(&self, is_wanted: impl Fn(&SubtopologySpec<'_>) -> bool) -> BTreeSet<(i32, usize)> {
         let parts = self.parts.iter().enumerate().filter(|(_, part)| is_wanted(part));
         parts.flat_map(|(at, part)| (0..part.tasks).map(move |partition| (partition, at))).collect()
     }
 
-    fn deal_active(&mut self, before: &Before) {
+    fn assign_active(&mut self, before: &PreviousOwners) {
         let mut left = self.tasks(|_| true);
         for inherits in [false, true] {
             left.retain(|(partition, part)| {
                 let task = (*part, *partition);
-                let has_room = |member: &usize| self.counts[*member] < self.active.each;
+                let has_capacity = |member: &usize| self.counts[*member] < self.active.each;
                 let keeps = match inherits {
-                    false => before.active.get(&task).copied().filter(has_room),
-                    true => before.warming.get(&task).copied().filter(has_room).or_else(|| {
-                        self.idlest(before.heirs.get(&task).into_iter().flatten().copied()).filter(has_room)
+                    false => before.active.get(&task).copied().filter(has_capacity),
+                    true => before.warming.get(&task).copied().filter(has_capacity).or_else(|| {
+                        self.least_loaded(before.state_owners.get(&task).into_iter().flatten().copied())
+                            .filter(has_capacity)
                     }),
                 };
                 if let Some(member) = keeps {
@@ -249,11 +250,11 @@ impl Dealt<'_> {
         }
         let mut idle = self.by_load();
         for task in left {
-            self.give_idlest(&mut idle, task, TaskRole::Active);
+            self.assign_least_loaded(&mut idle, task, TaskRole::Active);
         }
     }
 
-    fn deal_copies(&mut self, before: &Before, copies: usize) {
+    fn assign_standbys(&mut self, before: &PreviousOwners, copies: usize) {
         if copies == 0 {
             return;
         }
@@ -261,7 +262,7 @@ impl Dealt<'_> {
         for (partition, part) in self.tasks(|part| part.is_stateful).into_iter().rev() {
             let task = (part, partition);
             for _ in 0..copies {
-                match self.keeper(before, task) {
+                match self.standby_candidate(before, task) {
                     Some(member) => self.give(member, task, TaskRole::Standby),
                     None => left.push(task),
                 }
@@ -271,7 +272,7 @@ impl Dealt<'_> {
         let mut idle = self.by_load();
         for task in left {
             // If every process already has the task, it gets fewer standbys.
-            self.give_idlest(&mut idle, task, TaskRole::Standby);
+            self.assign_least_loaded(&mut idle, task, TaskRole::Standby);
         }
     }
 
@@ -281,7 +282,12 @@ impl Dealt<'_> {
     }
 
     /// Gives a task to the least loaded process that does not have it.
-    fn give_idlest(&mut self, idle: &mut BinaryHeap<Reverse<(usize, usize)>>, task: Task, role: TaskRole) {
+    fn assign_least_loaded(
+        &mut self,
+        idle: &mut BinaryHeap<Reverse<(usize, usize)>>,
+        task: Task,
+        role: TaskRole,
+    ) {
         let mut passed = Vec::new();
         while let Some(Reverse((load, process))) = idle.pop() {
             if self.processes[process].tasks.contains(&task) {

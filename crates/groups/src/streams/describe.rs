@@ -53,7 +53,7 @@ impl StreamsGroup {
 
     /// Describes the topology, with the computed partition counts of its internal topics once they all exist.
     fn describe_topology(&self, topology: &StreamsGroupTopologyValue) -> describe::Topology {
-        let configured = self.own.configured.as_ref().filter(|it| it.obstacle.is_none());
+        let configured = self.own.configured.as_ref().filter(|it| it.blocking_status.is_none());
         let topics = |topics: &[TopicInfo]| {
             let topic = |topic: &TopicInfo| describe::TopicInfo {
                 name: topic.name.clone(),

@@ -12,7 +12,10 @@ use super::request::StreamsConfig;
 use super::roles;
 use super::step::owned;
 use super::{Step, StreamsGroup};
-use crate::modern::{Current, LEAVING, Lost, RebalanceTimer, Refused, Sender, Taken, Topics, plain, refuse};
+use crate::modern::{
+    Current, LEAVE_GROUP_MEMBER_EPOCH, RebalanceTimer, RequestError, Sender, StepBuilder, Topics,
+    UnknownMemberState, plain, reject,
+};
 
 /// Status codes of the response. Codes 1 to 3 are defined in `internal_topics`.
 const STALE_TOPOLOGY: i8 = 0;
@@ -41,7 +44,7 @@ impl StreamsGroup {
         topics: &dyn Topics,
         config: &StreamsConfig,
         is_delayed: bool,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, RequestError> {
         let id = request.member_id.as_str();
         if request.member_epoch < 0 {
             return self.leave(request, topics);
@@ -52,26 +55,27 @@ impl StreamsGroup {
             // A shutdown request ends when the last member leaves.
             self.own.shutdown_by = None;
         }
-        let who = replaced.as_deref().unwrap_or(id);
-        let before = self.currents.get(who).map(|current| plain(&current.assigned)).unwrap_or_default();
-        let endpoint_before = self.endpoint_of(who).cloned();
+        let previous_id = replaced.as_deref().unwrap_or(id);
+        let before =
+            self.currents.get(previous_id).map(|current| plain(&current.assigned)).unwrap_or_default();
+        let endpoint_before = self.endpoint_of(previous_id).cloned();
         let is_first = self.own.topology.is_none();
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if let Some(old) = replaced {
             step.replace(&old, id);
         }
-        let is_new = step.describe_member(sender, request);
-        let followed = step.bring_topology(request).and_then(|()| step.follow(is_new, topics, config));
+        let is_new = step.update_member(sender, request);
+        let followed = step.update_topology(request).and_then(|()| step.follow(is_new, topics, config));
         let checked = followed.and_then(|()| step.group.check_tasks(owned.as_ref()));
-        if let Err(refused) = checked.and_then(|()| step.group.note_progress(request, sender.wall_ms)) {
-            step.give_up();
-            return Err(refused);
+        if let Err(error) = checked.and_then(|()| step.group.note_progress(request, sender.wall_ms)) {
+            step.abort();
+            return Err(error);
         }
         step.follow_warmups(id, sender.wall_ms, config);
-        let mut told = step.group.stale(id);
+        let mut statuses = step.group.stale(id);
         if is_delayed {
             let detail = "Assignment delayed due to the configured initial rebalance delay.";
-            told.push(status(ASSIGNMENT_DELAYED, detail));
+            statuses.push(status(ASSIGNMENT_DELAYED, detail));
         } else {
             step.assign_tasks(sender.wall_ms, topics, config);
             if step.group.epoch() > step.group.target_epoch() {
@@ -80,12 +84,12 @@ impl StreamsGroup {
                     true => "Assignment delayed while it is being computed.",
                     false => "Assignment delayed due to the configured assignment interval.",
                 };
-                told.push(status(ASSIGNMENT_DELAYED, detail));
+                statuses.push(status(ASSIGNMENT_DELAYED, detail));
             }
         }
-        let rebalance_timer = match step.follow_target(id, !is_delayed, owned.as_ref()) {
+        let rebalance_timer = match step.reconcile_member(id, !is_delayed, owned.as_ref()) {
             Ok(timer) => timer,
-            Err(Lost) => return Err(step.give_up()),
+            Err(UnknownMemberState) => return Err(step.abort()),
         };
         let group = &mut *step.group;
         let current = group.currents.get(id).expect("GROUPS-37 a reconciled member exists");
@@ -96,8 +100,8 @@ impl StreamsGroup {
         // A member that reports different tasks has missed a response, so resend them. (Kafka does not, and
         // the tasks stall.)
         let has_other = owned.as_ref().is_some_and(|it| *it != has);
-        let tells = request.member_epoch == 0 || has != before || has_other;
-        let tasks = |role| tells.then(|| task_ids(&has, role));
+        let sends_assignment = request.member_epoch == 0 || has != before || has_other;
+        let tasks = |role| sends_assignment.then(|| task_ids(&has, role));
         let endpoint = group.endpoint_of(id);
         let has_moved = endpoint != endpoint_before.as_ref() || (endpoint.is_some() && has != before);
         // As in Kafka, the first member of a group gets endpoint epoch 0.
@@ -105,7 +109,7 @@ impl StreamsGroup {
             group.own.endpoint_epoch += 1;
         }
         let is_known = group.own.endpoint_epoch == request.endpoint_information_epoch;
-        told.extend(group.hindrances());
+        statuses.extend(group.blocking_statuses());
         let errand = group.own.configured.as_ref().map(|it| it.missing.clone()).unwrap_or_default();
         let response = StreamsGroupHeartbeatResponse {
             member_id: id.to_owned(),
@@ -114,7 +118,7 @@ impl StreamsGroup {
             task_offset_interval_ms: config.task_offset_interval_ms,
             acceptable_recovery_lag_offsets: config.acceptable_recovery_lag,
             // With null, the client would keep the previous status.
-            status: Some(told),
+            status: Some(statuses),
             active_tasks: tasks(TaskRole::Active),
             standby_tasks: tasks(TaskRole::Standby),
             warmup_tasks: tasks(TaskRole::Warmup),
@@ -131,7 +135,7 @@ impl StreamsGroup {
         request: &StreamsGroupHeartbeatRequest,
         owned: Option<&Tasks>,
         config: &StreamsConfig,
-    ) -> Result<Option<String>, Refused> {
+    ) -> Result<Option<String>, RequestError> {
         let id = &request.member_id;
         if request.member_epoch != 0 {
             self.check_instance(request)?;
@@ -156,7 +160,7 @@ impl StreamsGroup {
         holder.map(|(id, _)| id.as_str())
     }
 
-    fn check_instance(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
+    fn check_instance(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), RequestError> {
         match &request.instance_id {
             Some(instance) => self.check_holder(self.holder(instance), &request.member_id, instance),
             None => Ok(()),
@@ -167,7 +171,7 @@ impl StreamsGroup {
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
         topics: &dyn Topics,
-    ) -> Result<Step, Refused> {
+    ) -> Result<Step, RequestError> {
         let id = &request.member_id;
         self.check_instance(request)?;
         self.check_known(id)?;
@@ -179,12 +183,12 @@ impl StreamsGroup {
             member_epoch: request.member_epoch,
             ..Default::default()
         };
-        if request.member_epoch != LEAVING {
-            let mut step = Taken::of(self);
+        if request.member_epoch != LEAVE_GROUP_MEMBER_EPOCH {
+            let mut step = StepBuilder::of(self);
             step.pause(id);
             return Ok(Step { response, rebalance_timer: RebalanceTimer::Stop, ..step.done() });
         }
-        let step = self.expel(id, topics).expect("GROUPS-38 a validated member exists");
+        let step = self.remove_member(id, topics).expect("GROUPS-38 a validated member exists");
         Ok(Step { response, ..step })
     }
 
@@ -215,8 +219,8 @@ impl StreamsGroup {
     }
 
     /// Returns the statuses that block the application: topic problems and a shutdown request.
-    fn hindrances(&self) -> Vec<Status> {
-        let topics = self.own.configured.as_ref().and_then(|it| it.obstacle.clone());
+    fn blocking_statuses(&self) -> Vec<Status> {
+        let topics = self.own.configured.as_ref().and_then(|it| it.blocking_status.clone());
         let stop = self.own.shutdown_by.as_ref().map(|member| {
             let detail = format!(
                 "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
@@ -227,20 +231,20 @@ impl StreamsGroup {
     }
 
     /// Checks that the tasks a member reports exist in the topology.
-    fn check_tasks(&self, owned: Option<&Tasks>) -> Result<(), Refused> {
-        let Some(configured) = self.own.configured.as_ref().filter(|it| it.obstacle.is_none()) else {
+    fn check_tasks(&self, owned: Option<&Tasks>) -> Result<(), RequestError> {
+        let Some(configured) = self.own.configured.as_ref().filter(|it| it.blocking_status.is_none()) else {
             return Ok(());
         };
         for ((_, part), partitions) in owned.into_iter().flatten() {
             let Some(count) = configured.tasks.get(part) else {
                 let message = format!("Subtopology {part} does not exist in the topology.");
-                return refuse(ErrorCode::InvalidRequest, message);
+                return reject(ErrorCode::InvalidRequest, message);
             };
             if let Some(task) = partitions.iter().find(|task| !(0..*count).contains(*task)) {
                 let message = format!(
                     "Task {task} for subtopology {part} is invalid. Number of tasks for this subtopology: {count}"
                 );
-                return refuse(ErrorCode::InvalidRequest, message);
+                return reject(ErrorCode::InvalidRequest, message);
             }
         }
         Ok(())
@@ -248,7 +252,7 @@ impl StreamsGroup {
 
     /// Assigns tasks at the end of the initial rebalance delay.
     pub fn assign_late(&mut self, wall_ms: i64, topics: &dyn Topics, config: &StreamsConfig) -> Step {
-        let mut step = Taken::of(self);
+        let mut step = StepBuilder::of(self);
         if !step.group.is_empty() && step.group.own.configured.is_some() {
             step.assign_tasks(wall_ms, topics, config);
         }

@@ -10,7 +10,7 @@ use crate::modern::Current;
 
 /// The owners of each task with their roles, including tasks pending revocation.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Holders(BTreeMap<(String, i32), BTreeSet<(String, TaskRole)>>);
+pub(super) struct TaskOwners(BTreeMap<(String, i32), BTreeSet<(String, TaskRole)>>);
 
 fn tasks(current: &Current<AssignedSubtopology>) -> impl Iterator<Item = ((String, i32), TaskRole)> {
     let counted = if mutant::is("revoked-task-is-free") { 1 } else { 2 };
@@ -18,7 +18,7 @@ fn tasks(current: &Current<AssignedSubtopology>) -> impl Iterator<Item = ((Strin
     all.flat_map(|((role, part), partitions)| partitions.keys().map(|at| ((part.clone(), *at), *role)))
 }
 
-impl Holders {
+impl TaskOwners {
     /// Updates the index after a member's current assignment changed.
     pub(super) fn follow(
         &mut self,

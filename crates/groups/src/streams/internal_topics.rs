@@ -10,7 +10,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::topology::required_topics;
-use crate::modern::{Refused, Topics, refuse};
+use crate::modern::{RequestError, Topics, reject};
 
 /// Status codes for topics that do not match the topology.
 const MISSING_SOURCE_TOPICS: i8 = 1;
@@ -29,19 +29,19 @@ pub(super) struct Configured {
     /// The internal topics to create.
     pub(super) missing: Vec<CreatableTopic>,
     /// The status code and detail, while a topic problem blocks the assignment.
-    pub(super) obstacle: Option<(i8, String)>,
+    pub(super) blocking_status: Option<(i8, String)>,
 }
 
 /// The reason that the partition counts cannot be computed.
-enum Wrong {
+enum ConfigureError {
     /// The topology is invalid.
-    Topology(Refused),
+    Topology(RequestError),
     /// The existing topics do not match the topology.
     Topics(i8, String),
 }
 
-fn invalid<T>(message: &str) -> Result<T, Wrong> {
-    refuse(ErrorCode::StreamsInvalidTopology, message).map_err(Wrong::Topology)
+fn invalid<T>(message: &str) -> Result<T, ConfigureError> {
+    reject(ErrorCode::StreamsInvalidTopology, message).map_err(ConfigureError::Topology)
 }
 
 fn named<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> String {
@@ -54,15 +54,15 @@ fn named<'a>(topics: impl ExactSizeIterator<Item = &'a str>) -> String {
 pub(super) fn configure(
     topology: &StreamsGroupTopologyValue,
     topics: &dyn Topics,
-) -> Result<Configured, Refused> {
+) -> Result<Configured, RequestError> {
     let mut parts: Vec<&Subtopology> = topology.subtopologies.iter().collect();
     parts.sort_by_key(|part| &part.subtopology_id);
     let mut plan = Plan { parts, topics, decided: BTreeMap::new() };
     match plan.make(topology) {
         Ok(configured) => Ok(configured),
-        Err(Wrong::Topology(refused)) => Err(refused),
-        Err(Wrong::Topics(status, detail)) => {
-            Ok(Configured { obstacle: Some((status, detail)), ..Configured::default() })
+        Err(ConfigureError::Topology(error)) => Err(error),
+        Err(ConfigureError::Topics(status, detail)) => {
+            Ok(Configured { blocking_status: Some((status, detail)), ..Configured::default() })
         }
     }
 }
@@ -81,7 +81,7 @@ impl<'a> Plan<'a> {
         there.or_else(|| self.decided.get(topic).copied())
     }
 
-    fn make(&mut self, topology: &'a StreamsGroupTopologyValue) -> Result<Configured, Wrong> {
+    fn make(&mut self, topology: &'a StreamsGroupTopologyValue) -> Result<Configured, ConfigureError> {
         self.find_sources()?;
         self.size_repartition_topics()?;
         for part in self.parts.clone() {
@@ -102,7 +102,7 @@ impl<'a> Plan<'a> {
         self.compare(topology, tasks)
     }
 
-    fn find_sources(&self) -> Result<(), Wrong> {
+    fn find_sources(&self) -> Result<(), ConfigureError> {
         let sources = self.parts.iter().flat_map(|part| &part.source_topics);
         let missing: BTreeSet<&str> =
             sources.filter(|topic| self.topics.topic(topic).is_none()).map(String::as_str).collect();
@@ -110,12 +110,12 @@ impl<'a> Plan<'a> {
             return Ok(());
         }
         let detail = format!("Source topics {} are missing.", named(missing.into_iter()));
-        Err(Wrong::Topics(MISSING_SOURCE_TOPICS, detail))
+        Err(ConfigureError::Topics(MISSING_SOURCE_TOPICS, detail))
     }
 
     /// Sizes each repartition topic as the topology specifies, or else like the largest source topic of the
     /// subtopology that writes it.
-    fn size_repartition_topics(&mut self) -> Result<(), Wrong> {
+    fn size_repartition_topics(&mut self) -> Result<(), ConfigureError> {
         let read = self.parts.iter().flat_map(|part| &part.repartition_source_topics);
         let fixed = read.clone().filter(|topic| topic.partitions != 0);
         self.decided = fixed.map(|topic| (&*topic.name, topic.partitions)).collect();
@@ -150,7 +150,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Enforces equal partition counts for co-partitioned topics.
-    fn copartition(&mut self, part: &'a Subtopology, group: &CopartitionGroup) -> Result<(), Wrong> {
+    fn copartition(&mut self, part: &'a Subtopology, group: &CopartitionGroup) -> Result<(), ConfigureError> {
         fn at<'t, T>(all: &'t [T], places: &[i16]) -> Vec<&'t T> {
             places.iter().filter_map(|place| all.get(usize::try_from(*place).ok()?)).collect()
         }
@@ -174,7 +174,7 @@ impl<'a> Plan<'a> {
             all.dedup();
             let detail =
                 format!("Co-partitioned topics have different partition counts: {}.", all.join(", "));
-            return Err(Wrong::Topics(INCORRECTLY_PARTITIONED_TOPICS, detail));
+            return Err(ConfigureError::Topics(INCORRECTLY_PARTITIONED_TOPICS, detail));
         }
         self.decided.extend(between.into_iter().map(|topic| (&*topic.name, count)));
         Ok(())
@@ -185,7 +185,7 @@ impl<'a> Plan<'a> {
         &self,
         topology: &StreamsGroupTopologyValue,
         tasks: BTreeMap<String, i32>,
-    ) -> Result<Configured, Wrong> {
+    ) -> Result<Configured, ConfigureError> {
         let internal = self
             .parts
             .iter()
@@ -205,14 +205,14 @@ impl<'a> Plan<'a> {
                     "Existing topic {name} has different number of partitions: expected {}, found {}",
                     topic.num_partitions, there.partitions
                 );
-                return Err(Wrong::Topics(INCORRECTLY_PARTITIONED_TOPICS, detail));
+                return Err(ConfigureError::Topics(INCORRECTLY_PARTITIONED_TOPICS, detail));
             }
         }
-        let obstacle = (!expected.is_empty()).then(|| {
+        let blocking_status = (!expected.is_empty()).then(|| {
             let detail = format!("Internal topics are missing: {}", named(expected.keys().copied()));
             (MISSING_INTERNAL_TOPICS, detail)
         });
-        Ok(Configured { tasks, partitions, missing: expected.into_values().collect(), obstacle })
+        Ok(Configured { tasks, partitions, missing: expected.into_values().collect(), blocking_status })
     }
 }
 

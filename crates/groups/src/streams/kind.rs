@@ -15,12 +15,14 @@ use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 use ottla_protocol::wire::Message;
 
-use super::holders::Holders;
+use super::holders::TaskOwners;
 use super::internal_topics::Configured;
 use super::offsets::Progress;
 use super::topology::{required_topics, source_topics};
 use crate::api::Record;
-use crate::modern::{Current, GroupMetadata, Held, Kind, MemberState, Partitions, collected, plain};
+use crate::modern::{
+    Current, GroupMetadata, Kind, MemberState, PartitionEpochs, Partitions, collected, plain,
+};
 use crate::record::{ReplayError, of_group, read_optional};
 
 /// The role in which a member runs a task.
@@ -54,7 +56,7 @@ pub struct Streams {
     pub(super) endpoint_epoch: i32,
     /// The task offsets that each member reported.
     pub(super) progress: BTreeMap<String, Progress>,
-    pub(super) holders: Holders,
+    pub(super) holders: TaskOwners,
 }
 
 impl GroupMetadata for StreamsGroupMetadataValue {
@@ -123,7 +125,7 @@ impl Kind for Streams {
     fn current_of(value: StreamsGroupCurrentMemberAssignmentValue) -> Current<AssignedSubtopology> {
         let epoch = value.member_epoch;
         let held = |active, standby, warmup| {
-            let mut all = Held::new();
+            let mut all = PartitionEpochs::new();
             let roles =
                 [(TaskRole::Active, active), (TaskRole::Standby, standby), (TaskRole::Warmup, warmup)];
             for (role, tasks) in roles {
@@ -153,7 +155,7 @@ impl Kind for Streams {
     }
 
     fn current_value(current: &Current<AssignedSubtopology>) -> StreamsGroupCurrentMemberAssignmentValue {
-        let active = |held: &Held<AssignedSubtopology>| {
+        let active = |held: &PartitionEpochs<AssignedSubtopology>| {
             let tasks = held.iter().filter(|((role, _), _)| *role == TaskRole::Active);
             let of_subtopology =
                 |((_, id), partitions): (&AssignedSubtopology, &BTreeMap<i32, i32>)| HeldTaskIds {
@@ -163,7 +165,7 @@ impl Kind for Streams {
                 };
             tasks.map(of_subtopology).collect()
         };
-        let others = |held: &Held<AssignedSubtopology>, role| {
+        let others = |held: &PartitionEpochs<AssignedSubtopology>, role| {
             let of_subtopology = |(subtopology_id, partitions)| HeldTaskIds {
                 subtopology_id,
                 partitions,
@@ -230,7 +232,7 @@ impl Kind for Streams {
         // shrink then.
         let configured = self.configured.as_ref()?;
         let is_made = !configured.missing.is_empty();
-        (is_made || configured.obstacle.is_none()).then_some(is_made)
+        (is_made || configured.blocking_status.is_none()).then_some(is_made)
     }
 
     fn member_changed(

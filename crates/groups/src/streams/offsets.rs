@@ -10,7 +10,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHear
 
 use super::StreamsGroup;
 use super::kind::TaskRole;
-use crate::modern::{Refused, refuse};
+use crate::modern::{RequestError, reject};
 
 /// The sum of changelog offsets per task (subtopology and partition).
 pub(super) type TaskOffsets = BTreeMap<(String, i32), i64>;
@@ -43,9 +43,9 @@ impl StreamsGroup {
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
         wall_ms: i64,
-    ) -> Result<(), Refused> {
-        let said = [&request.task_offsets, &request.task_end_offsets];
-        let [offsets, end_offsets] = said.map(|it| it.as_deref().map(by_task).transpose());
+    ) -> Result<(), RequestError> {
+        let reported = [&request.task_offsets, &request.task_end_offsets];
+        let [offsets, end_offsets] = reported.map(|it| it.as_deref().map(by_task).transpose());
         let (offsets, end_offsets) = (offsets?, end_offsets?);
         if offsets.is_some() || end_offsets.is_some() {
             let known = self.own.progress.entry(request.member_id.clone()).or_default();
@@ -64,14 +64,14 @@ impl StreamsGroup {
     }
 }
 
-fn by_task(said: &[TaskOffset]) -> Result<TaskOffsets, Refused> {
+fn by_task(reported: &[TaskOffset]) -> Result<TaskOffsets, RequestError> {
     let mut all = TaskOffsets::new();
-    for TaskOffset { subtopology_id, partition, offset } in said {
+    for TaskOffset { subtopology_id, partition, offset } in reported {
         if all.insert((subtopology_id.clone(), *partition), *offset).is_some() {
             let message = format!(
                 "Task offsets contain a duplicate entry for subtopology {subtopology_id} and partition {partition}."
             );
-            return refuse(ErrorCode::InvalidRequest, message);
+            return reject(ErrorCode::InvalidRequest, message);
         }
     }
     Ok(all)

@@ -4,7 +4,7 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 
 use super::topology;
-use crate::modern::{OFFLOAD_FROM, PAUSED, Refused, is_blank, refuse};
+use crate::modern::{LEAVE_GROUP_STATIC_MEMBER_EPOCH, OFFLOAD_FROM, RequestError, is_blank, reject};
 
 /// The settings of streams groups, with the defaults of Kafka 4.4.0.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,8 +60,8 @@ impl Default for StreamsConfig {
 /// # Errors
 /// Fails if a field or the topology is invalid, or if the topology uses regex source topics, which Kafka
 /// 4.4.0 does not support either.
-pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
-    let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
+pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), RequestError> {
+    let invalid = |message: &str| reject(ErrorCode::InvalidRequest, message);
     let mut parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let wrong = [
         (
@@ -90,8 +90,10 @@ pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
                 None => invalid("Topology must be non-null when (re-)joining."),
             };
         }
-        PAUSED if request.instance_id.is_none() => return invalid("InstanceId can't be null."),
-        PAUSED.. => {}
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH if request.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.");
+        }
+        LEAVE_GROUP_STATIC_MEMBER_EPOCH.. => {}
         epoch => {
             let message = format!("MemberEpoch is {epoch}, but must be greater than or equal to -2.");
             return invalid(&message);

@@ -9,31 +9,31 @@
 use ottla_records::mutant;
 
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
-use crate::modern::{Aim, Current, Held, Lost};
+use crate::modern::{Current, PartitionEpochs, Reconciler, UnknownMemberState};
 
-/// Computes the member's state after this heartbeat: [`Aim::next`] plus the rules for role changes.
+/// Computes the member's state after this heartbeat: [`Reconciler::next`] plus the rules for role changes.
 pub(super) fn next(
-    aim: &Aim<'_, Streams>,
+    reconciler: &Reconciler<'_, Streams>,
     current: &Current<AssignedSubtopology>,
     is_free: impl Fn(&AssignedSubtopology, i32) -> bool,
-) -> Result<Current<AssignedSubtopology>, Lost> {
-    let owned = aim.owned.map(|owned| with_promoted(owned, &current.assigned));
-    let aim = Aim { owned: owned.as_ref(), ..*aim };
-    if aim.stays(current)? {
+) -> Result<Current<AssignedSubtopology>, UnknownMemberState> {
+    let owned = reconciler.owned.map(|owned| with_promoted(owned, &current.assigned));
+    let reconciler = Reconciler { owned: owned.as_ref(), ..*reconciler };
+    if reconciler.stays(current)? {
         return Ok(current.clone());
     }
-    let target = with_copies(aim.target, &current.assigned);
-    let mut next = Aim { target: &target, ..aim }.next(current, &is_free)?;
+    let target = with_copies(reconciler.target, &current.assigned);
+    let mut next = Reconciler { target: &target, ..reconciler }.next(current, &is_free)?;
     if !mutant::is("copy-outlives-its-use") {
         drop_copies(&mut next.assigned);
     }
-    keep_copies(&mut next, aim.target, is_free);
+    keep_copies(&mut next, reconciler.target, is_free);
     Ok(next)
 }
 
 /// Returns whether `assigned` includes all of `owned`, allowing for standby and warm-up tasks promoted to
 /// active.
-pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> bool {
+pub(super) fn covers(assigned: &PartitionEpochs<AssignedSubtopology>, owned: &Tasks) -> bool {
     owned.iter().all(|(place, tasks)| {
         let kept = [assigned.get(place), assigned.get(&as_role(place, TaskRole::Active))];
         tasks.iter().all(|task| kept.iter().flatten().any(|has| has.contains_key(task)))
@@ -42,7 +42,7 @@ pub(super) fn covers(assigned: &Held<AssignedSubtopology>, owned: &Tasks) -> boo
 
 /// Returns the owned tasks, counting an unassigned standby or warm-up task as active too. It may have been
 /// promoted in a lost response, so the active task is not released while the member still reports it.
-fn with_promoted(owned: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
+fn with_promoted(owned: &Tasks, assigned: &PartitionEpochs<AssignedSubtopology>) -> Tasks {
     let mut all = owned.clone();
     for (place, copies) in owned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
         for task in
@@ -60,7 +60,7 @@ fn as_role((_, part): &AssignedSubtopology, role: TaskRole) -> AssignedSubtopolo
 }
 
 /// Returns the target plus the member's standby and warm-up tasks that are to become active.
-fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
+fn with_copies(target: &Tasks, assigned: &PartitionEpochs<AssignedSubtopology>) -> Tasks {
     let mut all = target.clone();
     for (place, copies) in assigned.iter().filter(|((role, _), _)| *role != TaskRole::Active) {
         if let Some(active) = target.get(&as_role(place, TaskRole::Active)) {
@@ -72,7 +72,7 @@ fn with_copies(target: &Tasks, assigned: &Held<AssignedSubtopology>) -> Tasks {
 }
 
 /// Drops the standby and warm-up tasks that the member has as active.
-fn drop_copies(assigned: &mut Held<AssignedSubtopology>) {
+fn drop_copies(assigned: &mut PartitionEpochs<AssignedSubtopology>) {
     let active = assigned.iter().filter(|((role, _), _)| *role == TaskRole::Active);
     let active: Vec<(AssignedSubtopology, Vec<i32>)> = active
         .flat_map(|(place, tasks)| {

@@ -12,25 +12,25 @@ use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::streams_group_heartbeat_request::{StreamsGroupHeartbeatRequest, TaskIds};
 
 use super::StreamsGroup;
-use super::assignor::{Part, Warmups, Worker, assign};
+use super::assignor::{StreamsMember, SubtopologySpec, Warmups, assign};
 use super::internal_topics::configure;
 use super::kind::{AssignedSubtopology, Streams, TaskRole, Tasks};
 use super::request::StreamsConfig;
 use super::roles;
 use super::topology::{is_same, stored};
 use crate::modern::{
-    Aim, Assignment, Change, GroupMetadata, Held, Lost, RebalanceTimer, Refused, Sender, Taken, Targets,
-    Topics, collected, refuse,
+    Assignment, Change, GroupMetadata, PartitionEpochs, RebalanceTimer, Reconciler, RequestError, Sender,
+    StepBuilder, Targets, Topics, UnknownMemberState, collected, reject,
 };
 
 /// A config key stored with an assignment that has warm-up tasks. Apache Kafka would never finish those
 /// tasks; the extra key makes it see a config change and reassign.
 const WARMUPS: &str = "num.warmup.replicas";
 
-impl Taken<'_, Streams> {
+impl StepBuilder<'_, Streams> {
     /// Updates a member's metadata from its heartbeat. Returns whether that requires a new assignment; a
     /// static member that merely rejoins does not.
-    pub(super) fn describe_member(
+    pub(super) fn update_member(
         &mut self,
         sender: Sender<'_>,
         request: &StreamsGroupHeartbeatRequest,
@@ -84,12 +84,15 @@ impl Taken<'_, Streams> {
     }
 
     /// Stores the first member's topology. Later members must have the same or an older one.
-    pub(super) fn bring_topology(&mut self, request: &StreamsGroupHeartbeatRequest) -> Result<(), Refused> {
+    pub(super) fn update_topology(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> Result<(), RequestError> {
         let Some(new) = request.topology.as_ref().map(stored) else { return Ok(()) };
         match &self.group.own.topology {
             None => self.write(Change::Own(Some(new))),
             Some(known) if known.epoch > new.epoch || is_same(known, &new) => {}
-            Some(_) => return refuse(ErrorCode::InvalidRequest, "Topology updates are not supported yet."),
+            Some(_) => return reject(ErrorCode::InvalidRequest, "Topology updates are not supported yet."),
         }
         Ok(())
     }
@@ -101,21 +104,21 @@ impl Taken<'_, Streams> {
         is_new: bool,
         topics: &dyn Topics,
         config: &StreamsConfig,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestError> {
         let group = &mut *self.group;
         let Some(topology) = &group.own.topology else {
             // The topology record is missing from the log.
-            return refuse(ErrorCode::UnknownMemberId, "The group has no topology. The member must rejoin.");
+            return reject(ErrorCode::UnknownMemberId, "The group has no topology. The member must rejoin.");
         };
         let mut metadata_hash = group.metadata.metadata_hash();
-        if group.doubts_topics || group.own.configured.is_none() {
+        if group.needs_metadata_refresh || group.own.configured.is_none() {
             metadata_hash = group.hash(topics);
             if metadata_hash != group.metadata.metadata_hash() || group.own.configured.is_none() {
                 group.own.configured = Some(configure(topology, topics)?);
             }
-            group.doubts_topics = false;
+            group.needs_metadata_refresh = false;
         }
-        let is_ready = group.own.configured.as_ref().is_some_and(|it| it.obstacle.is_none());
+        let is_ready = group.own.configured.as_ref().is_some_and(|it| it.blocking_status.is_none());
         let standbys = ("num.standby.replicas", config.num_standby_replicas.to_string());
         let tags = ("rack.aware.assignment.tags", config.rack_aware_assignment_tags.join(","));
         let settings = [standbys, tags].into_iter().filter(|(_, value)| !value.is_empty());
@@ -135,7 +138,7 @@ impl Taken<'_, Streams> {
 
     /// Bumps the group epoch when a member has finished a warm-up, so that the task moves.
     pub(super) fn follow_warmups(&mut self, id: &str, wall_ms: i64, config: &StreamsConfig) {
-        let (group, nothing) = (&*self.group, Held::new());
+        let (group, nothing) = (&*self.group, PartitionEpochs::new());
         let (worker, warmups) = (group.worker(id, &nothing), group.warmups(wall_ms, config));
         let mut target = group.targets.get(id).into_iter().flatten();
         let is_warm = target.any(|((role, part), tasks)| {
@@ -175,17 +178,19 @@ impl Taken<'_, Streams> {
     }
 
     /// Reconciles the member with its target, which counts as empty unless `has_target`.
-    pub(super) fn follow_target(
+    pub(super) fn reconcile_member(
         &mut self,
         id: &str,
         has_target: bool,
         owned: Option<&Tasks>,
-    ) -> Result<RebalanceTimer, Lost> {
+    ) -> Result<RebalanceTimer, UnknownMemberState> {
         let group = &self.group;
         let target = group.targets.get(id).filter(|_| has_target).cloned().unwrap_or_default();
-        let aim = Aim { epoch: group.target_epoch(), target: &target, wants_anew: None, owned };
+        let reconciler =
+            Reconciler { epoch: group.target_epoch(), target: &target, new_subscription: None, owned };
         let current = group.currents.get(id).cloned().unwrap_or_default();
-        let next = roles::next(&aim, &current, |place, partition| group.is_free_for(id, place, partition))?;
+        let next =
+            roles::next(&reconciler, &current, |place, partition| group.is_free_for(id, place, partition))?;
         Ok(self.put_current(id, next))
     }
 }
@@ -197,7 +202,7 @@ fn noted((key, value): (&str, String)) -> LastAssignmentConfig {
 impl StreamsGroup {
     /// Prepares the computation of the next target assignment. It is empty while topics are missing.
     pub(crate) fn assignment(&self, wall_ms: i64, config: &StreamsConfig) -> Assignment<Streams> {
-        let configured = self.own.configured.as_ref().filter(|it| it.obstacle.is_none());
+        let configured = self.own.configured.as_ref().filter(|it| it.blocking_status.is_none());
         let topology = self.own.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut parts: Vec<(String, i32, bool)> = topology
             .filter_map(|part| {
@@ -206,24 +211,32 @@ impl StreamsGroup {
             })
             .collect();
         parts.sort_by(|one, another| one.0.cmp(&another.0));
-        let nothing = Held::new();
+        let nothing = PartitionEpochs::new();
         let workers = self.members.keys().map(|id| self.worker(id, &nothing));
         let workers: Vec<_> =
             workers.map(|it| (it.process.to_owned(), it.has.clone(), it.progress.cloned())).collect();
         let copies = usize::try_from(config.num_standby_replicas).unwrap_or(0);
         let warmups = self.warmups(wall_ms, config);
         self.assignment_by(move |_| {
-            let parts =
-                parts.iter().map(|(id, tasks, state)| Part { id, tasks: *tasks, is_stateful: *state });
+            let parts = parts.iter().map(|(id, tasks, state)| SubtopologySpec {
+                id,
+                tasks: *tasks,
+                is_stateful: *state,
+            });
             let workers = workers.iter();
-            let workers = workers.map(|(process, has, far)| Worker { process, has, progress: far.as_ref() });
+            let workers =
+                workers.map(|(process, has, far)| StreamsMember { process, has, progress: far.as_ref() });
             assign(&workers.collect::<Vec<_>>(), &parts.collect::<Vec<_>>(), copies, warmups)
         })
     }
 
     /// Returns a member as input to the assignor. `nothing` stands in for a missing current assignment.
-    fn worker<'a>(&'a self, id: &str, nothing: &'a Held<AssignedSubtopology>) -> Worker<'a> {
-        Worker {
+    fn worker<'a>(
+        &'a self,
+        id: &str,
+        nothing: &'a PartitionEpochs<AssignedSubtopology>,
+    ) -> StreamsMember<'a> {
+        StreamsMember {
             process: self.members.get(id).map_or("", |member| &member.process_id),
             has: self.currents.get(id).map_or(nothing, |current| &current.assigned),
             progress: self.own.progress.get(id),
@@ -232,9 +245,9 @@ impl StreamsGroup {
 
     fn warmups(&self, wall_ms: i64, config: &StreamsConfig) -> Warmups {
         Warmups {
-            most: usize::try_from(config.num_warmup_replicas).unwrap_or(0),
+            max_concurrent: usize::try_from(config.num_warmup_replicas).unwrap_or(0),
             acceptable_lag: config.acceptable_recovery_lag,
-            patience_ms: 2 * i64::from(config.task_offset_interval_ms),
+            stall_timeout_ms: 2 * i64::from(config.task_offset_interval_ms),
             assigned_ms: self.targeted.assignment_timestamp,
             wall_ms,
         }

@@ -74,7 +74,7 @@ impl Stage {
         let mut beat = || self.group.heartbeat(sender, request, &self.cluster, &self.config, self.is_delayed);
         let first = beat();
         match first {
-            Ok(step) => self.group.take_back(step.undo),
+            Ok(step) => self.group.roll_back(step.undo),
             Err(refused) => {
                 assert_eq!(self.group.logged(), before.logged(), "what is refused changes nothing");
                 return Err(refused.error);
@@ -253,7 +253,7 @@ fn settled() -> Stage {
 }
 
 #[test]
-fn a_second_member_gets_its_tasks_when_the_first_has_given_them_up() {
+fn second_member_gets_tasks_after_the_first_revokes_them() {
     let mut stage = settled();
     assert_eq!(stage.beat(&join("m2")), "3  [5]");
     stage.now_ms += 1_000;
@@ -284,7 +284,7 @@ fn a_second_member_gets_its_tasks_when_the_first_has_given_them_up() {
 }
 
 #[test]
-fn copies_of_state_lie_in_other_processes() {
+fn standbys_are_in_other_processes() {
     let mut stage = Stage::new();
     stage.config.num_standby_replicas = 1;
     let joined = stage.send(&join("m1")).unwrap();
@@ -310,7 +310,7 @@ fn copies_of_state_lie_in_other_processes() {
 }
 
 #[test]
-fn members_are_told_what_hinders_them() {
+fn statuses_report_what_blocks_the_application() {
     let mut stage = Stage::new();
     stage.cluster.0.remove("in");
     assert_eq!(stage.beat(&join("m1")), "2  [1]");
@@ -354,7 +354,7 @@ fn a_group_has_one_topology() {
 }
 
 #[test]
-fn topics_that_are_read_together_have_the_same_partitions() {
+fn copartitioned_topics_have_equal_partition_counts() {
     let mut stage = Stage::new();
     let mut request = join("m1");
     let part = &mut request.topology.as_mut().unwrap().subtopologies[1];
@@ -379,7 +379,7 @@ fn topics_that_are_read_together_have_the_same_partitions() {
 }
 
 #[test]
-fn epochs_tell_who_is_behind_and_who_lost_an_answer() {
+fn stale_epoch_is_fenced_unless_a_response_was_lost() {
     let mut stage = settled();
     assert_eq!(stage.beat(&heartbeat("m1", 9)), "FENCED_MEMBER_EPOCH");
     assert_eq!(stage.beat(&heartbeat("m1", 2)), "FENCED_MEMBER_EPOCH", "it does not say what it has");
@@ -405,7 +405,7 @@ fn epochs_tell_who_is_behind_and_who_lost_an_answer() {
 }
 
 #[test]
-fn who_has_an_endpoint_can_be_asked() {
+fn user_endpoints_are_reported_with_their_partitions() {
     let mut stage = settled();
     let endpoint = Endpoint { host: "here".into(), port: 80 };
     let request = StreamsGroupHeartbeatRequest { user_endpoint: Some(endpoint), ..heartbeat("m1", 3) };

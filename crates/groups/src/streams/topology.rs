@@ -10,7 +10,7 @@ use ottla_protocol::messages::streams_group_heartbeat_request as request;
 
 use super::StreamsGroup;
 use super::kind::{AssignedSubtopology, TaskRole};
-use crate::modern::{Refused, refuse};
+use crate::modern::{RequestError, reject};
 
 /// The topics that subtopologies read, each with its subtopology's id.
 pub(super) fn source_topics(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = (&str, &str)> {
@@ -78,8 +78,8 @@ pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopol
 }
 
 /// Validates a topology without looking at the cluster's topics.
-pub(super) fn check(topology: &request::Topology) -> Result<(), Refused> {
-    let invalid = |message: String| refuse(ErrorCode::StreamsInvalidTopology, message);
+pub(super) fn check(topology: &request::Topology) -> Result<(), RequestError> {
+    let invalid = |message: String| reject(ErrorCode::StreamsInvalidTopology, message);
     if topology.epoch < 0 {
         return invalid(format!("The epoch of the topology is {}, and cannot be negative.", topology.epoch));
     }

@@ -20,7 +20,7 @@ fn of(group: &str, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeart
 }
 
 #[test]
-fn a_small_group_is_assigned_and_answered_while_the_assignment_of_a_large_one_is_out() {
+fn small_group_is_served_while_a_large_one_is_being_assigned() {
     let mut stage = Stage::hurrying();
     // They join within one assignment interval, so only the first is assigned.
     for at in 1..OFFLOAD_FROM {
@@ -41,13 +41,13 @@ fn a_small_group_is_assigned_and_answered_while_the_assignment_of_a_large_one_is
 }
 
 #[test]
-fn a_group_may_ask_to_be_assigned_where_it_is() {
+fn group_can_disable_offloading() {
     let mut stage = stage(join("m", &["t"]));
     assert_eq!(stage.beat(of("inline", join("m", &["t"]))), format!("2 {ALL}"));
 }
 
 #[test]
-fn who_joins_meanwhile_waits_for_the_next_assignment_and_holds_up_nobody() {
+fn member_joining_meanwhile_waits_for_the_next_assignment() {
     let mut stage = stage(join("m1", &["t"]));
     stage.beat(join("m2", &["t"]));
     stage.compute();
@@ -63,7 +63,7 @@ fn who_joins_meanwhile_waits_for_the_next_assignment_and_holds_up_nobody() {
 }
 
 #[test]
-fn who_has_left_meanwhile_is_given_no_target() {
+fn member_that_left_meanwhile_gets_no_target() {
     let mut stage = stage(join("gone", &["t"]));
     stage.beat(join("m", &["t"]));
     stage.beat(heartbeat("gone", -1));
@@ -77,7 +77,7 @@ fn who_has_left_meanwhile_is_given_no_target() {
 }
 
 #[test]
-fn a_static_member_that_is_back_under_another_id_has_it_computed_anew() {
+fn static_member_replacement_restarts_the_assignment() {
     let fixed = |request| ConsumerGroupHeartbeatRequest { instance_id: Some("i".into()), ..request };
     let mut stage = stage(fixed(join("old", &["t"])));
     stage.beat(fixed(heartbeat("old", -2)));
@@ -88,7 +88,7 @@ fn a_static_member_that_is_back_under_another_id_has_it_computed_anew() {
 }
 
 #[test]
-fn an_assignment_for_a_step_that_the_log_refused_does_not_count() {
+fn assignment_for_a_rolled_back_step_is_discarded() {
     let mut stage = stage(join("m", &["t"]));
     stage.compute();
     stage.beat(heartbeat("m", 1));
@@ -103,7 +103,7 @@ fn an_assignment_for_a_step_that_the_log_refused_does_not_count() {
 }
 
 #[test]
-fn targets_that_the_log_refuses_are_computed_again() {
+fn assignment_is_recomputed_after_a_failed_write() {
     let mut stage = stage(join("m", &["t"]));
     stage.is_full = true;
     stage.compute();
@@ -115,7 +115,7 @@ fn targets_that_the_log_refuses_are_computed_again() {
 }
 
 #[test]
-fn the_next_coordinator_takes_only_what_it_has_asked_for() {
+fn new_coordinator_ignores_assignments_of_the_old_one() {
     let mut stage = stage(join("m", &["u"]));
     stage.shard = stage.next();
     stage.shard.loaded(stage.now_ms);

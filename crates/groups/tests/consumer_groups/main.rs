@@ -12,7 +12,7 @@ use ottla_protocol::messages::consumer_group_heartbeat_request::ConsumerGroupHea
 use stage::{Stage, heartbeat, join, owning};
 
 #[test]
-fn a_coordinator_that_takes_over_knows_what_the_one_before_knew() {
+fn new_coordinator_restores_the_group() {
     let mut stage = Stage::new();
     assert_eq!(stage.beat(join("m1", &["t"])), "2 Some({\"t\": [0, 1, 2, 3]})");
     stage.pass(1_000);
@@ -38,7 +38,7 @@ fn a_coordinator_that_takes_over_knows_what_the_one_before_knew() {
 }
 
 #[test]
-fn what_the_log_refuses_has_not_happened() {
+fn failed_writes_are_rolled_back() {
     let mut stage = Stage::new();
     stage.is_full = true;
     assert_eq!(stage.beat(join("m1", &["t"])), "NOT_COORDINATOR");
@@ -58,7 +58,7 @@ fn what_the_log_refuses_has_not_happened() {
 }
 
 #[test]
-fn groups_have_settings_of_their_own_and_expressions_of_everybody() {
+fn group_configs_and_regex_subscriptions_apply() {
     let mut stage = Stage::new();
     let request = ConsumerGroupHeartbeatRequest { group_id: "slow".into(), ..join("m", &["t"]) };
     assert_eq!(stage.send(request).heartbeat_interval_ms, 9_000);
@@ -133,7 +133,7 @@ fn a_rejected_join_to_a_consumer_group_has_no_member_id() {
 }
 
 #[test]
-fn a_member_whose_connection_ended_is_missed_sooner() {
+fn disconnected_member_expires_sooner() {
     let has = |stage: &Stage, member: &str| stage.shard.dump()[0].contains(&format!("\"{member}\""));
     let mut stage = Stage::new();
     stage.beat(join("m", &["t"]));
@@ -161,7 +161,7 @@ fn a_member_whose_connection_ended_is_missed_sooner() {
 }
 
 #[test]
-fn so_is_a_member_of_a_classic_group() {
+fn disconnected_classic_member_expires_sooner() {
     let mut stage = Stage::new();
     let member = stage.join_classic("").member_id;
     stage.join_classic(&member);
@@ -178,7 +178,7 @@ fn so_is_a_member_of_a_classic_group() {
 }
 
 #[test]
-fn members_that_wait_for_partitions_come_back_when_these_may_be_there() {
+fn members_awaiting_partitions_heartbeat_early() {
     let mut stage = Stage::hurrying();
     let interval = |stage: &mut Stage, request| stage.send(request).heartbeat_interval_ms;
     assert_eq!(interval(&mut stage, join("m1", &["t"])), 10, "it is to begin to read");

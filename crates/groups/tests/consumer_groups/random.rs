@@ -154,6 +154,6 @@ fn members_of_both_protocols_never_share_a_partition() {
 }
 
 #[test]
-fn nor_where_assignments_come_late() {
+fn members_never_share_a_partition_with_offloaded_assignment() {
     (0..200).for_each(|seed| run(seed, [0, 7][seed as usize % 2]));
 }

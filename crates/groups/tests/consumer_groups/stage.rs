@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ottla_coordinator::{CoordinatorShard as _, Effect, Said};
+use ottla_coordinator::{CoordinatorShard as _, Effect, ShardOutput};
 use ottla_groups::consumer::{Topic, Topics, VisibleTopics, topic_hash};
 use ottla_groups::{
-    Append, Assign, Client, CoordinatorMetadataImage, Errand, GroupResponse, Logged, Record, Request,
-    Response, Settings, Shard,
+    Append, Assign, BackgroundTask, Client, CoordinatorMetadataImage, GroupResponse, LogRecord, Record,
+    Request, Response, Settings, Shard,
 };
 use ottla_protocol::consumer_protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,
@@ -119,7 +119,7 @@ impl Stage {
         let mut shard = Shard::with(self.settings.clone());
         for (offset, record) in (0..).zip(&self.log) {
             let (key, value) = (&record.key[..], record.value.as_deref());
-            shard.replay(Logged { offset, producer_id: -1, key, value }).unwrap();
+            shard.replay(LogRecord { offset, producer_id: -1, key, value }).unwrap();
         }
         shard
     }
@@ -136,13 +136,13 @@ impl Stage {
                     }
                     self.shard.appended(self.now_ms, id, outcome);
                 }
-                Effect::Say(Said::Reply { response, .. }) => answer = Some(response),
-                Effect::Say(Said::Errand(Errand::Resolve(resolve))) => {
+                Effect::Say(ShardOutput::Reply { response, .. }) => answer = Some(response),
+                Effect::Say(ShardOutput::Errand(BackgroundTask::Resolve(resolve))) => {
                     let found = resolve.run(self.now_ms);
                     self.shard.resolved(self.now_ms, &resolve.group, found);
                 }
-                Effect::Say(Said::Errand(Errand::Assign(assign))) => self.errands.push(assign),
-                Effect::Say(Said::Notice(_)) => {}
+                Effect::Say(ShardOutput::Errand(BackgroundTask::Assign(assign))) => self.errands.push(assign),
+                Effect::Say(ShardOutput::Notice(_)) => {}
             }
         }
         answer

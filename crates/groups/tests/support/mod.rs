@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ottla_groups::{
-    Append, AppendId, Config, Effect, InTransaction, Logged, Marker, Record, Response, Shard,
+    Append, AppendId, Config, Effect, InTransaction, LogRecord, Marker, Record, Response, Shard,
 };
 use ottla_protocol::coordinator_records::group_metadata_key::GroupMetadataKey;
 use ottla_protocol::coordinator_records::group_metadata_value::GroupMetadataValue;
@@ -60,7 +60,7 @@ impl Log {
                 shard.replay_marker(producer_id, commit);
                 continue;
             }
-            let logged = Logged { offset, producer_id, key: &record.key, value: record.value.as_deref() };
+            let logged = LogRecord { offset, producer_id, key: &record.key, value: record.value.as_deref() };
             if offset < high_watermark {
                 shard.replay(logged).unwrap();
                 continue;

@@ -4,8 +4,8 @@ use ottla_coordinator::Token;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
 
-use super::window::{Fate, State};
-use super::{DeadLetterCause, Effect, Settings, SharePartition, Write, given_up, released};
+use super::window::{NextState, State};
+use super::{DeadLetterCause, Effect, Settings, SharePartition, Write, discarded, released};
 use crate::state_batch::StateBatch;
 
 /// An acknowledgement batch: an offset range with one acknowledge type for all records, or one per record.
@@ -65,15 +65,15 @@ impl SharePartition {
                 self.lock(until_ms);
                 continue;
             }
-            is_stored |= self.settle(first, last, |delivery_count| match kind {
-                1 => Fate::Acknowledged,
+            is_stored |= self.start_transition(first, last, |delivery_count| match kind {
+                1 => NextState::Acknowledged,
                 2 => released(delivery_count, settings),
-                3 => given_up(DeadLetterCause::Rejected, settings),
-                _ => Fate::Archived,
+                3 => discarded(DeadLetterCause::Rejected, settings),
+                _ => NextState::Archived,
             });
         }
         if !is_stored {
-            return self.reply_about_the_past(token, ranges);
+            return self.reply_without_transition(token, ranges);
         }
         match mutant::is("acknowledged-unstored") {
             true => self.effects.push_back(Effect::Reply { token, outcome }),
@@ -85,7 +85,7 @@ impl SharePartition {
     /// Responds to an acknowledgement that only renews records or covers records below the start offset.
     /// After a success the records must never be redelivered, so if they were archived on lock expiry, the
     /// response waits for that write.
-    fn reply_about_the_past(&mut self, token: Token, ranges: &[Acknowledged]) {
+    fn reply_without_transition(&mut self, token: Token, ranges: &[Acknowledged]) {
         let is_among = |write: &Write| ranges.iter().any(|range| write.archives(range.first, range.last));
         if is_among(&self.queued) {
             self.queued.tokens.push(token);
@@ -99,11 +99,11 @@ impl SharePartition {
 
     /// Releases the records of a member that has left.
     pub fn release(&mut self, member: &str, settings: &Settings) {
-        let is_its = |state: &State| matches!(state, State::Acquired { member: holder, settles: None, .. } if **holder == *member);
+        let is_its = |state: &State| matches!(state, State::Acquired { member: holder, transition: None, .. } if **holder == *member);
         let its = self.window.runs().filter(|(_, run)| is_its(&run.state));
         let its: Vec<(i64, i64)> = its.map(|(first, run)| (first, run.last)).collect();
         for (first, last) in its {
-            self.settle(first, last, |delivery_count| released(delivery_count, settings));
+            self.start_transition(first, last, |delivery_count| released(delivery_count, settings));
         }
         self.write();
     }
@@ -119,7 +119,7 @@ impl SharePartition {
         let mut at = range.first.max(self.window.start());
         while at <= range.last {
             let (_, run) = self.window.at(at).expect("SHARE-3 every offset of the window is in a run");
-            let is_its = matches!(&run.state, State::Acquired { member: holder, settles: None, .. } if **holder == *member);
+            let is_its = matches!(&run.state, State::Acquired { member: holder, transition: None, .. } if **holder == *member);
             if !is_its {
                 return Err(ErrorCode::InvalidRecordState);
             }
@@ -130,12 +130,12 @@ impl SharePartition {
 
     /// Queues a state transition for the acquired records in a range, to apply once stored. Returns whether
     /// there were any.
-    fn settle(&mut self, first: i64, last: i64, next: impl Fn(i16) -> Fate) -> bool {
+    fn start_transition(&mut self, first: i64, last: i64, next: impl Fn(i16) -> NextState) -> bool {
         let mut batches: Vec<StateBatch> = Vec::new();
         for (first, run) in self.window.range_mut(first, last) {
-            let State::Acquired { settles, .. } = &mut run.state else { continue };
+            let State::Acquired { transition, .. } = &mut run.state else { continue };
             let next = next(run.delivery_count);
-            *settles = Some(next);
+            *transition = Some(next);
             let delivery_count = run.delivery_count;
             batches.push(StateBatch {
                 first,
@@ -148,7 +148,7 @@ impl SharePartition {
             return false;
         }
         self.queued.batches.extend(batches);
-        self.queued.settles.push((first, last));
+        self.queued.transition.push((first, last));
         true
     }
 }

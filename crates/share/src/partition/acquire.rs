@@ -29,7 +29,7 @@ pub enum AcquireMode {
 
 /// The limits of a ShareFetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct AcquireLimits {
     /// The maximum number of records to acquire.
     pub max_records: i64,
     /// The approximate number of records per acquired range. Ranges end at batch boundaries.
@@ -57,19 +57,19 @@ impl SharePartition {
         member: &str,
         fetch_offset: i64,
         batches: &[LogBatch],
-        wanted: Wanted,
+        limits: AcquireLimits,
         settings: &Settings,
     ) -> Vec<Acquired> {
         let (Some(front), Some(back)) = (batches.first(), batches.last()) else { return Vec::new() };
-        self.pass_over(fetch_offset, front.first - 1);
+        self.archive_gap(fetch_offset, front.first - 1);
         let member: Arc<str> = member.into();
         let until_ms = now_ms.saturating_add(settings.lock_ms);
         let mut got: Vec<Acquired> = Vec::new();
-        let mut left = wanted.max_records;
+        let mut left = limits.max_records;
         let mut at = fetch_offset.max(front.first).max(self.window.start());
         while at <= back.last && left > 0 {
             let is_kept = |state: &State| match state {
-                State::Acquired { settles: None, .. } => !mutant::is("given-while-held"),
+                State::Acquired { transition: None, .. } => !mutant::is("given-while-held"),
                 state => *state != State::Available,
             };
             let (last, delivery_count, most) = match self.window.at(at) {
@@ -79,7 +79,7 @@ impl SharePartition {
                 }
                 Some((_, run)) => {
                     let (first, last) = run.batch.unwrap_or((at, run.last));
-                    let most = most_together(run.delivery_count, last - first + 1, settings);
+                    let most = redelivery_batch_limit(run.delivery_count, last - first + 1, settings);
                     let last = if most.is_some() { self.window.last_alike(run) } else { run.last };
                     (last.min(back.last), run.delivery_count, most)
                 }
@@ -92,15 +92,15 @@ impl SharePartition {
                 break;
             }
             let is_new = at >= self.window.end();
-            let room = if is_new { settings.max_in_flight - self.window.width() } else { i64::MAX };
-            let count = left.min(room);
+            let capacity = if is_new { settings.max_in_flight - self.window.width() } else { i64::MAX };
+            let count = left.min(capacity);
             if count <= 0 {
                 break;
             }
             let last = most.map_or(last, |most| last.min(at + most - 1));
-            let last = cut(batches, at, last, count, wanted.mode);
+            let last = cut(batches, at, last, count, limits.mode);
             let delivery_count = delivery_count.saturating_add(1);
-            let state = State::Acquired { member: member.clone(), until_ms, settles: None };
+            let state = State::Acquired { member: member.clone(), until_ms, transition: None };
             if is_new {
                 self.window.push(last, state, delivery_count);
             } else {
@@ -126,7 +126,7 @@ impl SharePartition {
         let got = self.without_aborted(got, batches);
         self.window.advance();
         let got: Vec<Acquired> =
-            got.into_iter().flat_map(|range| divided(range, batches, wanted.batch_size)).collect();
+            got.into_iter().flat_map(|range| divided(range, batches, limits.batch_size)).collect();
         for range in &got {
             for (_, run) in self.window.range_mut(range.first, range.last) {
                 run.batch.get_or_insert((range.first, range.last));
@@ -136,7 +136,7 @@ impl SharePartition {
     }
 
     /// Archives an offset range that log compaction has removed.
-    fn pass_over(&mut self, first: i64, last: i64) {
+    fn archive_gap(&mut self, first: i64, last: i64) {
         if first > last {
             return;
         }
@@ -181,7 +181,7 @@ impl SharePartition {
 
 /// The most records of a batch of `count` that are redelivered together; `None` for no limit. From half of the delivery limit
 /// on, each delivery halves the number, and the last one has a single record, which isolates a record that cannot be processed.
-fn most_together(delivery_count: i16, count: i64, settings: &Settings) -> Option<i64> {
+fn redelivery_batch_limit(delivery_count: i16, count: i64, settings: &Settings) -> Option<i64> {
     let limit = settings.delivery_limit;
     let from = (limit + 1) / 2;
     if limit <= 2 || delivery_count < from.max(2) {

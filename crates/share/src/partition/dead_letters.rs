@@ -38,7 +38,7 @@ impl Run {
 impl SharePartition {
     /// Archives the records of an [`Effect::DeadLetter`] after the write has finished, successfully or not.
     pub fn dead_lettered(&mut self, letters: &DeadLetters) {
-        let mut is_news = false;
+        let mut has_changed = false;
         for (first, run) in self.window.range_mut(letters.first, letters.last) {
             if let State::Archiving(_) = run.state {
                 run.state = State::Archived;
@@ -46,10 +46,10 @@ impl SharePartition {
                 let batch = StateBatch { first, last: run.last, state, delivery_count };
                 self.queued.batches.push(batch);
                 self.queued.archived.push(batch);
-                is_news = true;
+                has_changed = true;
             }
         }
-        if is_news {
+        if has_changed {
             self.window.advance();
             self.effects.push_back(Effect::Available);
             self.write();

@@ -31,9 +31,9 @@ use ottla_records::mutant;
 
 use crate::state_batch::{DeliveryState, StateBatch};
 pub use acknowledge::Acknowledged;
-pub use acquire::{AcquireMode, Acquired, LogBatch, Wanted};
+pub use acquire::{AcquireLimits, AcquireMode, Acquired, LogBatch};
 pub use dead_letters::{DeadLetterCause, DeadLetters};
-use window::{Fate, Run, State, Window};
+use window::{NextState, Run, State, Window};
 
 /// The delivery settings of a share group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +103,7 @@ pub struct InFlight {
 struct Write {
     batches: Vec<StateBatch>,
     /// Ranges that are acknowledged or archiving, and advance when the write completes.
-    settles: Vec<(i64, i64)>,
+    transition: Vec<(i64, i64)>,
     /// The entries of `batches` that were archived without an acknowledgement: on lock expiry or after a
     /// dead-letter write.
     archived: Vec<StateBatch>,
@@ -222,16 +222,16 @@ impl SharePartition {
         let mut next_ms = i64::MAX;
         let mut late = Vec::new();
         for (first, run) in self.window.runs_mut() {
-            let State::Acquired { until_ms, settles: None, .. } = run.state else { continue };
+            let State::Acquired { until_ms, transition: None, .. } = run.state else { continue };
             if until_ms > now_ms {
                 next_ms = next_ms.min(until_ms);
                 continue;
             }
-            late.push(run.give_back(first, settings));
+            late.push(run.release_expired(first, settings));
         }
         self.next_lock_ms = next_ms;
         if !late.is_empty() {
-            self.give_back(late);
+            self.release_expired(late);
             self.window.advance();
             self.effects.push_back(Effect::Available);
             self.write();
@@ -258,50 +258,51 @@ impl SharePartition {
     /// Panics if no write is in flight.
     pub fn written(&mut self, now_ms: i64, outcome: Result<(), ErrorCode>, settings: &Settings) {
         let write = self.writing.take().expect("SHARE-1 a write has one outcome");
-        let has_news = outcome.is_ok() || !self.queued.batches.is_empty() || !self.queued.tokens.is_empty();
+        let needs_write =
+            outcome.is_ok() || !self.queued.batches.is_empty() || !self.queued.tokens.is_empty();
         if outcome.is_err() {
             // These records stay archived, so retry them with the next write.
             self.queued.batches.extend(&write.archived);
             self.queued.archived.extend(write.archived);
         }
         let mut late = Vec::new();
-        for (from, to) in write.settles {
+        for (from, to) in write.transition {
             for (first, run) in self.window.range_mut(from, to) {
-                let State::Acquired { until_ms, settles: Some(settles), .. } = run.state else {
+                let State::Acquired { until_ms, transition: Some(transition), .. } = run.state else {
                     // The records are no longer acquired, so the write's outcome does not matter.
                     self.effects.extend(run.dead_letters(first).map(Effect::DeadLetter));
                     continue;
                 };
                 match outcome {
                     Ok(()) => {
-                        run.state = settles.into();
+                        run.state = transition.into();
                         self.effects.extend(run.dead_letters(first).map(Effect::DeadLetter));
                     }
-                    Err(_) if until_ms <= now_ms => late.push(run.give_back(first, settings)),
+                    Err(_) if until_ms <= now_ms => late.push(run.release_expired(first, settings)),
                     Err(_) => {
-                        run.hold_on();
+                        run.cancel_transition();
                         self.next_lock_ms = self.next_lock_ms.min(until_ms);
                     }
                 }
             }
         }
-        let has_news = has_news || !late.is_empty();
-        self.give_back(late);
+        let needs_write = needs_write || !late.is_empty();
+        self.release_expired(late);
         self.window.advance();
         for token in write.tokens {
             self.effects.push_back(Effect::Reply { token, outcome });
         }
         self.effects.push_back(Effect::Available);
         // A failed write is not retried until there is something new to write.
-        if has_news {
+        if needs_write {
             self.write();
         }
     }
 
     /// Queues the state changes of records whose locks have expired.
-    fn give_back(&mut self, late: Vec<StateBatch>) {
+    fn release_expired(&mut self, late: Vec<StateBatch>) {
         let dead = late.iter().filter(|batch| batch.state == DeliveryState::Archiving.id());
-        self.queued.settles.extend(dead.map(|batch| (batch.first, batch.last)));
+        self.queued.transition.extend(dead.map(|batch| (batch.first, batch.last)));
         let archived = late.iter().filter(|batch| batch.state == DeliveryState::Archived.id());
         self.queued.archived.extend(archived);
         self.queued.batches.extend(late);
@@ -314,7 +315,7 @@ impl SharePartition {
 
 impl Run {
     /// Releases the run. It becomes available unless it has reached the delivery count limit.
-    fn give_back(&mut self, first: i64, settings: &Settings) -> StateBatch {
+    fn release_expired(&mut self, first: i64, settings: &Settings) -> StateBatch {
         let next = released(self.delivery_count, settings);
         self.state = next.into();
         StateBatch {
@@ -326,25 +327,25 @@ impl Run {
     }
 
     /// Discards the pending acknowledgement, leaving the records acquired.
-    fn hold_on(&mut self) {
-        if let State::Acquired { settles, .. } = &mut self.state {
-            *settles = None;
+    fn cancel_transition(&mut self) {
+        if let State::Acquired { transition, .. } = &mut self.state {
+            *transition = None;
         }
     }
 }
 
 /// Returns the next state of released records.
-fn released(delivery_count: i16, settings: &Settings) -> Fate {
+fn released(delivery_count: i16, settings: &Settings) -> NextState {
     match delivery_count >= settings.delivery_limit {
-        true => given_up(DeadLetterCause::Undelivered, settings),
-        false => Fate::Available,
+        true => discarded(DeadLetterCause::Undelivered, settings),
+        false => NextState::Available,
     }
 }
 
 /// Returns the next state of records that will not be delivered again.
-fn given_up(cause: DeadLetterCause, settings: &Settings) -> Fate {
+fn discarded(cause: DeadLetterCause, settings: &Settings) -> NextState {
     match settings.dead_letters {
-        true => Fate::Archiving(cause),
-        false => Fate::Archived,
+        true => NextState::Archiving(cause),
+        false => NextState::Archived,
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum State {
         /// The lock deadline, on the monotonic clock.
         until_ms: i64,
         /// The state it enters when the pending write completes. It cannot be acknowledged again until then.
-        settles: Option<Fate>,
+        transition: Option<NextState>,
     },
     Acknowledged,
     /// It is being written to the dead-letter queue, with the reason if known. It cannot be acquired.
@@ -27,35 +27,35 @@ pub(super) enum State {
 
 /// The state that acquired records move to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum NextState {
     Available,
     Acknowledged,
     Archiving(DeadLetterCause),
     Archived,
 }
 
-impl Fate {
+impl NextState {
     pub(super) fn delivery_state(self) -> DeliveryState {
         match self {
-            Fate::Available => DeliveryState::Available,
-            Fate::Acknowledged => DeliveryState::Acknowledged,
-            Fate::Archiving(_) => DeliveryState::Archiving,
-            Fate::Archived => DeliveryState::Archived,
+            NextState::Available => DeliveryState::Available,
+            NextState::Acknowledged => DeliveryState::Acknowledged,
+            NextState::Archiving(_) => DeliveryState::Archiving,
+            NextState::Archived => DeliveryState::Archived,
         }
     }
 
     fn is_over(self) -> bool {
-        matches!(self, Fate::Acknowledged | Fate::Archived)
+        matches!(self, NextState::Acknowledged | NextState::Archived)
     }
 }
 
-impl From<Fate> for State {
-    fn from(fate: Fate) -> State {
-        match fate {
-            Fate::Available => State::Available,
-            Fate::Acknowledged => State::Acknowledged,
-            Fate::Archiving(cause) => State::Archiving(Some(cause)),
-            Fate::Archived => State::Archived,
+impl From<NextState> for State {
+    fn from(next: NextState) -> State {
+        match next {
+            NextState::Available => State::Available,
+            NextState::Acknowledged => State::Acknowledged,
+            NextState::Archiving(cause) => State::Archiving(Some(cause)),
+            NextState::Archived => State::Archived,
         }
     }
 }
@@ -182,7 +182,7 @@ impl Window {
     /// Counts the complete records, including those that complete with a pending write.
     pub(super) fn finished(&self) -> i32 {
         let is_done = |run: &Run| match run.state {
-            State::Acquired { settles: Some(settles), .. } => settles.is_over(),
+            State::Acquired { transition: Some(transition), .. } => transition.is_over(),
             _ => run.is_finished(),
         };
         let done: i64 =

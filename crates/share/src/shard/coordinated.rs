@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use ottla_coordinator::{AppendId, CoordinatorShard, Effect, Logged, Moment, Timers};
+use ottla_coordinator::{AppendId, CoordinatorShard, Effect, LogRecord, Moment, Timers};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::Offset;
 
-use super::{Config, Errand, Held, Notice, Phase, Response, Shard};
+use super::{BackgroundTask, Config, Notice, PartitionState, Phase, Response, Shard};
 use crate::record::{Parsed, ReplayError, parse};
 
 impl CoordinatorShard for Shard {
     type Config = Config;
     type Response = Response;
-    type Errand = Errand;
+    type Errand = BackgroundTask;
     type Notice = Notice;
     type ReplayError = ReplayError;
     const NAME: &str = "ShareCoordinator";
@@ -32,15 +32,15 @@ impl CoordinatorShard for Shard {
         }
     }
 
-    fn replay(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
+    fn replay(&mut self, record: LogRecord<'_>) -> Result<(), ReplayError> {
         match parse(record.key, record.value)? {
             Parsed::Snapshot(key, Some(value)) => {
-                self.held.insert(key, Held::of_snapshot(value, record.offset));
+                self.held.insert(key, PartitionState::of_snapshot(value, record.offset));
             }
             Parsed::Snapshot(key, None) => drop(self.held.remove(&key)),
             Parsed::Update(key, Some(value)) => match self.held.get_mut(&key) {
                 Some(held) => held.follow(&value),
-                None => drop(self.held.insert(key, Held::of_update(&value, record.offset))),
+                None => drop(self.held.insert(key, PartitionState::of_update(&value, record.offset))),
             },
             Parsed::Update(_, None) | Parsed::Unknown => {}
         }
@@ -66,7 +66,7 @@ impl CoordinatorShard for Shard {
     }
 
     fn on_appended(&mut self, now: Moment, id: AppendId, outcome: Result<Offset, ErrorCode>) {
-        self.settled(now, id, outcome);
+        self.on_append_complete(now, id, outcome);
     }
 
     fn next_deadline(&self) -> Option<i64> {

@@ -4,13 +4,13 @@
 //! state. Responses wait for the commit, and a failed write is rolled back.
 
 mod coordinated;
+mod maintenance;
 mod serve;
-mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use ottla_coordinator::{Append, AppendId, Effect, Moment, Record, Said, Timers, Token};
+use ottla_coordinator::{Append, AppendId, Effect, Moment, Record, ShardOutput, Timers, Token};
 use ottla_protocol::coordinator_records::share_snapshot_value::ShareSnapshotValue;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::Offset;
@@ -81,7 +81,7 @@ pub enum Request {
 
 /// The stored state of a share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredState {
     /// The group epoch at which the state was initialized.
     pub state_epoch: i32,
     /// The epoch of the leader that read it last.
@@ -94,10 +94,10 @@ pub struct Stored {
     pub batches: Vec<StateBatch>,
 }
 
-impl Default for Stored {
+impl Default for StoredState {
     /// Returns the state reported for an unknown share partition.
     fn default() -> Self {
-        Stored {
+        StoredState {
             state_epoch: 0,
             leader_epoch: 0,
             start_offset: -1,
@@ -108,11 +108,11 @@ impl Default for Stored {
 }
 
 /// The response to a request. Requests that return no state get the default value.
-pub type Response = Result<Stored, ErrorCode>;
+pub type Response = Result<StoredState, ErrorCode>;
 
 /// Work that the shard asks its caller to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Errand {
+pub enum BackgroundTask {
     /// Delete the records before this offset, which are redundant.
     Prune(Offset),
 }
@@ -158,7 +158,7 @@ enum Timer {
 
 /// The in-memory state of a share partition.
 #[derive(Debug, Clone, PartialEq)]
-struct Held {
+struct PartitionState {
     /// The fields of the next snapshot, without the batches.
     state: ShareSnapshotValue,
     batches: Vec<StateBatch>,
@@ -173,7 +173,7 @@ struct Held {
 struct Write {
     replies: Vec<(Token, Response)>,
     /// The previous states, for rollback.
-    undo: Vec<(SharePartitionKey, Option<Held>)>,
+    undo: Vec<(SharePartitionKey, Option<PartitionState>)>,
     /// The snapshots in it, by the positions of their records.
     snapshots: Vec<(SharePartitionKey, usize)>,
 }
@@ -182,7 +182,7 @@ struct Write {
 pub struct Shard {
     config: Config,
     phase: Phase,
-    held: BTreeMap<SharePartitionKey, Held>,
+    held: BTreeMap<SharePartitionKey, PartitionState>,
     now: Moment,
     timers: Timers<Timer>,
     effects: VecDeque<Effect<Shard>>,
@@ -195,12 +195,12 @@ impl Shard {
     /// Handles a request for `key`. Exactly one reply with its `token` follows.
     pub fn handle(&mut self, now: Moment, token: Token, key: &SharePartitionKey, request: Request) {
         self.now = now;
-        let refused = match self.phase {
+        let rejection = match self.phase {
             Phase::Loading => Some(ErrorCode::CoordinatorLoadInProgress),
             Phase::Unloaded => Some(ErrorCode::NotCoordinator),
             Phase::Active => None,
         };
-        match refused {
+        match rejection {
             Some(error) => self.reply(token, Err(error)),
             None => self.serve(token, key, request),
         }
@@ -225,18 +225,18 @@ impl Shard {
     /// Returns the persistent state, one line per share partition, in a fixed order. Shards that replayed the
     /// same log return the same lines, and so does the shard that wrote it once it is idle.
     pub fn dump(&self) -> Vec<String> {
-        let line = |(key, held): (&SharePartitionKey, &Held)| {
+        let line = |(key, held): (&SharePartitionKey, &PartitionState)| {
             format!("{key} {:?} {:?} {}", held.state, held.batches, held.updates)
         };
         self.held.iter().map(line).collect()
     }
 
     fn reply(&mut self, token: Token, response: Response) {
-        self.effects.push_back(Effect::Say(Said::Reply { token, response }));
+        self.effects.push_back(Effect::Say(ShardOutput::Reply { token, response }));
     }
 
     fn notice(&mut self, notice: Notice) {
-        self.effects.push_back(Effect::Say(Said::Notice(notice)));
+        self.effects.push_back(Effect::Say(ShardOutput::Notice(notice)));
     }
 
     /// Sends the response once all earlier appends are committed.

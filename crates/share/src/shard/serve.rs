@@ -6,7 +6,7 @@ use ottla_protocol::coordinator_records::share_update_value::ShareUpdateValue;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::mutant;
 
-use super::{Held, Request, Shard, Stored, Write};
+use super::{PartitionState, Request, Shard, StoredState, Write};
 use crate::key::SharePartitionKey;
 use crate::record;
 use crate::state_batch::{StateBatch, merge};
@@ -45,20 +45,21 @@ impl Shard {
                         let start_offset = if is_late { start } else { start_offset };
                         let update = Update { leader_epoch, start_offset, delivery_complete_count, batches };
                         self.update(key, update);
-                        self.reply_in_order(token, Ok(Stored::default()));
+                        self.reply_in_order(token, Ok(StoredState::default()));
                     }
                     Err(error) => self.reply_in_order(token, Err(error)),
                 }
             }
             Request::Summarize => {
-                let stored = self.held.get(key).map(|held| Stored { batches: Vec::new(), ..stored(held) });
+                let stored =
+                    self.held.get(key).map(|held| StoredState { batches: Vec::new(), ..stored(held) });
                 self.reply_in_order(token, Ok(stored.unwrap_or_default()));
             }
             Request::Delete => {
                 if self.held.contains_key(key) {
                     self.store(vec![(key.clone(), None)]);
                 }
-                self.reply_in_order(token, Ok(Stored::default()));
+                self.reply_in_order(token, Ok(StoredState::default()));
             }
         }
     }
@@ -71,7 +72,7 @@ impl Shard {
         // A duplicate request. The group may have consumed since, so keep the state.
         let is_known = before.is_some_and(|before| before.state_epoch == state_epoch) && start_offset < 0;
         if is_known {
-            return self.reply_in_order(token, Ok(Stored::default()));
+            return self.reply_in_order(token, Ok(StoredState::default()));
         }
         let state = ShareSnapshotValue {
             snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
@@ -85,7 +86,7 @@ impl Shard {
             state_batches: Vec::new(),
         };
         self.store(vec![(key.clone(), Some((state, Vec::new())))]);
-        self.reply_in_order(token, Ok(Stored::default()));
+        self.reply_in_order(token, Ok(StoredState::default()));
     }
 
     fn read(&mut self, token: Token, key: &SharePartitionKey, leader_epoch: i32) {
@@ -93,7 +94,7 @@ impl Shard {
             Ok(held) => held,
             Err(error) => return self.reply_in_order(token, Err(error)),
         };
-        let answer = stored(held);
+        let response = stored(held);
         if leader_epoch != UNKNOWN && leader_epoch != held.state.leader_epoch {
             let update = Update {
                 leader_epoch,
@@ -103,11 +104,11 @@ impl Shard {
             };
             self.update(key, update);
         }
-        self.reply_in_order(token, Ok(answer));
+        self.reply_in_order(token, Ok(response));
     }
 
     /// Returns a share partition's state, unless `leader_epoch` is fenced.
-    fn current(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<&Held, ErrorCode> {
+    fn current(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<&PartitionState, ErrorCode> {
         let held = self.held.get(key).ok_or(ErrorCode::InvalidRequest)?;
         let is_fenced = leader_epoch < held.state.leader_epoch && !mutant::is("former-leader-stores");
         match leader_epoch != UNKNOWN && is_fenced {
@@ -155,7 +156,8 @@ impl Shard {
                     };
                     records.push(record::snapshot(&key, &value));
                     let state = ShareSnapshotValue { state_batches: Vec::new(), ..value };
-                    self.held.insert(key.clone(), Held { state, batches, updates: 0, snapshot_at: None })
+                    self.held
+                        .insert(key.clone(), PartitionState { state, batches, updates: 0, snapshot_at: None })
                 }
             };
             write.undo.push((key, before));
@@ -164,8 +166,8 @@ impl Shard {
     }
 }
 
-fn stored(held: &Held) -> Stored {
-    Stored {
+fn stored(held: &PartitionState) -> StoredState {
+    StoredState {
         state_epoch: held.state.state_epoch,
         leader_epoch: held.state.leader_epoch,
         start_offset: held.state.start_offset,
@@ -174,9 +176,9 @@ fn stored(held: &Held) -> Stored {
     }
 }
 
-impl Held {
+impl PartitionState {
     /// Returns the state with `update` applied, whether replayed or about to be written.
-    fn after(&self, update: &Update) -> Held {
+    fn after(&self, update: &Update) -> PartitionState {
         let mut state = self.state.clone();
         if update.start_offset >= 0 {
             state.start_offset = update.start_offset;
@@ -186,17 +188,17 @@ impl Held {
         }
         state.delivery_complete_count = update.delivery_complete_count;
         let batches = merge(&self.batches, &update.batches, state.start_offset);
-        Held { state, batches, updates: self.updates + 1, snapshot_at: self.snapshot_at }
+        PartitionState { state, batches, updates: self.updates + 1, snapshot_at: self.snapshot_at }
     }
 
     /// Builds the state from a snapshot.
-    pub(super) fn of_snapshot(mut value: ShareSnapshotValue, at: i64) -> Held {
+    pub(super) fn of_snapshot(mut value: ShareSnapshotValue, at: i64) -> PartitionState {
         let batches = std::mem::take(&mut value.state_batches).iter().map(Into::into).collect();
-        Held { state: value, batches, updates: 0, snapshot_at: Some(at) }
+        PartitionState { state: value, batches, updates: 0, snapshot_at: Some(at) }
     }
 
     /// Builds the state from an update whose snapshot has been removed.
-    pub(super) fn of_update(value: &ShareUpdateValue, at: i64) -> Held {
+    pub(super) fn of_update(value: &ShareUpdateValue, at: i64) -> PartitionState {
         let state = ShareSnapshotValue {
             snapshot_epoch: value.snapshot_epoch,
             leader_epoch: value.leader_epoch,
@@ -205,7 +207,7 @@ impl Held {
             ..Default::default()
         };
         let batches = value.state_batches.iter().map(Into::into).collect();
-        Held { state, batches, updates: 0, snapshot_at: Some(at) }
+        PartitionState { state, batches, updates: 0, snapshot_at: Some(at) }
     }
 
     /// Replays an update.

@@ -1,6 +1,6 @@
 //! Tests the requests against the records that Apache Kafka 4.3.1 writes.
 
-use ottla_coordinator::{CoordinatorShard, Logged};
+use ottla_coordinator::{CoordinatorShard, LogRecord};
 
 use super::*;
 use crate::record::{Parsed, parse};
@@ -18,7 +18,7 @@ struct World {
     log: Vec<Record>,
     refuses: Option<ErrorCode>,
     tokens: Token,
-    errands: Vec<Errand>,
+    errands: Vec<BackgroundTask>,
 }
 
 impl World {
@@ -51,9 +51,9 @@ impl World {
                     }
                     self.shard.on_appended(now, append.id, outcome);
                 }
-                Effect::Say(Said::Reply { token, response }) => answers.push((token, response)),
-                Effect::Say(Said::Errand(errand)) => self.errands.push(errand),
-                Effect::Say(Said::Notice(_)) => {}
+                Effect::Say(ShardOutput::Reply { token, response }) => answers.push((token, response)),
+                Effect::Say(ShardOutput::Errand(errand)) => self.errands.push(errand),
+                Effect::Say(ShardOutput::Notice(_)) => {}
             }
         }
         answers
@@ -68,7 +68,7 @@ impl World {
         let mut shard = Shard::build(self.shard.config.clone(), 1);
         for (offset, record) in self.log.iter().enumerate().skip(from) {
             let (key, value) = (&record.key[..], record.value.as_deref());
-            shard.replay(Logged { offset: offset as i64, producer_id: -1, key, value }).unwrap();
+            shard.replay(LogRecord { offset: offset as i64, producer_id: -1, key, value }).unwrap();
         }
         shard.on_loaded(NOW);
         shard
@@ -92,7 +92,7 @@ fn write(start_offset: i64, done: i32, batches: &[StateBatch]) -> Request {
 fn begun() -> World {
     let mut world = World::new(Config::default());
     let initialize = Request::Initialize { state_epoch: 2, start_offset: -1 };
-    assert_eq!(world.ask(0, initialize), Ok(Stored::default()));
+    assert_eq!(world.ask(0, initialize), Ok(StoredState::default()));
     let read = world.ask(0, Request::Read { leader_epoch: 3 }).unwrap();
     assert_eq!((read.start_offset, read.state_epoch, read.batches), (-1, 2, vec![]));
     world
@@ -102,7 +102,7 @@ fn begun() -> World {
 fn a_group_begins_with_a_snapshot_and_goes_on_with_updates() {
     let mut world = begun();
     let stored = [batch(0, 1, 2, 1), batch(2, 2, 0, 1), batch(3, 3, 4, 1)];
-    assert_eq!(world.ask(0, write(0, 3, &stored)), Ok(Stored::default()));
+    assert_eq!(world.ask(0, write(0, 3, &stored)), Ok(StoredState::default()));
     let records = world.records();
     let [Parsed::Snapshot(_, Some(snapshot)), Parsed::Update(_, Some(read)), Parsed::Update(_, Some(update))] =
         &records[..]
@@ -120,11 +120,11 @@ fn a_group_begins_with_a_snapshot_and_goes_on_with_updates() {
     assert_eq!(world.log.len(), 3, "the same leader writes nothing");
     let summary = world.ask(0, Request::Summarize).unwrap();
     assert_eq!((summary.start_offset, summary.delivery_complete_count, summary.leader_epoch), (0, 3, 3));
-    assert_eq!(world.ask(9, Request::Summarize), Ok(Stored::default()));
+    assert_eq!(world.ask(9, Request::Summarize), Ok(StoredState::default()));
 }
 
 #[test]
-fn what_comes_late_takes_nothing_back() {
+fn late_write_does_not_move_the_start_offset_back() {
     let mut world = begun();
     world.ask(0, write(7, 0, &[batch(7, 8, 2, 1)])).unwrap();
     assert!(world.ask(0, Request::Initialize { state_epoch: 2, start_offset: -1 }).is_ok());
@@ -134,7 +134,7 @@ fn what_comes_late_takes_nothing_back() {
 }
 
 #[test]
-fn those_who_are_behind_are_fenced() {
+fn stale_epochs_are_fenced() {
     let mut world = begun();
     assert_eq!(world.ask(1, write(0, 0, &[])), Err(ErrorCode::InvalidRequest), "it was never initialized");
     assert_eq!(world.ask(0, Request::Read { leader_epoch: 2 }), Err(ErrorCode::FencedLeaderEpoch));
@@ -165,11 +165,11 @@ fn after_many_updates_comes_a_snapshot() {
     );
     world.shard.on_timer(Moment { running_ms: 300_010, wall_ms: 1_001 });
     world.settle(NOW);
-    assert_eq!(world.errands, [Errand::Prune(8)]);
+    assert_eq!(world.errands, [BackgroundTask::Prune(8)]);
 }
 
 #[test]
-fn what_the_log_refuses_was_never_said() {
+fn failed_write_is_rolled_back() {
     let mut world = begun();
     let before = world.shard.dump();
     world.refuses = Some(ErrorCode::NotEnoughReplicas);
@@ -181,7 +181,7 @@ fn what_the_log_refuses_was_never_said() {
 }
 
 #[test]
-fn what_is_deleted_is_forgotten() {
+fn deleted_state_is_removed() {
     let mut world = begun();
     world.ask(1, Request::Initialize { state_epoch: 2, start_offset: 0 }).unwrap();
     assert!(world.ask(0, Request::Delete).is_ok() && world.ask(0, Request::Delete).is_ok());
@@ -193,7 +193,7 @@ fn what_is_deleted_is_forgotten() {
 }
 
 #[test]
-fn quiet_share_partitions_are_written_anew_while_others_are_busy() {
+fn cold_partitions_are_snapshotted_while_others_are_active() {
     let mut world = begun();
     let later = Moment { running_ms: 300_010, wall_ms: 301_000 };
     world.shard.on_timer(later);

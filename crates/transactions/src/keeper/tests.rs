@@ -85,7 +85,7 @@ fn asked(log: &mut Memory) -> Keeper {
 }
 
 #[test]
-fn an_answer_leaves_when_the_high_watermark_passes_its_record() {
+fn response_is_sent_when_the_high_watermark_passes_its_record() {
     let mut log = Memory::default();
     assert!(served(&mut log).lacks_producer_id());
     let mut keeper = asked(&mut log);
@@ -97,7 +97,7 @@ fn an_answer_leaves_when_the_high_watermark_passes_its_record() {
 }
 
 #[test]
-fn what_was_found_in_the_log_is_served_once_it_is_committed() {
+fn loaded_records_are_served_once_committed() {
     let mut log = Memory::default();
     let mut before = asked(&mut log);
     settle(&mut before, &mut log);
@@ -116,7 +116,7 @@ fn what_was_found_in_the_log_is_served_once_it_is_committed() {
 }
 
 #[test]
-fn a_refused_record_leaves_nothing_behind() {
+fn failed_write_leaves_no_state() {
     let mut log = Memory { is_full: true, ..Memory::default() };
     let mut keeper = asked(&mut log);
     let unavailable = ErrorCode::CoordinatorNotAvailable.code();
@@ -173,7 +173,7 @@ fn in_another_epoch_with_the_same_log_the_shard_goes_on() {
 }
 
 #[test]
-fn without_a_partition_every_append_is_refused() {
+fn appends_fail_without_a_journal() {
     let mut keeper = asked(&mut Memory::default());
     let mut said = Vec::new();
     keeper.settle(None, NOW, &mut |what| said.push(what));
@@ -181,7 +181,7 @@ fn without_a_partition_every_append_is_refused() {
 }
 
 #[test]
-fn a_shard_that_is_given_up_before_its_log_is_committed_is_never_served() {
+fn shard_unloaded_before_its_log_commits_never_activates() {
     let mut log = Memory::default();
     let mut before = asked(&mut log);
     settle(&mut before, &mut log);
@@ -194,7 +194,7 @@ fn a_shard_that_is_given_up_before_its_log_is_committed_is_never_served() {
 }
 
 #[test]
-fn records_without_a_key_and_the_ends_of_transactions_are_passed_over() {
+fn keyless_records_and_markers_are_skipped() {
     let mut batch = BatchBuilder::new(0);
     batch.append(&NewRecord::new(1, None, Some(b"nothing")));
     batch.append(&NewRecord::new(1, Some(b"\0\0\0\x02tx"), None));

@@ -29,7 +29,7 @@ pub(super) enum Timer {
 /// The response to send when a record is committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
-    Nobody,
+    None,
     /// With the producer id and epoch of the new value.
     InitProducerId(Token),
     /// The previous producer was fenced and its transaction is aborting, so the caller must retry.
@@ -40,7 +40,7 @@ pub(super) enum Reply {
 
 /// The actions to take when an append completes.
 #[derive(Debug)]
-pub(super) struct Then {
+pub(super) struct OnComplete {
     pub(super) reply: Reply,
     /// Whether the record completes a transaction. Such a write is retried until it succeeds.
     pub(super) completes: bool,
@@ -53,7 +53,7 @@ pub(super) type Change = (Arc<str>, Option<Txn>);
 #[derive(Debug)]
 pub(super) struct Write {
     pub(super) changes: Vec<Change>,
-    pub(super) then: Then,
+    pub(super) then: OnComplete,
 }
 
 #[derive(Debug)]
@@ -110,13 +110,18 @@ impl ShardContext {
     }
 
     /// Queues an append. Its response times out after the transaction's own timeout, as in Kafka.
-    pub(super) fn append(&mut self, records: Vec<Record>, changes: Vec<Change>, then: Then) -> AppendId {
+    pub(super) fn append(
+        &mut self,
+        records: Vec<Record>,
+        changes: Vec<Change>,
+        then: OnComplete,
+    ) -> AppendId {
         assert!(!records.is_empty(), "TRANSACTIONS-13 an append has records");
         self.issued += 1;
         let id = self.issued;
         let own_ms = changes.iter().filter_map(|(_, next)| Some(i64::from(next.as_ref()?.timeout_ms))).max();
         let deadline = self.after(own_ms.unwrap_or(i64::MAX).min(self.config.write_timeout_ms));
-        if then.reply != Reply::Nobody {
+        if then.reply != Reply::None {
             self.timers.set(Timer::Write(id), deadline);
         }
         self.writes.insert(id, Write { changes, then });
@@ -125,7 +130,7 @@ impl ShardContext {
     }
 
     /// Removes and returns a completed append.
-    pub(super) fn settled(&mut self, id: AppendId) -> Write {
+    pub(super) fn take_write(&mut self, id: AppendId) -> Write {
         let Some(write) = self.writes.remove(&id) else {
             panic!("TRANSACTIONS-14 append {id} is unknown or was already completed");
         };
@@ -140,7 +145,7 @@ impl ShardContext {
 
     /// Schedules the check for timed-out transactions. It is aligned to multiples of the interval on the
     /// node's clock, as in Kafka; otherwise a coordinator that moves more often than that would never run it.
-    pub(super) fn plan_abort_check(&mut self) {
+    pub(super) fn schedule_abort_check(&mut self) {
         if !self.checks_aborts {
             self.checks_aborts = true;
             let interval_ms = self.config.abort_check_interval_ms.max(1);
@@ -153,18 +158,20 @@ impl ShardContext {
         self.checks_aborts = false;
     }
 
-    pub(super) fn plan_expiration_check(&mut self) {
+    pub(super) fn schedule_expiration_check(&mut self) {
         let deadline = self.after(self.config.expiration_check_interval_ms);
         self.timers.set(Timer::ExpirationCheck, deadline);
     }
 
     /// Fails the request that was waiting for a record.
-    pub(super) fn answer_late(&mut self, reply: Reply, error: ErrorCode) {
+    pub(super) fn fail_reply(&mut self, reply: Reply, error: ErrorCode) {
         match reply {
-            Reply::Nobody => {}
-            Reply::InitProducerId(token) | Reply::InitLater(token) => self.reply(token, init::refused(error)),
+            Reply::None => {}
+            Reply::InitProducerId(token) | Reply::InitLater(token) => {
+                self.reply(token, init::error_response(error))
+            }
             Reply::AddPartitions(token) => self.reply(token, Response::AddPartitions(error)),
-            Reply::EndTxn(token) => self.reply(token, end::refused(error)),
+            Reply::EndTxn(token) => self.reply(token, end::error_response(error)),
         }
     }
 }

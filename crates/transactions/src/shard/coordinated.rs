@@ -1,6 +1,6 @@
 //! The [`CoordinatorShard`] implementation of the transaction coordinator.
 
-use ottla_coordinator::{Append, CoordinatorShard, Effect, Logged, Moment, Said};
+use ottla_coordinator::{Append, CoordinatorShard, Effect, LogRecord, Moment, ShardOutput};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::{NO_SEQUENCE, Offset};
 
@@ -24,10 +24,10 @@ impl CoordinatorShard for Shard {
     }
 
     fn on_leader_epoch(&mut self, leader_epoch: i32) {
-        self.lead_on(leader_epoch);
+        self.set_coordinator_epoch(leader_epoch);
     }
 
-    fn replay(&mut self, record: Logged<'_>) -> Result<(), ReplayError> {
+    fn replay(&mut self, record: LogRecord<'_>) -> Result<(), ReplayError> {
         Shard::replay(self, record.key, record.value)
     }
 
@@ -56,9 +56,9 @@ impl CoordinatorShard for Shard {
             api::Effect::Append(api::Append { id, records }) => {
                 Effect::Append(Append { id, records, transaction: None })
             }
-            api::Effect::Mark(markers) => Effect::Say(Said::Errand(markers)),
-            api::Effect::Reply { token, response } => Effect::Say(Said::Reply { token, response }),
-            api::Effect::Notice(notice) => Effect::Say(Said::Notice(notice)),
+            api::Effect::Mark(markers) => Effect::Say(ShardOutput::Errand(markers)),
+            api::Effect::Reply { token, response } => Effect::Say(ShardOutput::Reply { token, response }),
+            api::Effect::Notice(notice) => Effect::Say(ShardOutput::Notice(notice)),
         })
     }
 

@@ -8,18 +8,22 @@ use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, Produ
 use ottla_records::mutant;
 
 use super::context::Reply;
-use super::{Held, Shard};
+use super::{Shard, TxnEntry};
 use crate::api::{Response, Token};
 use crate::state::State;
 use crate::txn::{EPOCH_BUMP_FROM, LAST_EPOCH, Txn};
 
 /// Builds an EndTxn response without a producer id and epoch.
-pub(super) fn refused(error: ErrorCode) -> Response {
-    answer(error, NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
+pub(super) fn error_response(error: ErrorCode) -> Response {
+    build_response(error, NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
 }
 
 /// Builds an EndTxn response.
-pub(super) fn answer(error: ErrorCode, producer_id: ProducerId, producer_epoch: ProducerEpoch) -> Response {
+pub(super) fn build_response(
+    error: ErrorCode,
+    producer_id: ProducerId,
+    producer_epoch: ProducerEpoch,
+) -> Response {
     Response::EndTxn(EndTxnResponse {
         error_code: error.code(),
         producer_id,
@@ -30,34 +34,34 @@ pub(super) fn answer(error: ErrorCode, producer_id: ProducerId, producer_epoch: 
 
 /// The result of validating an EndTxn.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum EndTxnDecision {
     /// The transaction ends.
     Ends,
     /// The transaction has already ended with this result.
     Done,
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
 }
 
-use Verdict::{Done, Ends, Refused};
+use EndTxnDecision::{Done, Ends, Rejected};
 
 impl Shard {
     pub(super) fn end(&mut self, token: Token, request: &EndTxnRequest, client_version: i16) {
         if request.transactional_id.is_empty() {
-            return self.context.reply(token, refused(ErrorCode::InvalidRequest));
+            return self.context.reply(token, error_response(ErrorCode::InvalidRequest));
         }
-        let Some((id, held)) = self.ids.get_key_value(&*request.transactional_id) else {
-            return self.context.reply(token, refused(ErrorCode::InvalidProducerIdMapping));
+        let Some((id, entry)) = self.ids.get_key_value(&*request.transactional_id) else {
+            return self.context.reply(token, error_response(ErrorCode::InvalidProducerIdMapping));
         };
         let bumps = client_version >= EPOCH_BUMP_FROM;
-        let verdict = if bumps { verdict_of_new(held, request) } else { verdict_of_old(held, request) };
-        let txn = held.txn.as_ref();
-        match (verdict, txn) {
-            (Refused(error), _) => self.context.reply(token, refused(error)),
+        let decision = if bumps { decide_v2(entry, request) } else { decide_v1(entry, request) };
+        let txn = entry.txn.as_ref();
+        match (decision, txn) {
+            (Rejected(error), _) => self.context.reply(token, error_response(error)),
             (Done, Some(txn)) if bumps => {
-                let response = answer(ErrorCode::None, txn.producer_id, txn.epoch);
+                let response = build_response(ErrorCode::None, txn.producer_id, txn.epoch);
                 self.context.reply(token, response);
             }
-            (Done, _) => self.context.reply(token, refused(ErrorCode::None)),
+            (Done, _) => self.context.reply(token, error_response(ErrorCode::None)),
             (Ends, None) => unreachable!("a transaction cannot end before its id has a stored state"),
             (Ends, Some(txn)) => {
                 let id = id.clone();
@@ -66,7 +70,7 @@ impl Shard {
                         Some(fresh) => Some(fresh),
                         None => {
                             let error = ErrorCode::CoordinatorLoadInProgress;
-                            return self.context.reply(token, refused(error));
+                            return self.context.reply(token, error_response(error));
                         }
                     },
                     false => None,
@@ -80,33 +84,33 @@ impl Shard {
 }
 
 /// Transaction versions 0 and 1 (Kafka: `endTransactionWithTV1`).
-fn verdict_of_old(held: &Held, request: &EndTxnRequest) -> Verdict {
-    let Some(txn) = &held.txn else { return Refused(ErrorCode::InvalidProducerIdMapping) };
+fn decide_v1(entry: &TxnEntry, request: &EndTxnRequest) -> EndTxnDecision {
+    let Some(txn) = &entry.txn else { return Rejected(ErrorCode::InvalidProducerIdMapping) };
     if let Err(error) = txn.check_producer(request.producer_id, request.producer_epoch) {
-        return Refused(error);
+        return Rejected(error);
     }
-    if held.pending.is_some() {
-        return Refused(ErrorCode::ConcurrentTransactions);
+    if entry.pending.is_some() {
+        return Rejected(ErrorCode::ConcurrentTransactions);
     }
     match (txn.state, request.committed) {
         (State::Ongoing, _) => Ends,
         (State::CompleteCommit, true) | (State::CompleteAbort, false) => Done,
         (State::PrepareCommit, true) | (State::PrepareAbort, false) => {
-            Refused(ErrorCode::ConcurrentTransactions)
+            Rejected(ErrorCode::ConcurrentTransactions)
         }
-        _ => Refused(ErrorCode::InvalidTxnState),
+        _ => Rejected(ErrorCode::InvalidTxnState),
     }
 }
 
 /// Transaction version 2 (Kafka: `endTransaction`, with its table).
-fn verdict_of_new(held: &Held, request: &EndTxnRequest) -> Verdict {
-    let (Some(txn), None) = (&held.txn, &held.pending) else {
-        return Refused(ErrorCode::ConcurrentTransactions);
+fn decide_v2(entry: &TxnEntry, request: &EndTxnRequest) -> EndTxnDecision {
+    let (Some(txn), None) = (&entry.txn, &entry.pending) else {
+        return Rejected(ErrorCode::ConcurrentTransactions);
     };
     let is_current = request.producer_epoch == txn.epoch;
     let (over, bumped) = (is_retry_over_ids(txn, request), is_retry(txn, request));
     if txn.producer_id != request.producer_id && !over {
-        return Refused(ErrorCode::InvalidProducerIdMapping);
+        return Rejected(ErrorCode::InvalidProducerIdMapping);
     }
     let is_valid = match txn.state {
         State::Empty | State::Ongoing => is_current,
@@ -114,19 +118,19 @@ fn verdict_of_new(held: &Held, request: &EndTxnRequest) -> Verdict {
         State::CompleteCommit | State::CompleteAbort => bumped || over || is_current,
     };
     if !is_valid && !mutant::is("late-end-counts") {
-        return Refused(ErrorCode::ProducerFenced);
+        return Rejected(ErrorCode::ProducerFenced);
     }
     let is_retry = bumped || over;
     match (txn.state, request.committed) {
         (State::Ongoing, _) => Ends,
         (State::PrepareCommit, true) | (State::PrepareAbort, false) => {
-            Refused(ErrorCode::ConcurrentTransactions)
+            Rejected(ErrorCode::ConcurrentTransactions)
         }
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => Done,
         // Aborting with no open transaction is allowed, because the client cannot know whether one has
         // started.
         (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !is_retry => Ends,
-        _ => Refused(ErrorCode::InvalidTxnState),
+        _ => Rejected(ErrorCode::InvalidTxnState),
     }
 }
 

@@ -7,14 +7,14 @@ use ottla_protocol::messages::init_producer_id_request::InitProducerIdRequest;
 use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 use ottla_records::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, ProducerEpoch, ProducerId};
 
-use super::context::{Reply, Then};
-use super::{Held, Shard};
+use super::context::{OnComplete, Reply};
+use super::{Shard, TxnEntry};
 use crate::api::{Response, Token};
 use crate::state::State;
-use crate::txn::{EPOCH_BUMP_FROM, LAST_EPOCH, Refused, Txn};
+use crate::txn::{EPOCH_BUMP_FROM, LAST_EPOCH, Rejected, Txn};
 
 /// Builds an InitProducerId error response.
-pub(super) fn refused(error: ErrorCode) -> Response {
+pub(super) fn error_response(error: ErrorCode) -> Response {
     Response::InitProducerId(InitProducerIdResponse {
         error_code: error.code(),
         producer_id: NO_PRODUCER_ID,
@@ -47,7 +47,7 @@ impl Expected {
 impl Shard {
     pub(super) fn init(&mut self, token: Token, request: &InitProducerIdRequest) {
         if let Err(error) = self.begin(token, request) {
-            self.context.reply(token, refused(error));
+            self.context.reply(token, error_response(error));
         }
     }
 
@@ -69,18 +69,18 @@ impl Shard {
         let timeout_ms = if request.enable2_pc { i32::MAX } else { request.transaction_timeout_ms };
         let expected = Expected::of(request);
         let now_ms = self.context.wall_ms();
-        let Some((id, held)) = self.ids.get_key_value(id) else {
+        let Some((id, entry)) = self.ids.get_key_value(id) else {
             let id: Arc<str> = id.into();
             let producer_id = self.context.fresh.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             // A producer whose transactional id has expired starts like a new one.
             let next = Txn::new(producer_id, timeout_ms, now_ms)
                 .next_epoch(expected.map(|e| e.epoch), timeout_ms, now_ms)
                 .expect("TRANSACTIONS-15 a new transactional id accepts any expected epoch");
-            self.ids.insert(id.clone(), Held { txn: None, pending: None });
+            self.ids.insert(id.clone(), TxnEntry { txn: None, pending: None });
             self.step(&id, next, Reply::InitProducerId(token));
             return Ok(());
         };
-        let (Some(txn), None) = (&held.txn, &held.pending) else {
+        let (Some(txn), None) = (&entry.txn, &entry.pending) else {
             return Err(ErrorCode::ConcurrentTransactions);
         };
         if expected.is_some_and(|expected| !expected.holds(txn)) {
@@ -101,7 +101,7 @@ impl Shard {
                     txn.next_id(fresh, expected.is_some(), timeout_ms, now_ms)
                 } else {
                     let next = txn.next_epoch(expected.map(|e| e.epoch), timeout_ms, now_ms);
-                    next.map_err(|Refused::Fenced| ErrorCode::ProducerFenced)?
+                    next.map_err(|Rejected::Fenced| ErrorCode::ProducerFenced)?
                 };
                 self.step(&id, next, Reply::InitProducerId(token));
                 Ok(())
@@ -113,7 +113,7 @@ impl Shard {
     /// timeout.
     pub(super) fn fenced(&mut self, id: &str) -> Result<Txn, ErrorCode> {
         let version = self.context.config.transaction_version;
-        let txn = self.ids.get(id).and_then(|held| held.txn.as_ref());
+        let txn = self.ids.get(id).and_then(|entry| entry.txn.as_ref());
         let txn = txn.expect("TRANSACTIONS-16 an open transaction has a value");
         let next_id = match version >= EPOCH_BUMP_FROM && txn.is_exhausted() {
             true => Some(self.context.fresh.take().ok_or(ErrorCode::CoordinatorLoadInProgress)?),
@@ -125,7 +125,7 @@ impl Shard {
     /// Starts a state transition by appending its record.
     pub(super) fn step(&mut self, id: &Arc<str>, next: Txn, reply: Reply) {
         let record = crate::record::record(id, &next, self.context.config.transaction_version);
-        let then = Then { reply, completes: false };
+        let then = OnComplete { reply, completes: false };
         let append = self.context.append(vec![record], vec![(id.clone(), Some(next))], then);
         self.wait_for(id, append);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::{Moment, mutant};
 
-use super::context::{Reply, Then};
+use super::context::{OnComplete, Reply};
 use super::{Pending, Phase, Shard};
 use crate::api::{Effect, MarkId, Markers, Notice};
 use crate::state::State;
@@ -15,11 +15,11 @@ use crate::txn::TopicPartition;
 
 /// The progress of a transaction's markers.
 #[derive(Debug)]
-pub(super) struct Marking {
+pub(super) struct MarkerProgress {
     /// The id of the latest attempt. Results of earlier attempts are ignored.
     sent: MarkId,
     /// Partitions whose marker has no outcome yet.
-    on_the_way: BTreeSet<TopicPartition>,
+    in_flight: BTreeSet<TopicPartition>,
     /// Partitions whose marker failed and will be retried.
     again: BTreeSet<TopicPartition>,
     /// Whether a newer coordinator has fenced this one and will finish the transaction.
@@ -29,7 +29,7 @@ pub(super) struct Marking {
 impl Shard {
     /// Starts writing markers once the prepare record of `id` is committed.
     pub(super) fn begin_marking(&mut self, id: &Arc<str>) {
-        let txn = self.ids.get(id).and_then(|held| held.txn.as_ref());
+        let txn = self.ids.get(id).and_then(|entry| entry.txn.as_ref());
         let partitions = txn.expect("TRANSACTIONS-17 the transactional id exists").partitions.clone();
         self.mark(id, partitions);
     }
@@ -38,8 +38,8 @@ impl Shard {
         if partitions.is_empty() {
             return self.complete(id);
         }
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
-        let txn = held.txn.as_ref().expect("TRANSACTIONS-9 a decided transaction has a value");
+        let entry = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
+        let txn = entry.txn.as_ref().expect("TRANSACTIONS-9 a decided transaction has a value");
         assert!(
             txn.state.is_prepared() && partitions.is_subset(&txn.partitions),
             "TRANSACTIONS-9 markers of {id} for {partitions:?} in {txn:?}"
@@ -56,8 +56,8 @@ impl Shard {
             partitions: partitions.iter().cloned().collect(),
         }));
         let again = BTreeSet::new();
-        held.pending =
-            Some(Pending::Markers(Marking { sent, on_the_way: partitions, again, is_fenced: false }));
+        entry.pending =
+            Some(Pending::Markers(MarkerProgress { sent, in_flight: partitions, again, is_fenced: false }));
     }
 
     /// Reports the results of markers: NONE if the marker is committed or the partition no longer exists,
@@ -75,8 +75,8 @@ impl Shard {
         self.context.now = now;
         let Some((name, _)) = self.ids.get_key_value(transactional_id) else { return };
         let name = name.clone();
-        let Some(held) = self.ids.get_mut(&name) else { return };
-        let Some(Pending::Markers(marking)) = held
+        let Some(entry) = self.ids.get_mut(&name) else { return };
+        let Some(Pending::Markers(marking)) = entry
             .pending
             .as_mut()
             .filter(|pending| matches!(pending, Pending::Markers(marking) if marking.sent == id))
@@ -84,7 +84,7 @@ impl Shard {
             return;
         };
         for (partition, error) in outcomes {
-            if !marking.on_the_way.remove(&partition) {
+            if !marking.in_flight.remove(&partition) {
                 continue;
             }
             match error {
@@ -115,7 +115,7 @@ impl Shard {
                 }
             }
         }
-        if marking.is_fenced || !marking.on_the_way.is_empty() {
+        if marking.is_fenced || !marking.in_flight.is_empty() {
             return;
         }
         if marking.again.is_empty() {
@@ -127,8 +127,8 @@ impl Shard {
 
     /// Retries the failed markers or the completion record after the backoff.
     pub(super) fn try_again(&mut self, id: &Arc<str>) {
-        match self.ids.get_mut(id).and_then(|held| held.pending.as_mut()) {
-            Some(Pending::Markers(marking)) if marking.on_the_way.is_empty() => {
+        match self.ids.get_mut(id).and_then(|entry| entry.pending.as_mut()) {
+            Some(Pending::Markers(marking)) if marking.in_flight.is_empty() => {
                 let again = std::mem::take(&mut marking.again);
                 self.mark(id, again);
             }
@@ -139,16 +139,16 @@ impl Shard {
 
     /// Writes the completion record once every partition has its marker.
     fn complete(&mut self, id: &Arc<str>) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
-        let is_marked = match &held.pending {
-            Some(Pending::Markers(marking)) => marking.on_the_way.is_empty() && marking.again.is_empty(),
+        let entry = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
+        let is_marked = match &entry.pending {
+            Some(Pending::Markers(marking)) => marking.in_flight.is_empty() && marking.again.is_empty(),
             _ => true,
         };
         assert!(is_marked, "TRANSACTIONS-10 {id} is complete only when every partition has its marker");
-        let txn = held.txn.as_ref().expect("TRANSACTIONS-9 a decided transaction has a value");
+        let txn = entry.txn.as_ref().expect("TRANSACTIONS-9 a decided transaction has a value");
         let next = txn.completed(self.context.now.wall_ms);
         let record = crate::record::record(id, &next, self.context.config.transaction_version);
-        let then = Then { reply: Reply::Nobody, completes: true };
+        let then = OnComplete { reply: Reply::None, completes: true };
         let append = self.context.append(vec![record], vec![(id.clone(), Some(next))], then);
         self.wait_for(id, append);
     }

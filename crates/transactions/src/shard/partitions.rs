@@ -25,8 +25,8 @@ impl Shard {
         partitions: Vec<TopicPartition>,
         client_version: i16,
     ) {
-        if let Err(answer) = self.add(token, producer, partitions, client_version) {
-            self.context.reply(token, Response::AddPartitions(answer));
+        if let Err(result) = self.add(token, producer, partitions, client_version) {
+            self.context.reply(token, Response::AddPartitions(result));
         }
     }
 
@@ -42,11 +42,11 @@ impl Shard {
         if producer.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let Some((id, held)) = self.ids.get_key_value(&*producer.transactional_id) else {
+        let Some((id, entry)) = self.ids.get_key_value(&*producer.transactional_id) else {
             return Err(ErrorCode::InvalidProducerIdMapping);
         };
         // Check this first: the pending transition may be the one that assigns the request's producer id.
-        let (Some(txn), None) = (&held.txn, &held.pending) else {
+        let (Some(txn), None) = (&entry.txn, &entry.pending) else {
             return Err(ErrorCode::ConcurrentTransactions);
         };
         check_open(txn, producer)?;
@@ -60,11 +60,11 @@ impl Shard {
     }
 
     pub(super) fn verify(&mut self, token: Token, producer: &Producer, partitions: &[TopicPartition]) {
-        let answers = match self.verified(producer, partitions) {
-            Ok(answers) => answers,
+        let results = match self.verified(producer, partitions) {
+            Ok(results) => results,
             Err(error) => vec![error; partitions.len()],
         };
-        self.context.reply(token, Response::Verify(answers));
+        self.context.reply(token, Response::Verify(results));
     }
 
     /// Verifies the partitions. A pending transition is ignored, because the partition leader checks again on
@@ -77,13 +77,13 @@ impl Shard {
         if producer.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let held = self.ids.get(&*producer.transactional_id);
-        let txn = held.and_then(|held| held.txn.as_ref()).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        let entry = self.ids.get(&*producer.transactional_id);
+        let txn = entry.and_then(|entry| entry.txn.as_ref()).ok_or(ErrorCode::InvalidProducerIdMapping)?;
         check_open(txn, producer)?;
-        let answer = |at: &TopicPartition| match txn.partitions.contains(at) {
+        let result = |at: &TopicPartition| match txn.partitions.contains(at) {
             true => ErrorCode::None,
             false => ErrorCode::TransactionAbortable,
         };
-        Ok(partitions.iter().map(answer).collect())
+        Ok(partitions.iter().map(result).collect())
     }
 }

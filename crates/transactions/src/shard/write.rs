@@ -6,14 +6,14 @@ use ottla_coordinator::Moment;
 use ottla_protocol::error_code::ErrorCode;
 use ottla_protocol::messages::init_producer_id_response::InitProducerIdResponse;
 
-use super::context::{Change, Reply, Then};
+use super::context::{Change, OnComplete, Reply};
 use super::{Pending, Phase, Shard, end};
 use crate::api::{AppendId, Notice, Response};
 use crate::state::State;
 use crate::txn::{EPOCH_BUMP_FROM, Txn};
 
 /// Maps a log append error to a coordinator error that clients know how to retry.
-fn of_write(error: ErrorCode) -> ErrorCode {
+fn map_write_error(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
         UnknownTopicOrPartition | NotEnoughReplicas | NotEnoughReplicasAfterAppend | RequestTimedOut => {
@@ -28,12 +28,12 @@ fn of_write(error: ErrorCode) -> ErrorCode {
 impl Shard {
     /// Marks `id` as waiting for `append`.
     pub(super) fn wait_for(&mut self, id: &str, append: AppendId) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
+        let entry = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
         assert!(
-            !matches!(held.pending, Some(Pending::Record(_))),
+            !matches!(entry.pending, Some(Pending::Record(_))),
             "TRANSACTIONS-8 {id} takes one step at a time"
         );
-        held.pending = Some(Pending::Record(append));
+        entry.pending = Some(Pending::Record(append));
     }
 
     /// Reports the outcome of append `id`: committed, or the error if the records will never appear in the
@@ -48,51 +48,51 @@ impl Shard {
             return;
         }
         self.context.now = now;
-        let write = self.context.settled(id);
+        let write = self.context.take_write(id);
         for (of, _) in &write.changes {
-            let held = self.ids.get_mut(of).expect("TRANSACTIONS-17 the transactional id exists");
+            let entry = self.ids.get_mut(of).expect("TRANSACTIONS-17 the transactional id exists");
             assert!(
-                matches!(held.pending, Some(Pending::Record(waits)) if waits == id),
+                matches!(entry.pending, Some(Pending::Record(waits)) if waits == id),
                 "TRANSACTIONS-7 {of} waits for append {id} and nothing else"
             );
-            held.pending = None;
+            entry.pending = None;
         }
         match outcome {
             Ok(()) => self.committed(write.changes, write.then),
-            Err(error) => self.refused(write.changes, &write.then, error),
+            Err(error) => self.on_write_failed(write.changes, &write.then, error),
         }
     }
 
-    fn committed(&mut self, changes: Vec<Change>, then: Then) {
+    fn committed(&mut self, changes: Vec<Change>, then: OnComplete) {
         for (id, next) in changes {
             let Some(next) = next else {
                 self.ids.remove(&id);
                 continue;
             };
-            self.answer(&id, &next, then.reply);
+            self.send_reply(&id, &next, then.reply);
             self.apply(&id, next);
         }
     }
 
     fn apply(&mut self, id: &Arc<str>, next: Txn) {
-        let held = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
-        if let Some(before) = &held.txn {
+        let entry = self.ids.get_mut(id).expect("TRANSACTIONS-17 the transactional id exists");
+        if let Some(before) = &entry.txn {
             let grows = next.epoch >= before.epoch && next.producer_id == before.producer_id;
             let is_new_id = next.producer_id != before.producer_id && next.epoch == 0;
             assert!(grows || is_new_id, "TRANSACTIONS-11 {id} goes from {before:?} to {next:?}");
         }
         let state = next.state;
-        held.txn = Some(next);
+        entry.txn = Some(next);
         if state.is_prepared() {
             self.begin_marking(id);
         } else if state == State::Ongoing {
-            self.context.plan_abort_check();
+            self.context.schedule_abort_check();
         }
     }
 
-    fn answer(&mut self, id: &Arc<str>, next: &Txn, reply: Reply) {
+    fn send_reply(&mut self, id: &Arc<str>, next: &Txn, reply: Reply) {
         match reply {
-            Reply::Nobody => {}
+            Reply::None => {}
             Reply::InitProducerId(token) => {
                 self.context.notice(Notice::Initialized {
                     transactional_id: id.clone(),
@@ -106,38 +106,38 @@ impl Shard {
                 };
                 self.context.reply(token, Response::InitProducerId(response));
             }
-            Reply::InitLater(_) => self.context.answer_late(reply, ErrorCode::ConcurrentTransactions),
+            Reply::InitLater(_) => self.context.fail_reply(reply, ErrorCode::ConcurrentTransactions),
             Reply::AddPartitions(token) => {
                 self.context.reply(token, Response::AddPartitions(ErrorCode::None))
             }
             // The client continues immediately; the markers are written afterwards.
             Reply::EndTxn(token) if next.client_version >= EPOCH_BUMP_FROM => {
                 let (producer_id, epoch) = next.after_completion();
-                self.context.reply(token, end::answer(ErrorCode::None, producer_id, epoch));
+                self.context.reply(token, end::build_response(ErrorCode::None, producer_id, epoch));
             }
-            Reply::EndTxn(token) => self.context.reply(token, end::refused(ErrorCode::None)),
+            Reply::EndTxn(token) => self.context.reply(token, end::error_response(ErrorCode::None)),
         }
     }
 
-    fn refused(&mut self, changes: Vec<Change>, then: &Then, error: ErrorCode) {
-        self.context.answer_late(then.reply, of_write(error));
+    fn on_write_failed(&mut self, changes: Vec<Change>, then: &OnComplete, error: ErrorCode) {
+        self.context.fail_reply(then.reply, map_write_error(error));
         for (id, next) in changes {
             self.context.notice(Notice::WriteFailed { transactional_id: id.clone(), error });
-            let held = self.ids.get_mut(&id).expect("TRANSACTIONS-17 the transactional id exists");
+            let entry = self.ids.get_mut(&id).expect("TRANSACTIONS-17 the transactional id exists");
             if then.completes {
                 // This coordinator must keep trying to complete the transaction until it is unloaded.
-                held.pending = Some(Pending::Completion);
+                entry.pending = Some(Pending::Completion);
                 self.context.retry_markers(&id);
-            } else if held.txn.is_none() && next.is_some() {
+            } else if entry.txn.is_none() && next.is_some() {
                 self.ids.remove(&id);
             }
         }
     }
 
     /// Times out an append. Its response fails, but its outcome still applies when it arrives.
-    pub(super) fn write_time_over(&mut self, id: AppendId) {
+    pub(super) fn on_write_timeout(&mut self, id: AppendId) {
         let Some(write) = self.context.writes.get_mut(&id) else { return };
-        let reply = std::mem::replace(&mut write.then.reply, Reply::Nobody);
-        self.context.answer_late(reply, of_write(ErrorCode::RequestTimedOut));
+        let reply = std::mem::replace(&mut write.then.reply, Reply::None);
+        self.context.fail_reply(reply, map_write_error(ErrorCode::RequestTimedOut));
     }
 }

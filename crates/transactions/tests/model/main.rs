@@ -11,7 +11,7 @@ mod world;
 use world::World;
 
 #[test]
-fn transactions_are_whole_whatever_fails() {
+fn transactions_are_atomic_under_faults() {
     let seeds = std::env::var("SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(60);
     let (mut committed, mut aborted, mut coordinators) = (0, 0, 0);
     for seed in 0..seeds {

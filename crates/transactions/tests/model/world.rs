@@ -185,7 +185,7 @@ impl World {
     fn ask(&mut self, client: usize, question: u64, request: Request) {
         if self.shard.lacks_producer_id() {
             self.producer_ids += 1;
-            self.shard.stock(self.producer_ids);
+            self.shard.add_producer_id(self.producer_ids);
         }
         self.tokens += 1;
         self.waiting.insert(self.tokens, (client, question));

@@ -44,7 +44,7 @@ fn a_transaction_of_version_2_ends_with_another_epoch() {
 
 /// Checks Kafka's table of EndTxn results under transaction version 2 when no transaction is open.
 #[test]
-fn an_end_that_comes_again_is_told_from_the_next_one() {
+fn end_txn_retry_is_distinguished_from_the_next_transaction() {
     let retry = |state: &str| {
         let mut stage = Stage::new(Config::default());
         stage.init("tx");
@@ -87,7 +87,7 @@ fn an_end_that_comes_again_is_told_from_the_next_one() {
 }
 
 #[test]
-fn clients_from_before_keep_their_epoch() {
+fn old_clients_keep_their_epoch() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     assert_eq!(stage.end("tx", (100, 0), false, 0).0, InvalidTxnState, "nothing has begun");
@@ -104,7 +104,7 @@ fn clients_from_before_keep_their_epoch() {
 }
 
 #[test]
-fn who_was_fenced_by_an_old_client_does_not_get_its_epoch() {
+fn producer_fenced_by_an_old_client_does_not_get_its_epoch() {
     for commit in [true, false] {
         let mut stage = Stage::new(Config::default());
         assert_eq!(stage.init("tx"), (Fine, 100, 0));
@@ -117,7 +117,7 @@ fn who_was_fenced_by_an_old_client_does_not_get_its_epoch() {
 }
 
 #[test]
-fn whoever_takes_an_id_over_ends_what_is_open_first() {
+fn takeover_aborts_the_open_transaction_first() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     stage.add("tx", (100, 0), &[1], 2);
@@ -138,7 +138,7 @@ fn whoever_takes_an_id_over_ends_what_is_open_first() {
 }
 
 #[test]
-fn a_producer_goes_on_with_the_epoch_it_says() {
+fn init_producer_id_honours_the_expected_epoch() {
     let mut stage = Stage::new(Config::default());
     assert_eq!(stage.init("tx"), (Fine, 100, 0));
     assert_eq!(stage.init_as("tx", 100, 0), (Fine, 100, 1));
@@ -221,7 +221,7 @@ fn a_transaction_that_is_open_for_too_long_is_aborted() {
 }
 
 #[test]
-fn markers_are_written_until_all_of_them_are() {
+fn markers_are_retried_until_all_are_written() {
     let mut stage = Stage::new(Config { marker_retry_ms: 50, ..Config::default() });
     stage.init("tx");
     stage.add("tx", (100, 0), &[0, 1, 2], 2);
@@ -274,7 +274,7 @@ fn the_record_of_a_completion_is_tried_until_it_is_stored() {
 }
 
 #[test]
-fn an_id_that_nobody_uses_is_forgotten() {
+fn unused_transactional_id_expires() {
     let config =
         Config { id_expiration_ms: 1_000_000, expiration_check_interval_ms: 500_000, ..Config::default() };
     let mut stage = Stage::new(config.clone());
@@ -352,14 +352,14 @@ fn ids_are_described_and_listed() {
 }
 
 #[test]
-fn a_shard_that_is_not_served_says_so() {
+fn inactive_shard_rejects_requests() {
     let mut shard = Shard::new(Config::default(), 0);
     let now = Moment { running_ms: 0, wall_ms: 0 };
     let end = || Request::EndTxn { request: EndTxnRequest::default(), client_version: 2 };
     let Response::EndTxn(loading) = ask(&mut shard, end()) else { panic!() };
     assert_eq!(code(loading.error_code), ErrorCode::CoordinatorLoadInProgress);
     shard.loaded(now);
-    shard.stock(100);
+    shard.add_producer_id(100);
     let request = InitProducerIdRequest {
         transactional_id: Some("tx".into()),
         transaction_timeout_ms: 1,

@@ -48,7 +48,7 @@ fn steps() -> Vec<(&'static str, Stage, Request)> {
 }
 
 #[test]
-fn nobody_is_answered_and_nothing_changes_before_the_record_is_committed() {
+fn no_response_or_state_change_before_the_record_is_committed() {
     for (step, mut stage, request) in steps() {
         let before = stage.shard.dump();
         let append = stage.begin(request.clone());
@@ -63,7 +63,7 @@ fn nobody_is_answered_and_nothing_changes_before_the_record_is_committed() {
 }
 
 #[test]
-fn a_refused_record_is_told_in_words_of_the_coordinator_and_leaves_nothing_behind() {
+fn write_error_is_mapped_and_leaves_no_state() {
     use ErrorCode::*;
     for (error, told) in [
         (UnknownTopicOrPartition, CoordinatorNotAvailable),
@@ -91,7 +91,7 @@ fn a_refused_record_is_told_in_words_of_the_coordinator_and_leaves_nothing_behin
     }
     // A new id is unknown again.
     let mut stage = Stage::new(Config::default());
-    stage.shard.stock(7);
+    stage.shard.add_producer_id(7);
     let append = stage.begin(Request::InitProducerId(init_request("new")));
     stage.shard.appended(stage.now, append.id, Err(NotEnoughReplicas));
     assert_eq!((stage.answered().len(), stage.shard.size()), (1, 0));
@@ -99,7 +99,7 @@ fn a_refused_record_is_told_in_words_of_the_coordinator_and_leaves_nothing_behin
 }
 
 #[test]
-fn a_record_that_takes_too_long_is_told_once_and_counts_when_it_is_committed() {
+fn timed_out_write_fails_once_and_applies_when_committed() {
     for (step, mut stage, request) in steps() {
         let before = stage.shard.dump();
         let append = stage.begin(request);
@@ -117,7 +117,7 @@ fn a_record_that_takes_too_long_is_told_once_and_counts_when_it_is_committed() {
 }
 
 #[test]
-fn whoever_waits_is_told_when_the_shard_is_lost() {
+fn pending_requests_fail_when_the_shard_is_unloaded() {
     for (step, mut stage, request) in steps() {
         let append = stage.begin(request);
         stage.shard.unload();
@@ -128,7 +128,7 @@ fn whoever_waits_is_told_when_the_shard_is_lost() {
 }
 
 #[test]
-fn a_list_of_all_ids_waits_for_shards_that_load_and_passes_over_those_that_are_gone() {
+fn list_transactions_fails_while_loading_and_skips_unloaded_shards() {
     let mut shard = Shard::new(Config::default(), 0);
     let list = || Request::List(ListTransactionsRequest { duration_filter: -1, ..Default::default() });
     let listed = |shard: &mut Shard| match ask(shard, list()) {

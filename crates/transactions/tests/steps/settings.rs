@@ -15,7 +15,7 @@ use ErrorCode::{
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[test]
-fn a_transaction_of_two_phases_is_for_those_who_may_and_has_no_timeout() {
+fn two_phase_commit_must_be_enabled_and_has_no_timeout() {
     let two_phases =
         || InitProducerIdRequest { enable2_pc: true, transaction_timeout_ms: 900_001, ..init_request("tx") };
     let mut stage = Stage::new(Config::default());
@@ -34,7 +34,7 @@ fn a_transaction_of_two_phases_is_for_those_who_may_and_has_no_timeout() {
 }
 
 #[test]
-fn a_timeout_counts_from_the_first_partition_and_is_passed_when_it_is_over() {
+fn timeout_starts_with_the_first_partition() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     stage.add("tx", (100, 0), &[0], 2);
@@ -55,7 +55,7 @@ fn a_timeout_counts_from_the_first_partition_and_is_passed_when_it_is_over() {
 }
 
 #[test]
-fn a_coordinator_that_moves_often_puts_no_timeout_off() {
+fn frequent_failover_does_not_postpone_timeouts() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     stage.add("tx", (100, 0), &[0], 2);
@@ -68,7 +68,7 @@ fn a_coordinator_that_moves_often_puts_no_timeout_off() {
 }
 
 #[test]
-fn a_transaction_that_takes_a_step_is_not_aborted_in_the_middle_of_it() {
+fn transaction_is_not_aborted_during_a_transition() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     stage.add("tx", (100, 0), &[0], 2);
@@ -90,7 +90,7 @@ fn a_transaction_that_takes_a_step_is_not_aborted_in_the_middle_of_it() {
 }
 
 #[test]
-fn records_say_when_a_transaction_began_and_when_it_changed() {
+fn records_have_start_and_update_timestamps() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     for partition in [0, 1] {
@@ -128,7 +128,7 @@ fn records_say_when_a_transaction_began_and_when_it_changed() {
 }
 
 #[test]
-fn an_id_is_forgotten_at_its_time_and_not_before() {
+fn transactional_id_expires_on_time_and_not_before() {
     let config =
         Config { id_expiration_ms: 1_000_000, expiration_check_interval_ms: 500_000, ..Config::default() };
     let mut stage = Stage::new(config.clone());
@@ -154,7 +154,7 @@ fn an_id_is_forgotten_at_its_time_and_not_before() {
 }
 
 #[test]
-fn an_id_that_takes_a_step_is_not_forgotten() {
+fn transactional_id_does_not_expire_during_a_transition() {
     let config = Config { id_expiration_ms: 1_000, expiration_check_interval_ms: 2_000, ..Config::default() };
     let mut stage = Stage::new(config);
     stage.init("tx");
@@ -169,7 +169,7 @@ fn an_id_that_takes_a_step_is_not_forgotten() {
 }
 
 #[test]
-fn ids_without_number_are_forgotten_in_appends_of_some_size() {
+fn expiration_tombstones_are_split_into_bounded_appends() {
     let config = Config { id_expiration_ms: 1_000, expiration_check_interval_ms: 2_000, ..Config::default() };
     let mut stage = Stage::new(config);
     for n in 0..300 {
@@ -208,7 +208,7 @@ fn a_step_that_needs_a_producer_id_waits_for_one() {
 }
 
 #[test]
-fn another_producer_id_is_for_whoever_has_the_last_epoch() {
+fn only_the_last_epoch_gets_the_new_producer_id() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     for _ in 0..LAST_EPOCH - 1 {
@@ -224,7 +224,7 @@ fn another_producer_id_is_for_whoever_has_the_last_epoch() {
 }
 
 #[test]
-fn after_an_end_a_producer_may_begin_anew_with_the_epoch_from_before() {
+fn producer_may_reinitialize_with_the_epoch_before_end_txn() {
     let mut stage = Stage::new(Config::default());
     stage.init("tx");
     stage.add("tx", (100, 0), &[0], 2);
@@ -260,13 +260,13 @@ fn other_settings_and_another_epoch_apply_from_then_on() {
     stage.shard.configure(Config { max_timeout_ms: 59_999, ..Config::default() });
     assert_eq!(stage.init("tx").0, InvalidTransactionTimeout);
     stage.add("tx", (100, 0), &[0], 2);
-    stage.shard.lead_on(9);
+    stage.shard.set_coordinator_epoch(9);
     stage.end("tx", (100, 0), true, 2);
     assert_eq!(stage.markers[0].coordinator_epoch, 9);
 }
 
 #[test]
-fn only_a_shard_that_serves_asks_for_a_producer_id_and_looks_at_the_clock() {
+fn only_an_active_shard_needs_producer_ids_and_timers() {
     let mut shard = Shard::new(Config::default(), 0);
     assert!(!shard.lacks_producer_id() && shard.next_deadline().is_none());
     shard.loaded(Stage::new(Config::default()).now);

@@ -86,7 +86,7 @@ impl Stage {
     pub(crate) fn ask(&mut self, request: Request) -> Response {
         if self.shard.lacks_producer_id() && !self.is_dry {
             self.fresh += 1;
-            self.shard.stock(self.fresh);
+            self.shard.add_producer_id(self.fresh);
         }
         self.tokens += 1;
         self.shard.handle(self.now, self.tokens, request);

@@ -70,7 +70,7 @@ fn ranges_go_by_instance_then_by_member_and_are_the_same_in_every_topic() {
 }
 
 #[test]
-fn uniform_deals_in_order_and_takes_from_the_end() {
+fn uniform_assigns_in_order_and_revokes_from_the_end() {
     let topics = counts(&[(1, 4)]);
     let mut members = vec![member("a", &[1]), member("b", &[1])];
     assert_eq!(show(&assign(Assignor::Uniform, &members, &topics)), ["1:0,1", "1:2,3"]);
@@ -79,7 +79,7 @@ fn uniform_deals_in_order_and_takes_from_the_end() {
 }
 
 #[test]
-fn who_has_one_more_keeps_it() {
+fn member_with_an_extra_partition_keeps_it() {
     let topics = counts(&[(1, 5)]);
     let mut members = vec![member("a", &[1]), member("b", &[1])];
     members[0].target = Partitions::from([(topic(1), [1, 4].into())]);
@@ -88,7 +88,7 @@ fn who_has_one_more_keeps_it() {
 }
 
 #[test]
-fn with_different_topics_the_others_make_room() {
+fn heterogeneous_subscriptions_are_balanced() {
     let topics = counts(&[(1, 2), (2, 2)]);
     let mut members = vec![member("a", &[1, 2]), member("b", &[1])];
     assert_eq!(show(&assign(Assignor::Uniform, &members, &topics)), ["2:0,1", "1:0,1"]);
@@ -98,7 +98,7 @@ fn with_different_topics_the_others_make_room() {
 }
 
 #[test]
-fn nobody_and_nothing_are_no_mistake() {
+fn empty_groups_and_topics_are_accepted() {
     for assignor in [Assignor::Uniform, Assignor::Range] {
         assert!(assign(assignor, &[], &counts(&[(1, 3)])).is_empty());
         assert_eq!(show(&assign(assignor, &[member("a", &[1])], &counts(&[]))), [""]);

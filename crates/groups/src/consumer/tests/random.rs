@@ -87,7 +87,8 @@ fn run(seed: u64) {
                     if random.one_in(2) {
                         let _ = stage.send(&heartbeat(&client.id, -1));
                     } else {
-                        let _ = stage.step(|group, cluster, _| group.expel(&client.id, cluster).ok_or(()));
+                        let _ = stage
+                            .step(|group, cluster, _| group.remove_member(&client.id, cluster).ok_or(()));
                     }
                 }
                 1 if !clients.is_empty() => {

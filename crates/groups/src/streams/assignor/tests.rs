@@ -3,11 +3,13 @@
 use super::*;
 use crate::streams::offsets::TaskOffsets;
 
-const PARTS: [Part<'static>; 2] =
-    [Part { id: "0", tasks: 4, is_stateful: false }, Part { id: "1", tasks: 6, is_stateful: true }];
+const PARTS: [SubtopologySpec<'static>; 2] = [
+    SubtopologySpec { id: "0", tasks: 4, is_stateful: false },
+    SubtopologySpec { id: "1", tasks: 6, is_stateful: true },
+];
 
 /// Converts tasks to a current assignment with an arbitrary epoch.
-fn held(tasks: &Tasks) -> Held<AssignedSubtopology> {
+fn held(tasks: &Tasks) -> PartitionEpochs<AssignedSubtopology> {
     let of = |partitions: &BTreeSet<i32>| partitions.iter().map(|partition| (*partition, 1)).collect();
     tasks.iter().map(|(place, partitions)| (place.clone(), of(partitions))).collect()
 }
@@ -18,14 +20,14 @@ fn assigned(processes: &[&str], before: &[Tasks], copies: usize) -> Vec<Tasks> {
 
 fn assigned_by(processes: &[&str], before: &[Tasks], said: &[TaskOffsets], copies: usize) -> Vec<Tasks> {
     let has: Vec<_> = before.iter().map(held).collect();
-    let nothing = Held::new();
+    let nothing = PartitionEpochs::new();
     let has = has.iter().chain(std::iter::repeat(&nothing));
     let said: Vec<_> =
         said.iter().map(|it| Progress { offsets: it.clone(), ..Progress::default() }).collect();
     let said = said.iter().map(Some).chain(std::iter::repeat(None));
     let workers = processes.iter().zip(has).zip(said);
-    let workers: Vec<Worker<'_>> =
-        workers.map(|((process, has), progress)| Worker { process, has, progress }).collect();
+    let workers: Vec<StreamsMember<'_>> =
+        workers.map(|((process, has), progress)| StreamsMember { process, has, progress }).collect();
     let all = assign(&workers, &PARTS, copies, Warmups::default());
     for (part, partition) in PARTS.iter().flat_map(|part| (0..part.tasks).map(move |at| (part, at))) {
         let has = |role| {
@@ -50,21 +52,21 @@ fn counts(all: &[Tasks]) -> Vec<usize> {
 }
 
 #[test]
-fn tasks_are_shared_evenly_and_copies_lie_elsewhere() {
+fn tasks_are_balanced_and_standbys_are_on_other_processes() {
     assert_eq!(counts(&assigned(&["a"], &[], 1)), [10]);
     assert_eq!(counts(&assigned(&["a", "b", "c"], &[], 0)), [4, 3, 3]);
     assert_eq!(counts(&assigned(&["a", "a", "b"], &[], 0)).iter().sum::<usize>(), 10);
     for processes in [&["a", "b"][..], &["a", "a", "b", "b"], &["a", "b", "c", "d", "e"]] {
         for copies in 0..3 {
             let counts = counts(&assigned(processes, &[], copies));
-            let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
-            assert!(most - least <= 2, "{counts:?}");
+            let (least, max_concurrent) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
+            assert!(max_concurrent - least <= 2, "{counts:?}");
         }
     }
 }
 
 #[test]
-fn tasks_stay_and_copies_take_over() {
+fn tasks_are_sticky_and_standbys_take_over() {
     let first = assigned(&["a", "b", "c"], &[], 1);
     assert_eq!(assigned(&["a", "b", "c"], &first, 1), first, "nothing moves without a reason");
     let left = assigned(&["a", "b"], &first[..2], 1);
@@ -81,7 +83,7 @@ fn tasks_stay_and_copies_take_over() {
 
 /// Four instances have a task's state on disk, and none is running it.
 #[test]
-fn who_has_most_of_the_state_takes_over() {
+fn member_with_most_state_takes_over() {
     let said = |offset| TaskOffsets::from([(("1".to_owned(), 0), offset)]);
     let standby = Tasks::from([((TaskRole::Standby, "1".to_owned()), BTreeSet::from([0]))]);
     let active = |all: &[Tasks]| {
@@ -97,10 +99,15 @@ fn who_has_most_of_the_state_takes_over() {
 
 #[test]
 fn a_thousand_members_share_ten_thousand_tasks() {
-    let nothing = Held::new();
+    let nothing = PartitionEpochs::new();
     let processes: Vec<String> = (0..1_000).map(|at| at.to_string()).collect();
-    let workers: Vec<Worker<'_>> =
-        processes.iter().map(|process| Worker { process, has: &nothing, progress: None }).collect();
-    let all = assign(&workers, &[Part { id: "0", tasks: 10_000, is_stateful: true }], 1, Warmups::default());
+    let workers: Vec<StreamsMember<'_>> =
+        processes.iter().map(|process| StreamsMember { process, has: &nothing, progress: None }).collect();
+    let all = assign(
+        &workers,
+        &[SubtopologySpec { id: "0", tasks: 10_000, is_stateful: true }],
+        1,
+        Warmups::default(),
+    );
     assert!(counts(&all).iter().all(|count| *count == 20));
 }

@@ -5,7 +5,7 @@
 
 use ottla_records::mutant;
 
-use super::{Before, Dealt, Task, Worker};
+use super::{AssignmentBuilder, PreviousOwners, StreamsMember, Task};
 use crate::modern::is_within;
 use crate::streams::kind::TaskRole;
 
@@ -13,11 +13,11 @@ use crate::streams::kind::TaskRole;
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::streams) struct Warmups {
     /// The maximum number of concurrent warm-up tasks; 0 disables warm-up.
-    pub(in crate::streams) most: usize,
+    pub(in crate::streams) max_concurrent: usize,
     /// A member with at most this lag is caught up.
     pub(in crate::streams) acceptable_lag: i64,
     /// The move stops waiting for a member that reports no progress for this long.
-    pub(in crate::streams) patience_ms: i64,
+    pub(in crate::streams) stall_timeout_ms: i64,
     /// The time of the last assignment.
     pub(in crate::streams) assigned_ms: i64,
     pub(in crate::streams) wall_ms: i64,
@@ -25,24 +25,34 @@ pub(in crate::streams) struct Warmups {
 
 impl Warmups {
     /// Returns whether a member can run a task as active without further warm-up.
-    pub(in crate::streams) fn is_ready(&self, worker: &Worker<'_>, part: &str, partition: i32) -> bool {
+    pub(in crate::streams) fn is_ready(
+        &self,
+        worker: &StreamsMember<'_>,
+        part: &str,
+        partition: i32,
+    ) -> bool {
         let warming = worker.has.get(&(TaskRole::Warmup, part.to_owned()));
         let is_warming = warming.is_some_and(|tasks| tasks.contains_key(&partition));
         let since_ms = worker.progress.map_or(0, |progress| progress.advanced_ms).max(self.assigned_ms);
         match worker.progress.and_then(|progress| progress.lag(part, partition)) {
-            _ if self.most == 0 => true,
+            _ if self.max_concurrent == 0 => true,
             _ if is_warming && mutant::is("warm-up-without-end") => false,
             Some(lag) if lag <= self.acceptable_lag => true,
-            _ if is_warming => !is_within(since_ms, self.patience_ms, self.wall_ms),
+            _ if is_warming => !is_within(since_ms, self.stall_timeout_ms, self.wall_ms),
             _ => worker.progress.is_none(),
         }
     }
 }
 
-impl Dealt<'_> {
+impl AssignmentBuilder<'_> {
     /// Leaves tasks with their current owners if the new owners are not ready, and starts warm-ups up to the
     /// limit.
-    pub(super) fn hold_back(&mut self, workers: &[Worker<'_>], before: &Before, warmups: Warmups) {
+    pub(super) fn hold_back(
+        &mut self,
+        workers: &[StreamsMember<'_>],
+        before: &PreviousOwners,
+        warmups: Warmups,
+    ) {
         let mut moves: Vec<(Task, usize, usize)> = Vec::new();
         for (at, part) in self.parts.iter().enumerate().filter(|(_, part)| part.is_stateful) {
             let place = (TaskRole::Active, part.id.to_owned());
@@ -66,7 +76,7 @@ impl Dealt<'_> {
         for (number, (task, from, to)) in moves.into_iter().enumerate() {
             self.take_active(to, task);
             self.put(from, task, TaskRole::Active);
-            if number < warmups.most {
+            if number < warmups.max_concurrent {
                 self.put(to, task, TaskRole::Warmup);
             }
         }

@@ -16,7 +16,7 @@ fn copied() -> Stage {
 }
 
 #[test]
-fn a_copy_becomes_active_in_one_step() {
+fn standby_becomes_active_in_one_step() {
     let mut stage = copied();
     let copies = stage.group.currents["m2"].assigned[&(TaskRole::Standby, "1".to_owned())].len();
     assert!(copies > 0, "{:?}", stage.group.currents);
@@ -29,7 +29,7 @@ fn a_copy_becomes_active_in_one_step() {
 }
 
 #[test]
-fn who_is_active_no_more_keeps_a_copy_and_the_next_waits_for_it() {
+fn demoted_member_keeps_a_standby_and_the_new_owner_waits() {
     let mut stage = Stage::new();
     stage.config.num_standby_replicas = 1;
     let joined = stage.send(&join("m1")).unwrap();
@@ -56,7 +56,7 @@ fn who_is_active_no_more_keeps_a_copy_and_the_next_waits_for_it() {
 }
 
 #[test]
-fn members_say_how_far_they_are() {
+fn members_report_task_offsets() {
     let mut stage = settled();
     stage.written();
     let at = |partition, offset| TaskOffset { subtopology_id: "1".into(), partition, offset };
@@ -82,7 +82,7 @@ fn members_say_how_far_they_are() {
 }
 
 #[test]
-fn a_static_member_is_back_with_what_it_had() {
+fn static_member_rejoins_with_its_tasks() {
     let mut stage = settled();
     let of = |mut request: StreamsGroupHeartbeatRequest| {
         request.instance_id = Some("i".into());
@@ -107,7 +107,7 @@ fn a_static_member_is_back_with_what_it_had() {
 }
 
 #[test]
-fn members_are_told_which_tags_they_lack() {
+fn missing_client_tags_are_reported() {
     let mut stage = settled();
     let config = StreamsConfig {
         rack_aware_assignment_tags: vec!["zone".into(), "cluster".into()],

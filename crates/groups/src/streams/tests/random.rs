@@ -148,6 +148,6 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn every_task_is_in_one_hand_and_has_its_copies() {
+fn every_task_has_one_active_owner_and_its_standbys() {
     (0..60).for_each(run);
 }

@@ -27,16 +27,16 @@ fn notes_warmups(stage: &Stage) -> bool {
 }
 
 /// One member owns all tasks, and a second has joined.
-fn warming(most: i32) -> Stage {
+fn warming(max_concurrent: i32) -> Stage {
     let mut stage = settled();
-    stage.config.num_warmup_replicas = most;
+    stage.config.num_warmup_replicas = max_concurrent;
     stage.beat(&newcomer("m2"));
     stage.settle(&["m1", "m2"]);
     stage
 }
 
 #[test]
-fn a_task_stays_at_work_until_its_next_member_has_caught_up() {
+fn task_stays_active_until_its_new_owner_has_caught_up() {
     let mut stage = warming(2);
     assert_eq!(has(&stage, "m1", TaskRole::Active), [0, 1, 2]);
     assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1, 2]);
@@ -61,7 +61,7 @@ fn a_task_stays_at_work_until_its_next_member_has_caught_up() {
 }
 
 #[test]
-fn no_more_warm_up_at_a_time_than_the_group_allows() {
+fn concurrent_warmups_are_limited() {
     let mut stage = warming(1);
     assert_eq!(has(&stage, "m2", TaskRole::Warmup), [1]);
     behind(&mut stage, "m2", 1, 0);
@@ -73,7 +73,7 @@ fn no_more_warm_up_at_a_time_than_the_group_allows() {
 }
 
 #[test]
-fn nothing_waits_for_a_member_that_does_not_say_how_far_it_is() {
+fn member_without_task_offsets_needs_no_warmup() {
     let mut stage = settled();
     stage.beat(&join("of-4.3"));
     stage.settle(&["m1", "of-4.3"]);
@@ -86,7 +86,7 @@ fn nothing_waits_for_a_member_that_does_not_say_how_far_it_is() {
 }
 
 #[test]
-fn who_is_at_it_goes_on_with_a_task_that_nobody_works_on() {
+fn warming_member_takes_a_task_without_an_active_owner() {
     let mut stage = warming(2);
     stage.beat(&heartbeat("m1", -1));
     stage.settle(&["m2"]);
@@ -94,7 +94,7 @@ fn who_is_at_it_goes_on_with_a_task_that_nobody_works_on() {
 }
 
 #[test]
-fn another_coordinator_goes_on_waiting() {
+fn warmup_continues_after_coordinator_failover() {
     let mut stage = warming(2);
     stage.group = stage.replayed.clone();
     stage.beat(&newcomer("m3"));
@@ -112,7 +112,7 @@ fn a_thread_of_the_same_process_has_the_state() {
 }
 
 #[test]
-fn who_comes_no_further_is_not_waited_for_without_end() {
+fn stalled_warmup_is_not_awaited_forever() {
     let mut stage = warming(2);
     for lag in [900_000, 800_000, 700_000] {
         stage.now_ms += 100_000;
@@ -127,7 +127,7 @@ fn who_comes_no_further_is_not_waited_for_without_end() {
 }
 
 #[test]
-fn a_heartbeat_that_is_refused_takes_nothing_from_the_others() {
+fn rejected_heartbeat_keeps_the_state_of_other_members() {
     let mut stage = warming(2);
     behind(&mut stage, "m2", 1, 900_000);
     let before = stage.group.own.progress.clone();
@@ -150,7 +150,7 @@ fn a_standby_task_that_was_just_begun_is_no_reason_to_move() {
 }
 
 #[test]
-fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
+fn lost_promotion_response_is_resent() {
     let mut stage = warming(2);
     let unaware = stage.obeying("m2");
     stage.beat(&heartbeat("m1", -1));
@@ -161,7 +161,7 @@ fn who_did_not_hear_that_its_copy_is_active_is_told_again() {
 }
 
 #[test]
-fn nor_does_another_thread_of_its_process_get_the_task_before_it_has_heard() {
+fn promoted_task_is_withheld_from_its_process_until_acknowledged() {
     let mut stage = warming(2);
     // Only its standbys: a stateless task pending revocation would block the others too.
     let unaware = StreamsGroupHeartbeatRequest { active_tasks: Some(Vec::new()), ..stage.obeying("m2") };

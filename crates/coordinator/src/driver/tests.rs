@@ -46,7 +46,7 @@ impl CoordinatorShard for Words {
         self.heard.push(format!("epoch {leader_epoch}"));
     }
 
-    fn replay(&mut self, record: Logged<'_>) -> Result<(), String> {
+    fn replay(&mut self, record: LogRecord<'_>) -> Result<(), String> {
         let word = record.key.escape_ascii();
         self.heard.push(format!("{} {word} of {}", record.offset, record.producer_id));
         Ok(())
@@ -65,7 +65,7 @@ impl CoordinatorShard for Words {
     }
 
     fn on_appended(&mut self, _: Moment, id: AppendId, outcome: Result<Offset, ErrorCode>) {
-        self.effects.push_back(Effect::Say(Said::Reply { token: id, response: outcome }));
+        self.effects.push_back(Effect::Say(ShardOutput::Reply { token: id, response: outcome }));
     }
 
     fn next_deadline(&self) -> Option<i64> {
@@ -123,66 +123,69 @@ impl Journal for Memory {
 
 const NOW: Moment = Moment { running_ms: 5, wall_ms: 1_000 };
 
-fn settle(keeper: &mut Keeper<Words>, log: Option<&mut Memory>) -> Vec<(Token, Result<Offset, ErrorCode>)> {
+fn process_effects(
+    driver: &mut ShardDriver<Words>,
+    log: Option<&mut Memory>,
+) -> Vec<(Token, Result<Offset, ErrorCode>)> {
     let mut replies = Vec::new();
-    keeper.settle(log.map(|log| log as &mut dyn Journal), NOW, &mut |said| match said {
-        Said::Reply { token, response } => replies.push((token, response)),
+    driver.process_effects(log.map(|log| log as &mut dyn Journal), NOW, &mut |on_output| match on_output {
+        ShardOutput::Reply { token, response } => replies.push((token, response)),
         _ => panic!("it says nothing else"),
     });
     replies
 }
 
-fn served(log: &mut Memory) -> Keeper<Words> {
-    let mut keeper = Keeper::new((), log.epoch);
-    keeper.loaded();
-    assert_eq!(settle(&mut keeper, Some(log)), []);
-    assert_eq!(keeper.shard().heard.last().unwrap(), "loaded");
-    keeper
+fn served(log: &mut Memory) -> ShardDriver<Words> {
+    let mut driver = ShardDriver::new((), log.epoch);
+    driver.loaded();
+    assert_eq!(process_effects(&mut driver, Some(log)), []);
+    assert_eq!(driver.shard().heard.last().unwrap(), "loaded");
+    driver
 }
 
 #[test]
-fn outcomes_come_in_the_order_of_the_appends_when_the_high_watermark_passes_them() {
+fn appends_complete_in_order_when_the_high_watermark_passes() {
     let mut log = Memory::default();
-    let mut keeper = served(&mut log);
+    let mut driver = served(&mut log);
     for (id, word) in [(1, "a"), (2, "b"), (3, "c")] {
-        keeper.shard_mut().put(id, word);
+        driver.shard_mut().put(id, word);
     }
-    assert_eq!(settle(&mut keeper, Some(&mut log)), []);
-    assert!(keeper.waits());
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), []);
+    assert!(driver.awaits_high_watermark());
     log.high_watermark = 2;
-    assert_eq!(settle(&mut keeper, Some(&mut log)), [(1, Ok(0)), (2, Ok(1))]);
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), [(1, Ok(0)), (2, Ok(1))]);
     // With one replica, the append itself advances the high watermark.
     log.high_watermark = 4;
-    keeper.shard_mut().put(4, "d");
-    assert_eq!(settle(&mut keeper, Some(&mut log)), [(3, Ok(2)), (4, Ok(3))]);
-    assert!(!keeper.waits());
+    driver.shard_mut().put(4, "d");
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), [(3, Ok(2)), (4, Ok(3))]);
+    assert!(!driver.awaits_high_watermark());
 }
 
 #[test]
-fn what_the_log_refuses_is_told_at_once_and_without_a_log_everything_is_refused() {
+fn appends_fail_immediately_on_log_error_or_without_a_log() {
     let mut log = Memory { is_full: true, ..Memory::default() };
-    let mut keeper = served(&mut log);
-    keeper.shard_mut().put(1, "a");
-    assert_eq!(settle(&mut keeper, Some(&mut log)), [(1, Err(ErrorCode::NotEnoughReplicas))]);
-    keeper.shard_mut().put(2, "a");
-    assert_eq!(settle(&mut keeper, None), [(2, Err(ErrorCode::NotCoordinator))]);
-    assert!(!keeper.waits());
+    let mut driver = served(&mut log);
+    driver.shard_mut().put(1, "a");
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), [(1, Err(ErrorCode::NotEnoughReplicas))]);
+    driver.shard_mut().put(2, "a");
+    assert_eq!(process_effects(&mut driver, None), [(2, Err(ErrorCode::NotCoordinator))]);
+    assert!(!driver.awaits_high_watermark());
 }
 
 #[test]
-fn another_epoch_commits_nothing_until_the_lead_is_known_to_go_on() {
+fn new_epoch_commits_nothing_until_set_leader_epoch() {
     let mut log = Memory { epoch: 3, ..Memory::default() };
-    let mut keeper = served(&mut log);
-    keeper.shard_mut().put(1, "a");
-    settle(&mut keeper, Some(&mut log));
+    let mut driver = served(&mut log);
+    driver.shard_mut().put(1, "a");
+    process_effects(&mut driver, Some(&mut log));
     // Another leader may have overwritten the records of epoch 3.
     (log.epoch, log.high_watermark) = (4, 1);
-    assert_eq!(settle(&mut keeper, Some(&mut log)), []);
-    keeper.lead_on(4);
-    assert_eq!(settle(&mut keeper, Some(&mut log)), [(1, Ok(0))]);
-    assert_eq!(keeper.shard().heard, ["epoch 3", "loaded", "epoch 4"]);
-    keeper.shard_mut().put(2, "b");
-    settle(&mut keeper, Some(&mut log));
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), []);
+    driver.set_leader_epoch(4);
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), [(1, Ok(0))]);
+    assert_eq!(driver.shard().heard, ["epoch 3", "loaded", "epoch 4"]);
+    driver.shard_mut().put(2, "b");
+    process_effects(&mut driver, Some(&mut log));
     assert_eq!(log.batches.len(), 2, "appended in the new epoch");
 }
 
@@ -196,63 +199,63 @@ fn transaction() -> Vec<u8> {
 }
 
 #[test]
-fn a_shard_serves_when_what_it_found_is_committed_the_ends_of_transactions_too() {
+fn shard_activates_once_loaded_records_and_markers_are_committed() {
     let mut log = Memory { epoch: 3, ..Memory::default() };
-    let mut keeper = Keeper::<Words>::new((), 3);
-    assert_eq!(keeper.read(&mut Decompressor::new(), &transaction(), 0).unwrap(), (1, 2));
-    keeper.loaded();
+    let mut driver = ShardDriver::<Words>::new((), 3);
+    assert_eq!(driver.read(&mut Decompressor::new(), &transaction(), 0).unwrap(), (1, 2));
+    driver.loaded();
     for high_watermark in [0, 1] {
         log.high_watermark = high_watermark;
-        settle(&mut keeper, Some(&mut log));
-        assert!(keeper.awaits_tail() && keeper.waits(), "committed up to {high_watermark}");
+        process_effects(&mut driver, Some(&mut log));
+        assert!(driver.awaits_tail() && driver.awaits_high_watermark(), "committed up to {high_watermark}");
     }
     log.high_watermark = 2;
-    settle(&mut keeper, Some(&mut log));
-    assert!(!keeper.awaits_tail() && !keeper.waits());
-    assert_eq!(keeper.shard().heard, ["epoch 3", "0 a of 7", "end of 7 true", "loaded"]);
+    process_effects(&mut driver, Some(&mut log));
+    assert!(!driver.awaits_tail() && !driver.awaits_high_watermark());
+    assert_eq!(driver.shard().heard, ["epoch 3", "0 a of 7", "end of 7 true", "loaded"]);
 }
 
 #[test]
-fn a_shard_that_is_given_up_hears_of_nothing_that_was_on_its_way() {
+fn unloaded_shard_gets_no_outcomes_of_in_flight_appends() {
     let mut log = Memory::default();
-    let mut keeper = served(&mut log);
-    keeper.shard_mut().put(1, "a");
-    settle(&mut keeper, Some(&mut log));
-    keeper.unload(NOW);
+    let mut driver = served(&mut log);
+    driver.shard_mut().put(1, "a");
+    process_effects(&mut driver, Some(&mut log));
+    driver.unload(NOW);
     log.high_watermark = 1;
-    assert_eq!(settle(&mut keeper, Some(&mut log)), []);
-    assert!(!keeper.waits());
+    assert_eq!(process_effects(&mut driver, Some(&mut log)), []);
+    assert!(!driver.awaits_high_watermark());
 
-    let mut unread = Keeper::<Words>::new((), 0);
+    let mut unread = ShardDriver::<Words>::new((), 0);
     unread.read(&mut Decompressor::new(), &transaction(), 0).unwrap();
     unread.loaded();
     unread.unload(NOW);
     log.high_watermark = 2;
-    settle(&mut unread, Some(&mut log));
+    process_effects(&mut unread, Some(&mut log));
     assert_eq!(unread.shard().heard.last().unwrap(), "unloaded");
 }
 
 #[test]
-fn records_without_a_key_are_passed_over_and_counted() {
+fn records_without_a_key_are_skipped_and_counted() {
     let mut batch = BatchBuilder::new(0);
     batch.append(&NewRecord::new(1, None, Some(b"nothing")));
     batch.append(&NewRecord::new(1, Some(b"a"), None));
-    let mut keeper = Keeper::<Words>::new((), 3);
-    assert_eq!(keeper.read(&mut Decompressor::new(), &batch.build(), 0).unwrap(), (1, 2));
-    assert_eq!((keeper.keyless(), &*keeper.shard().heard[1]), (1, "1 a of -1"));
+    let mut driver = ShardDriver::<Words>::new((), 3);
+    assert_eq!(driver.read(&mut Decompressor::new(), &batch.build(), 0).unwrap(), (1, 2));
+    assert_eq!((driver.keyless_records(), &*driver.shard().heard[1]), (1, "1 a of -1"));
 }
 
 #[test]
 fn batches_have_the_headers_that_kafkas_coordinators_write() {
     let mut log = Memory { epoch: 7, ..Memory::default() };
-    let mut keeper = served(&mut log);
+    let mut driver = served(&mut log);
     let marker = Marker { commit: true, coordinator_epoch: 1, transaction_version: 2 };
     let of = |guard, marker| InTransaction { producer_id: 5, producer_epoch: 2, guard, marker };
     for (id, transaction) in [(1, None), (2, Some(of(Some(9), None))), (3, Some(of(None, Some(marker))))] {
         let records = if id == 3 { Vec::new() } else { vec![record("a")] };
-        keeper.shard_mut().write(Append { id, records, transaction });
+        driver.shard_mut().write(Append { id, records, transaction });
     }
-    settle(&mut keeper, Some(&mut log));
+    process_effects(&mut driver, Some(&mut log));
     let headers: Vec<_> = log.batches.iter().map(|batch| *Batch::parse(batch).unwrap().header()).collect();
     let producers = headers.iter().map(|it| (it.producer_id, it.producer_epoch, it.base_sequence));
     assert_eq!(producers.collect::<Vec<_>>(), [(-1, -1, 0), (5, 2, 0), (5, 2, -1)]);

@@ -1,4 +1,4 @@
-//! [`Keeper`], which runs a shard on its partition log: it loads the log, writes the shard's appends and
+//! [`ShardDriver`], which runs a shard on its partition log: it loads the log, writes the shard's appends and
 //! reports them once they are committed.
 
 use std::collections::VecDeque;
@@ -9,7 +9,7 @@ use ottla_records::ids::{NO_PRODUCER_ID, Offset};
 use ottla_records::{Decompressor, mutant};
 
 use crate::journal::{self, Journal};
-use crate::{CoordinatorShard, Effect, Logged, Said};
+use crate::{CoordinatorShard, Effect, LogRecord, ShardOutput};
 
 /// An append that is in the log but above the high watermark.
 #[derive(Debug, Clone, Copy)]
@@ -24,15 +24,15 @@ struct Uncommitted {
 ///
 /// # Order of calls
 ///
-/// 1. Create it with [`Keeper::new`] when this node becomes the partition leader.
-/// 2. Pass the whole log to [`Keeper::read`], then call [`Keeper::loaded`].
-/// 3. Send requests through [`Keeper::shard_mut`], and call [`Keeper::tick`] at [`Keeper::next_deadline`].
-/// 4. Call [`Keeper::unload`] when leadership is lost.
+/// 1. Create it with [`ShardDriver::new`] when this node becomes the partition leader.
+/// 2. Pass the whole log to [`ShardDriver::read`], then call [`ShardDriver::loaded`].
+/// 3. Send requests through [`ShardDriver::shard_mut`], and call [`ShardDriver::tick`] at [`ShardDriver::next_deadline`].
+/// 4. Call [`ShardDriver::unload`] when leadership is lost.
 ///
-/// Call [`Keeper::settle`] after each of these changes, and whenever the high watermark advances. It is the
+/// Call [`ShardDriver::process_effects`] after each of these changes, and whenever the high watermark advances. It is the
 /// only method that uses the [`Journal`], and it blocks only as long as the journal does.
 #[derive(Debug)]
-pub struct Keeper<S> {
+pub struct ShardDriver<S> {
     shard: S,
     leader_epoch: i32,
     /// Appends that the high watermark has not reached yet, in log order.
@@ -42,19 +42,19 @@ pub struct Keeper<S> {
     /// Whether loading has finished but the high watermark is still below `read_to`.
     awaits_tail: bool,
     /// The number of records skipped because they have no key.
-    keyless: usize,
+    keyless_records: usize,
 }
 
-impl<S: CoordinatorShard> Keeper<S> {
+impl<S: CoordinatorShard> ShardDriver<S> {
     /// Creates a driver with an unloaded shard, for a partition that this node leads in `leader_epoch`.
-    pub fn new(config: S::Config, leader_epoch: i32) -> Keeper<S> {
-        Keeper {
+    pub fn new(config: S::Config, leader_epoch: i32) -> ShardDriver<S> {
+        ShardDriver {
             shard: S::build(config, leader_epoch),
             leader_epoch,
             uncommitted: VecDeque::new(),
             read_to: 0,
             awaits_tail: false,
-            keyless: 0,
+            keyless_records: 0,
         }
     }
 
@@ -63,7 +63,7 @@ impl<S: CoordinatorShard> Keeper<S> {
         &self.shard
     }
 
-    /// Returns the shard, for passing it requests and events. Call [`Keeper::settle`] afterwards.
+    /// Returns the shard, for passing it requests and events. Call [`ShardDriver::process_effects`] afterwards.
     pub fn shard_mut(&mut self) -> &mut S {
         &mut self.shard
     }
@@ -75,32 +75,32 @@ impl<S: CoordinatorShard> Keeper<S> {
 
     /// Sets a new leader epoch after this node has remained the leader. The log is unchanged, so the shard
     /// keeps its state, as an active coordinator does in Kafka.
-    pub fn lead_on(&mut self, leader_epoch: i32) {
+    pub fn set_leader_epoch(&mut self, leader_epoch: i32) {
         self.leader_epoch = leader_epoch;
         self.shard.on_leader_epoch(leader_epoch);
     }
 
     /// Returns whether loading or an append is waiting for the high watermark to advance.
-    pub fn waits(&self) -> bool {
+    pub fn awaits_high_watermark(&self) -> bool {
         self.awaits_tail || !self.uncommitted.is_empty()
     }
 
-    /// Returns when [`Keeper::tick`] must next be called, on the monotonic clock.
+    /// Returns when [`ShardDriver::tick`] must next be called, on the monotonic clock.
     pub fn next_deadline(&self) -> Option<i64> {
         self.shard.next_deadline()
     }
 
     /// Returns the number of records that were skipped during loading because they have no key.
-    pub fn keyless(&self) -> usize {
-        self.keyless
+    pub fn keyless_records(&self) -> usize {
+        self.keyless_records
     }
 
-    /// Fires the expired timers. Call [`Keeper::settle`] afterwards to process their effects.
+    /// Fires the expired timers. Call [`ShardDriver::process_effects`] afterwards to process their effects.
     pub fn tick(&mut self, now: Moment) {
         self.shard.on_timer(now);
     }
 
-    /// Unloads the shard after leadership is lost. The next [`Keeper::settle`] fails all pending requests.
+    /// Unloads the shard after leadership is lost. The next [`ShardDriver::process_effects`] fails all pending requests.
     pub fn unload(&mut self, now: Moment) {
         self.uncommitted.clear();
         self.awaits_tail = false;
@@ -118,14 +118,14 @@ impl<S: CoordinatorShard> Keeper<S> {
         bytes: &[u8],
         offset: Offset,
     ) -> Result<(usize, Offset), LoadError<S::ReplayError>> {
-        let Keeper { shard, read_to, keyless, .. } = self;
+        let ShardDriver { shard, read_to, keyless_records, .. } = self;
         let mut records = 0;
         let next = whole_batches(bytes, offset, |batch| {
             let header = *batch.header();
             let producer_id = if header.is_transactional() { header.producer_id } else { NO_PRODUCER_ID };
-            records += each_record(decompressor, batch, keyless, |found| match found {
+            records += each_record(decompressor, batch, keyless_records, |found| match found {
                 Found::Record { offset, key, value } => {
-                    shard.replay(Logged { offset, producer_id, key, value })
+                    shard.replay(LogRecord { offset, producer_id, key, value })
                 }
                 Found::EndTransaction { commit } => {
                     shard.replay_end_transaction_marker(header.producer_id, commit);
@@ -142,7 +142,7 @@ impl<S: CoordinatorShard> Keeper<S> {
         Ok((records, next))
     }
 
-    /// Marks the log as fully read. Call [`Keeper::settle`] afterwards.
+    /// Marks the log as fully read. Call [`ShardDriver::process_effects`] afterwards.
     ///
     /// The shard becomes active only when the high watermark covers every replayed record. Records above it
     /// cannot be skipped, because the previous leader, with a higher watermark, may have acknowledged them.
@@ -161,19 +161,19 @@ impl<S: CoordinatorShard> Keeper<S> {
     /// passes everything else to the callback.
     ///
     /// Call it after every other mutating call, and whenever the high watermark advances while
-    /// [`Keeper::waits`] is true. Without a journal, every append fails with NOT_COORDINATOR.
-    pub fn settle(
+    /// [`ShardDriver::awaits_high_watermark`] is true. Without a journal, every append fails with NOT_COORDINATOR.
+    pub fn process_effects(
         &mut self,
         mut journal: Option<&mut dyn Journal>,
         now: Moment,
-        said: &mut dyn FnMut(Said<S>),
+        on_output: &mut dyn FnMut(ShardOutput<S>),
     ) {
         self.commit(journal.as_deref(), now);
         while let Some(effect) = self.shard.next_effect() {
             let append = match effect {
                 Effect::Append(append) => append,
-                Effect::Say(what) => {
-                    said(what);
+                Effect::Say(output) => {
+                    on_output(output);
                     continue;
                 }
             };
@@ -198,7 +198,7 @@ impl<S: CoordinatorShard> Keeper<S> {
 
     /// Completes the load and the appends that the high watermark has reached.
     fn commit(&mut self, journal: Option<&dyn Journal>, now: Moment) {
-        let Some(journal) = journal.filter(|_| self.waits()) else { return };
+        let Some(journal) = journal.filter(|_| self.awaits_high_watermark()) else { return };
         // In a different leader epoch, the high watermark may cover records that overwrote ours.
         let Some(high_watermark) = journal.high_watermark(self.leader_epoch) else { return };
         if self.awaits_tail && (self.read_to <= high_watermark || mutant::is("tail-not-awaited")) {

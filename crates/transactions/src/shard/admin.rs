@@ -19,7 +19,7 @@ fn failed(transactional_id: String, error: ErrorCode) -> TransactionState {
 }
 
 /// Builds a DescribeTransactions response with `error` for every id.
-pub(super) fn describe_refused(ids: &[String], error: ErrorCode) -> Response {
+pub(super) fn describe_error(ids: &[String], error: ErrorCode) -> Response {
     Response::Describe(ids.iter().map(|id| failed(id.clone(), error)).collect())
 }
 
@@ -33,7 +33,7 @@ impl Shard {
         if transactional_id.is_empty() {
             return failed(transactional_id, ErrorCode::InvalidRequest);
         }
-        let Some(txn) = self.ids.get(&*transactional_id).and_then(|held| held.txn.as_ref()) else {
+        let Some(txn) = self.ids.get(&*transactional_id).and_then(|entry| entry.txn.as_ref()) else {
             return failed(transactional_id, ErrorCode::TransactionalIdNotFound);
         };
         let mut topics: Vec<TopicData> = Vec::new();
@@ -67,8 +67,8 @@ impl Shard {
                 && (request.duration_filter < 0
                     || now_ms.saturating_sub(txn.started_ms) > request.duration_filter)
         };
-        let listed = self.ids.iter().filter_map(|(id, held)| {
-            let txn = held.txn.as_ref().filter(|txn| is_wanted(txn))?;
+        let listed = self.ids.iter().filter_map(|(id, entry)| {
+            let txn = entry.txn.as_ref().filter(|txn| is_wanted(txn))?;
             Some(Listed {
                 transactional_id: id.to_string(),
                 producer_id: txn.producer_id,
@@ -82,7 +82,7 @@ impl Shard {
 
     /// Builds a ListTransactions error response. The results of all shards are merged, so an unloaded one
     /// returns an empty list.
-    pub(super) fn list_refused(&self, error: ErrorCode) -> Response {
+    pub(super) fn list_error(&self, error: ErrorCode) -> Response {
         let error = if self.phase == Phase::Unloaded { ErrorCode::None } else { error };
         Response::List(ListTransactionsResponse { error_code: error.code(), ..Default::default() })
     }

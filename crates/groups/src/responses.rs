@@ -22,14 +22,14 @@ use ottla_protocol::messages::txn_offset_commit_response::{
 };
 
 use crate::api::{GroupResponse, Request, Response};
-use crate::member::Parked;
+use crate::member::PendingJoin;
 use crate::offset_fetch;
 
 /// Adapts a JoinGroup response to its version: a missing protocol name is empty up to version 6 and null from
 /// version 7.
-pub(crate) fn join(parked: Parked, mut response: JoinGroupResponse) -> Response {
+pub(crate) fn join(pending_join: PendingJoin, mut response: JoinGroupResponse) -> Response {
     let name = response.protocol_name.take().filter(|name| !name.is_empty());
-    response.protocol_name = if parked.api_version < 7 { Some(name.unwrap_or_default()) } else { name };
+    response.protocol_name = if pending_join.api_version < 7 { Some(name.unwrap_or_default()) } else { name };
     Response::JoinGroup(response)
 }
 
@@ -123,9 +123,9 @@ pub(crate) fn undescribed(
 }
 
 /// Builds the response that rejects the whole request with `error`.
-pub(crate) fn refusal(request: &Request, api_version: i16, error: ErrorCode) -> Response {
+pub(crate) fn error_response(request: &Request, api_version: i16, error: ErrorCode) -> Response {
     match request {
-        Request::JoinGroup { .. } => join(Parked { token: 0, api_version }, join_error("", error)),
+        Request::JoinGroup { .. } => join(PendingJoin { token: 0, api_version }, join_error("", error)),
         Request::SyncGroup(_) => sync_error(error),
         Request::Heartbeat(_) => heartbeat(error),
         Request::LeaveGroup(_) => leave_error(error),
@@ -163,17 +163,17 @@ pub(crate) fn refusal(request: &Request, api_version: i16, error: ErrorCode) -> 
 }
 
 /// Turns a response into an error response after its records failed to be written.
-pub(crate) fn spoiled(response: GroupResponse, error: ErrorCode) -> GroupResponse {
+pub(crate) fn into_write_error(response: GroupResponse, error: ErrorCode) -> GroupResponse {
     match response {
-        GroupResponse::Classic(response) => spoiled_classic(response, error).into(),
+        GroupResponse::Classic(response) => classic_write_error(response, error).into(),
         GroupResponse::ConsumerGroupHeartbeat(_) => consumer_heartbeat_error(error, None),
-        GroupResponse::Share(response) => GroupResponse::Share(response.spoiled(error)),
+        GroupResponse::Share(response) => GroupResponse::Share(response.into_write_error(error)),
         GroupResponse::StreamsGroupHeartbeat(..) => streams_heartbeat_error(error, None),
         other => panic!("GROUPS-16 {other:?} does not wait for records"),
     }
 }
 
-fn spoiled_classic(response: Response, error: ErrorCode) -> Response {
+fn classic_write_error(response: Response, error: ErrorCode) -> Response {
     match response {
         Response::LeaveGroup(_) => leave_error(error),
         Response::OffsetDelete(_) => offset_delete_error(error),
@@ -199,9 +199,9 @@ fn spoiled_classic(response: Response, error: ErrorCode) -> Response {
         Response::Heartbeat(_) => heartbeat(error),
         Response::SyncGroup(_) => sync_error(error),
         // The protocol name is not nullable in older versions.
-        Response::JoinGroup(answer) => Response::JoinGroup(JoinGroupResponse {
+        Response::JoinGroup(join) => Response::JoinGroup(JoinGroupResponse {
             protocol_name: Some(String::new()),
-            ..join_error(&answer.member_id, error)
+            ..join_error(&join.member_id, error)
         }),
         other => panic!("GROUPS-16 {other:?} does not wait for records"),
     }
@@ -209,7 +209,7 @@ fn spoiled_classic(response: Response, error: ErrorCode) -> Response {
 
 /// Maps a log append error to a coordinator error that clients know how to retry (Kafka's
 /// `CoordinatorOperationExceptionHelper`).
-pub(crate) fn of_write(error: ErrorCode) -> ErrorCode {
+pub(crate) fn map_write_error(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
         NetworkException => CoordinatorLoadInProgress,

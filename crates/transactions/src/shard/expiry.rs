@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_records::mutant;
 
 use super::Shard;
-use super::context::{Change, Reply, Then};
+use super::context::{Change, OnComplete, Reply};
 use crate::api::{Notice, Record};
 use crate::record::tombstone;
 use crate::state::State;
@@ -20,11 +20,11 @@ impl Shard {
         let now_ms = self.context.wall_ms();
         let mut late: Vec<Arc<str>> = Vec::new();
         let mut open = 0;
-        for (id, held) in &self.ids {
-            let Some(txn) = held.txn.as_ref().filter(|txn| txn.state == State::Ongoing) else { continue };
+        for (id, entry) in &self.ids {
+            let Some(txn) = entry.txn.as_ref().filter(|txn| txn.state == State::Ongoing) else { continue };
             open += 1;
             let ends_ms = txn.started_ms.saturating_add(txn.timeout_ms.into());
-            if held.pending.is_none()
+            if entry.pending.is_none()
                 && !txn.is_two_phase()
                 && ends_ms < now_ms
                 && !mutant::is("timeout-unseen")
@@ -40,10 +40,10 @@ impl Shard {
                 producer_id: next.producer_id,
                 epoch: next.epoch,
             });
-            self.step(&id, next, Reply::Nobody);
+            self.step(&id, next, Reply::None);
         }
         if open > 0 {
-            self.context.plan_abort_check();
+            self.context.schedule_abort_check();
         }
     }
 
@@ -52,9 +52,9 @@ impl Shard {
     pub(super) fn expire(&mut self) {
         let oldest_ms = self.context.wall_ms().saturating_sub(self.context.config.id_expiration_ms);
         let is_over = |id: &Arc<str>| {
-            let held = self.ids.get(id)?;
-            let txn = held.txn.as_ref()?;
-            (held.pending.is_none() && txn.state.is_at_rest() && txn.updated_ms <= oldest_ms)
+            let entry = self.ids.get(id)?;
+            let txn = entry.txn.as_ref()?;
+            (entry.pending.is_none() && txn.state.is_idle() && txn.updated_ms <= oldest_ms)
                 .then(|| id.clone())
         };
         let over: Vec<Arc<str>> = self.ids.keys().filter_map(is_over).collect();
@@ -76,12 +76,13 @@ impl Shard {
         if !records.is_empty() {
             self.forget(records, ids);
         }
-        self.context.plan_expiration_check();
+        self.context.schedule_expiration_check();
     }
 
     fn forget(&mut self, records: Vec<Record>, ids: Vec<Arc<str>>) {
         let changes: Vec<Change> = ids.iter().map(|id| (id.clone(), None)).collect();
-        let append = self.context.append(records, changes, Then { reply: Reply::Nobody, completes: false });
+        let append =
+            self.context.append(records, changes, OnComplete { reply: Reply::None, completes: false });
         for id in ids {
             self.wait_for(&id, append);
         }

@@ -1,13 +1,13 @@
 //! Append completion and periodic work: write timeouts, snapshots of cold partitions, and pruning.
 
-use ottla_coordinator::{AppendId, Effect, Moment, Said};
+use ottla_coordinator::{AppendId, Effect, Moment, ShardOutput};
 use ottla_protocol::error_code::ErrorCode;
 use ottla_records::ids::Offset;
 
-use super::{Errand, Held, Notice, Phase, Shard, Timer};
+use super::{BackgroundTask, Notice, PartitionState, Phase, Shard, Timer};
 
 /// Maps a log append error to the error for the caller.
-fn of_write(error: ErrorCode) -> ErrorCode {
+fn map_write_error(error: ErrorCode) -> ErrorCode {
     use ErrorCode::*;
     match error {
         UnknownTopicOrPartition | NotEnoughReplicas | NotEnoughReplicasAfterAppend | RequestTimedOut => {
@@ -36,7 +36,7 @@ impl Shard {
                     // The append's outcome still applies when it arrives.
                     let replies = self.writes.get_mut(&id).map(|write| std::mem::take(&mut write.replies));
                     for (token, _) in replies.unwrap_or_default() {
-                        self.reply(token, Err(of_write(ErrorCode::RequestTimedOut)));
+                        self.reply(token, Err(map_write_error(ErrorCode::RequestTimedOut)));
                     }
                 }
                 Timer::ColdSnapshots => {
@@ -56,12 +56,12 @@ impl Shard {
     /// Snapshots idle share partitions so that older records can be pruned. Skipped if all already have a
     /// cold snapshot.
     fn snapshot_cold(&mut self) {
-        let was_cold = |held: &Held| held.state.create_timestamp != held.state.write_timestamp;
+        let was_cold = |held: &PartitionState| held.state.create_timestamp != held.state.write_timestamp;
         if self.held.values().all(was_cold) {
             return;
         }
         let now_ms = self.now.wall_ms;
-        let is_old = |held: &Held| {
+        let is_old = |held: &PartitionState| {
             now_ms.saturating_sub(held.state.write_timestamp) >= self.config.cold_snapshot_interval_ms
         };
         let cold = self.held.iter().filter(|(_, held)| is_old(held));
@@ -83,11 +83,16 @@ impl Shard {
         let needed = self.held.values().map(|held| held.snapshot_at).min().flatten();
         if let Some(needed) = needed.filter(|needed| *needed > self.pruned) {
             self.pruned = needed;
-            self.effects.push_back(Effect::Say(Said::Errand(Errand::Prune(needed))));
+            self.effects.push_back(Effect::Say(ShardOutput::Errand(BackgroundTask::Prune(needed))));
         }
     }
 
-    pub(super) fn settled(&mut self, now: Moment, id: AppendId, outcome: Result<Offset, ErrorCode>) {
+    pub(super) fn on_append_complete(
+        &mut self,
+        now: Moment,
+        id: AppendId,
+        outcome: Result<Offset, ErrorCode>,
+    ) {
         if self.phase == Phase::Unloaded {
             return;
         }
@@ -110,19 +115,19 @@ impl Shard {
                     self.notice(Notice::WriteFailed { key: key.clone(), error });
                 }
                 for (key, before) in write.undo.into_iter().rev() {
-                    self.take_back(key, before);
+                    self.roll_back(key, before);
                 }
             }
         }
         for (token, response) in write.replies {
-            let response = outcome.map_err(of_write).and(response);
+            let response = outcome.map_err(map_write_error).and(response);
             self.reply(token, response);
         }
     }
 
     /// Rolls back one change of a failed append. If a later append changed the same key, that append inherits
     /// the undo value instead.
-    fn take_back(&mut self, key: crate::SharePartitionKey, before: Option<Held>) {
+    fn roll_back(&mut self, key: crate::SharePartitionKey, before: Option<PartitionState>) {
         let mut later = self.writes.values_mut().flat_map(|write| &mut write.undo);
         if let Some((_, undo)) = later.find(|(at, _)| *at == key) {
             *undo = before;
