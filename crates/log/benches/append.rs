@@ -1,7 +1,7 @@
-//! Appending and reading, beside the bare system calls that move the same bytes.
+//! Benchmarks appends and reads against raw system calls that move the same bytes.
 //!
-//! `cargo bench -p ottla-log`. Each sample appends 32 MiB to an empty file; the page cache takes it, so what is
-//! measured is the processor's work, not the disk's.
+//! Run with `cargo bench -p ottla-log`. Each sample appends 32 MiB to an empty file. The writes go to the
+//! page cache, so this measures CPU time, not the disk.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -45,7 +45,7 @@ fn log(dir: &Path) -> Log {
     Log::create(&dir, &PartitionDir::current("bench", 0), None, &options).expect("create")
 }
 
-/// The floor: the same bytes with one `pwritev` per batch.
+/// Baseline: writes the same bytes with one `pwritev` per batch.
 #[divan::bench(args = SIZES)]
 fn bare_pwritev(bencher: Bencher<'_, '_>, size: usize) {
     let bytes = batch(size, None);
@@ -62,7 +62,7 @@ fn bare_pwritev(bencher: Bencher<'_, '_>, size: usize) {
     });
 }
 
-/// What a leader does for a batch that is already validated.
+/// A leader append of a batch that is already validated.
 #[divan::bench(args = SIZES)]
 fn append_as_leader(bencher: Bencher<'_, '_>, size: usize) {
     let bytes = batch(size, None);
@@ -79,8 +79,8 @@ fn append_as_leader(bencher: Bencher<'_, '_>, size: usize) {
     });
 }
 
-/// The same for an idempotent producer, which all current clients are. As coordinator, so that one batch can be
-/// appended again and again; what a client's batch costs more is one comparison.
+/// A leader append for an idempotent producer, the default of current clients. Uses `Origin::Coordinator` so
+/// that one batch can be appended repeatedly; a client's batch costs one more comparison.
 #[divan::bench(args = SIZES)]
 fn append_idempotent(bencher: Bencher<'_, '_>, size: usize) {
     let bytes = batch(size, Some(0));

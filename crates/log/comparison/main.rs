@@ -1,8 +1,9 @@
-//! `CommitLog`, commitlog, fjall, redb and a plain buffered file, in turn, on the same disk.
+//! Compares `CommitLog` with commitlog, fjall, redb and a plain buffered file on the same disk.
 //!
-//! `TMPDIR` is where they write, `OTTLA_BENCH_SECONDS` the time for each figure (0.5). A first round warms up; the best of the
-//! next five is shown, each in another order: memory that a virtual machine touches for the first time halves any figure, at random.
-//! `-- NAME` leaves the others out.
+//! `TMPDIR` sets the data directory and `OTTLA_BENCH_SECONDS` the duration of each measurement (default 0.5).
+//! After one warm-up round, the best of five rounds is reported. Each round uses a different order, because a
+//! virtual machine's first touch of a memory page can halve any result at random. `-- NAME` runs only the
+//! named store.
 
 mod stores;
 
@@ -12,10 +13,10 @@ use stores::{ALL, Done, Kind};
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
 const ROUNDS: usize = 5;
-/// Records that are made durable at once.
+/// Records per fsync.
 const BATCH: usize = 100;
 
-/// MB/s for each size, durable batches a second, MB/s of reading the smallest.
+/// Append MB/s for each record size, fsynced batches per second, and read MB/s for the smallest size.
 type Figures = [f64; SIZES.len() + 2];
 
 fn main() -> Done {
@@ -26,10 +27,12 @@ fn main() -> Done {
     kinds.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
     let mut rounds = vec![[Figures::default(); ROUNDS + 1]; kinds.len()];
     let (alone, together) = (durable(1, time)?, durable(16, time)?);
-    // Fsyncs first: afterwards the disk has gigabytes to store and to forget, of those stores that close durably.
+    // Measure fsyncs first: after the append runs, the disk is busy writing and discarding gigabytes from the
+    // stores that sync on close.
     for measure in [syncs, appends] {
         for round in 0..=ROUNDS {
-            // Whoever comes behind another finds the memory and the disk as that one has left them: every other round goes backwards.
+            // Each store inherits the memory and disk state of the previous one, so every other round runs in
+            // reverse order.
             let mut order: Vec<usize> = (0..kinds.len()).map(|turn| (turn + round) % kinds.len()).collect();
             if round % 2 == 1 {
                 order.reverse();
@@ -56,7 +59,7 @@ fn main() -> Done {
     Ok(())
 }
 
-/// Records a second of so many threads, each of which waits until its own is on the disk: they share their fsyncs.
+/// Returns the records per second of `threads` writers that each flush after every record (group commit).
 fn durable(threads: usize, time: Duration) -> Done<f64> {
     let directory = tempfile::tempdir()?;
     let log = ottla_log::CommitLog::open(directory.path())?;

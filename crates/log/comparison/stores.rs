@@ -1,4 +1,5 @@
-//! The places: each is given records one by one, in the way that is fastest with it; `ottla-log` in its other ways too.
+//! The stores under test. Each appends single records through its fastest API; `ottla-log` is also measured
+//! through its other APIs.
 
 use std::error::Error;
 use std::fs::File;
@@ -13,22 +14,23 @@ use redb::{Durability, ReadableDatabase, TableDefinition};
 
 pub type Done<T = ()> = Result<T, Box<dyn Error>>;
 
-/// A place for records.
+/// A record store under test.
 pub trait Store {
     fn append(&mut self, record: &[u8]) -> Done;
-    /// The same record so many times. Each store has its own copy of this loop: no call through a table is measured.
+    /// Appends `record` `count` times. The loop is monomorphized per store, so dynamic dispatch is not
+    /// measured.
     fn append_many(&mut self, record: &[u8], count: usize) -> Done {
         (0..count).try_for_each(|_| self.append(black_box(record)))
     }
-    /// Everything is with the operating system.
+    /// Hands all buffered records to the operating system.
     fn write(&mut self) -> Done;
-    /// Everything is on the disk.
+    /// Makes all records durable.
     fn sync(&mut self) -> Done;
-    /// The bytes of all values, in order.
+    /// Reads all values in order and returns their total size.
     fn read(&mut self) -> Done<usize>;
 }
 
-/// Name, and how it is opened in an empty directory.
+/// A store's name, and a function that opens it in an empty directory.
 pub type Kind = (&'static str, fn(&Path) -> Done<Box<dyn Store>>);
 
 pub const ALL: [Kind; 8] = [
@@ -42,13 +44,13 @@ pub const ALL: [Kind; 8] = [
     ("redb", |path| Redb::open(path)),
 ];
 
-/// Bytes that are collected before they are written: what `ottla-log` does by itself.
+/// Write buffer size, equal to the default of `ottla-log`.
 const BUFFER: usize = 256 << 10;
-/// Bytes that are read at once; also as there.
+/// Read size, equal to that of `ottla-log`.
 const READ: usize = 256 << 10;
 const TIME_MS: i64 = 1_700_000_000_000;
 
-/// Records behind their lengths.
+/// A file of length-prefixed records.
 struct Plain {
     path: PathBuf,
     file: BufWriter<File>,
@@ -90,14 +92,14 @@ impl Store for Plain {
 }
 
 impl Store for ottla_log::CommitLog {
-    /// The others keep no time of a record: here it is given, and nobody is asked for it.
+    /// Uses a fixed timestamp: the other stores keep none, so reading the clock would be unfair.
     fn append(&mut self, record: &[u8]) -> Done {
         self.append_record(&NewRecord::new(TIME_MS, None, Some(record)))?;
         Ok(())
     }
 
     fn write(&mut self) -> Done {
-        // Who reads the end has the rest written.
+        // Reading at the log end forces buffered records to be written.
         let end = self.end()?;
         assert!(ottla_log::CommitLog::read(self, end).next().is_none());
         Ok(())
@@ -117,7 +119,7 @@ impl Store for ottla_log::CommitLog {
     }
 }
 
-/// As the first page has it: each record gets the time of the clock, and is read as one that may be kept.
+/// The API of the README's first example: timestamps from the clock, and owned records on read.
 struct Plainly(ottla_log::CommitLog);
 
 impl Store for Plainly {
@@ -143,7 +145,7 @@ impl Store for Plainly {
     }
 }
 
-/// Records that are there at once are appended at once.
+/// Appends with `append_all`.
 struct InRows(ottla_log::CommitLog);
 
 impl Store for InRows {
@@ -169,7 +171,7 @@ impl Store for InRows {
     }
 }
 
-/// commitlog, which is given as many records at once as the plain file, and where its segments are.
+/// The commitlog crate, with a write buffer as large as the plain file's.
 struct Segments {
     path: PathBuf,
     log: commitlog::CommitLog,
@@ -200,7 +202,7 @@ impl Store for Segments {
     fn sync(&mut self) -> Done {
         self.write()?;
         self.log.flush()?;
-        // Its flush leaves the records to the operating system.
+        // commitlog's `flush` does not fsync the records.
         let files =
             std::fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<Done<Vec<_>>>()?;
         let newest = files.iter().filter(|path| path.extension().is_some_and(|it| it == "log")).max();
@@ -223,7 +225,7 @@ impl Store for Segments {
     }
 }
 
-/// Records under growing numbers.
+/// fjall, keyed by sequence number.
 struct Fjall {
     database: Database,
     records: Keyspace,
@@ -265,7 +267,7 @@ impl Store for Fjall {
 
 const RECORDS: TableDefinition<'static, u64, &[u8]> = TableDefinition::new("records");
 
-/// Records under growing numbers, a thousand in a transaction.
+/// redb, keyed by sequence number, with 1,000 records per transaction.
 struct Redb {
     database: redb::Database,
     waiting: Vec<Vec<u8>>,

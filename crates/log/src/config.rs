@@ -1,15 +1,16 @@
-//! How a log behaves: the part of a topic's configuration that is about storage.
+//! The storage-related subset of a topic's configuration.
 
 use ottla_records::ids::Offset;
 
-/// Settings of one log; the names of the topic configs are given with each.
+/// The configuration of one log (Kafka: `LogConfig`). Each field names its config key. Values are not
+/// validated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is rolled before it gets larger. At most 2^31 − 1.
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is rolled when its first batch is this much older than the next.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: the most that is taken off `segment_ms`, differently for each segment.
+    /// `segment.jitter.ms`: the maximum per-segment jitter subtracted from `segment_ms`.
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`: a segment is rolled when an index reaches this.
     pub segment_index_bytes: u32,
@@ -19,17 +20,18 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`; negative: no limit.
     pub retention_bytes: i64,
-    /// Whether `cleanup.policy` contains `delete`: without it retention deletes nothing.
+    /// Whether `cleanup.policy` contains `delete`. If not, size and time retention do not apply.
     pub delete: bool,
     /// Whether `cleanup.policy` contains `compact`.
     pub compact: bool,
-    /// `file.delete.delay.ms`: how long deleted segments stay under another name.
+    /// `file.delete.delay.ms`: how long `.deleted` files are kept before removal.
     pub file_delete_delay_ms: i64,
-    /// `flush.messages`: records after which an append asks for a flush.
+    /// `flush.messages`: the number of unflushed records at which an append reports that a flush is due.
     pub flush_messages: i64,
-    /// `flush.ms`: age of unflushed records at which [`Log::flush_due`](crate::Log::flush_due) asks for a flush.
+    /// `flush.ms`: the age of unflushed records at which [`Log::flush_due`](crate::Log::flush_due) returns
+    /// true.
     pub flush_ms: i64,
-    /// `producer.id.expiration.ms` (of the broker): silence after which a producer is forgotten.
+    /// `producer.id.expiration.ms` (a broker config): the idle time after which a producer's state expires.
     pub producer_id_expiration_ms: i64,
 }
 
@@ -55,8 +57,8 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// How much earlier than `segment_ms` the segment at `base` of the partition in `directory` is rolled: spread
-    /// evenly over the jitter, so that the segments of many partitions are not rolled at once.
+    /// Returns the jitter to subtract from `segment_ms`. It is a hash of the partition directory and base
+    /// offset, so that many partitions do not roll at the same time.
     pub(crate) fn jitter(&self, directory: &str, base: Offset) -> i64 {
         let most = self.segment_jitter_ms.min(self.segment_ms);
         if most <= 0 {

@@ -1,7 +1,7 @@
-//! Which leader epoch began at which offset (Kafka: `LeaderEpochFileCache`; KIP-101, KIP-279).
+//! The leader epoch cache: the start offset of each epoch (Kafka: `LeaderEpochFileCache`; KIP-101, KIP-279).
 //!
-//! Kept in `leader-epoch-checkpoint`. The file is written when the log is flushed or closed, not with every
-//! election: entries behind the recovery point come back from the batches, which carry their epoch.
+//! It is saved to `leader-epoch-checkpoint` when the log is flushed or closed, not at every election.
+//! Recovery rebuilds the entries after the recovery point from the epochs in the batches.
 
 use std::io;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(crate) const FILE: &str = "leader-epoch-checkpoint";
 pub struct EpochEntry {
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// Offset of the first record of it; at the start of a log that was cut, the log start.
+    /// The epoch's first offset, or the log start offset if its first records were deleted.
     pub start_offset: Offset,
 }
 
@@ -33,23 +33,24 @@ pub(crate) struct Epochs {
     version: u32,
     /// The version that is in the file.
     written: u32,
-    /// What begins before this offset is as in the file.
+    /// Entries that start before this offset match the file.
     changed_from: Offset,
-    /// [`Replacement::last`], once there was one.
+    /// Shared with [`Replacement::last`]. Created with the first replacement.
     last: Option<Arc<Mutex<u32>>>,
 }
 
-/// A new content of the file. The log replaces the file under its lock, a flush without it, so both may do so at once.
+/// New content for the checkpoint file. The log writes the file under its lock and a flush writes it without,
+/// so two writes can race.
 #[derive(Debug)]
 pub(crate) struct Replacement {
     pub(crate) version: u32,
     content: Vec<u8>,
-    /// The newest version that was written. Held while the file is replaced.
+    /// The newest version written. Locked while the file is being replaced.
     last: Arc<Mutex<u32>>,
 }
 
 impl Replacement {
-    /// Replaces the file in a partition's directory, unless it says something newer. Its name is to be synced.
+    /// Replaces the file in `dir` unless a newer version was written. The caller must sync the directory.
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut last = self.last.lock();
         if self.version >= *last {
@@ -84,7 +85,7 @@ impl Epochs {
         Ok(epochs)
     }
 
-    /// Entries that are in the file.
+    /// Creates the cache from entries that are known to match the file.
     pub(crate) fn in_file(entries: Vec<EpochEntry>) -> Epochs {
         Epochs { entries, ..Epochs::default() }
     }
@@ -94,7 +95,7 @@ impl Epochs {
         encode_pairs(self.entries.iter().map(|entry| (entry.epoch, entry.start_offset)))
     }
 
-    /// The version that is not in the file yet.
+    /// Returns the current version if it has not been written.
     pub(crate) fn unwritten(&self) -> Option<u32> {
         (self.version != self.written).then_some(self.version)
     }
@@ -107,19 +108,19 @@ impl Epochs {
         }
     }
 
-    /// Whether the file says something else of epochs that begin before `end`. Those that begin there have no records,
-    /// and who opens a log drops them.
+    /// Whether the file is out of date for epochs that start before `end`. Later epochs have no records and
+    /// are dropped when the log is opened.
     pub(crate) fn is_unwritten_before(&self, end: Offset) -> bool {
         self.changed_from < end
     }
 
-    /// What begins at `offset` or later is not as in the file any more.
+    /// Marks the entries from `offset` on as differing from the file.
     fn changed(&mut self, offset: Offset) {
         self.version += 1;
         self.changed_from = self.changed_from.min(offset);
     }
 
-    /// What the file does not say yet.
+    /// Returns new content for the file, if it is out of date.
     pub(crate) fn replacement(&mut self) -> Option<Replacement> {
         let version = self.unwritten()?;
         Some(Replacement { version, content: self.encode(), last: self.last.get_or_insert_default().clone() })
@@ -140,8 +141,9 @@ impl Epochs {
         self.entries.last().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`, unless it is the latest and has begun before. Entries that
-    /// are not older in both fields are dropped: their records were never written, or are overwritten.
+    /// Records that `epoch` starts at `start_offset`, unless it is already the latest epoch and started
+    /// earlier. Drops entries that are not lower in both fields: their records were never written or are
+    /// being overwritten.
     #[inline]
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         let needed =
@@ -158,9 +160,9 @@ impl Epochs {
         self.changed(start_offset);
     }
 
-    /// Brings the entries in line with a batch that is on the disk. The file may be older than the log: it does not
-    /// know of a truncation, and of what was appended after it, that came shortly before a crash. What it says of
-    /// later offsets stays until their batches say something else.
+    /// Reconciles the entries with a batch found during recovery. The file may predate a truncation, and the
+    /// appends after it, made shortly before a crash. Entries for later offsets stay until a batch
+    /// contradicts them.
     pub(crate) fn found(&mut self, epoch: LeaderEpoch, offset: Offset) {
         if epoch < 0 {
             return;
@@ -189,7 +191,8 @@ impl Epochs {
         self.entries.truncate(keep);
     }
 
-    /// Drops epochs that ended at or before `start_offset`; the one it falls into begins there now.
+    /// Drops epochs that end at or before `start_offset`, and moves the start of the epoch that contains it
+    /// up to it.
     pub(crate) fn truncate_start(&mut self, start_offset: Offset) {
         let begun = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         if begun == 0 || (begun == 1 && self.entries[0].start_offset == start_offset) {
@@ -207,8 +210,8 @@ impl Epochs {
         self.entries.clear();
     }
 
-    /// The end of an epoch: the largest epoch that is not above `epoch`, and the offset behind its last record.
-    /// For an epoch older than all that are known, the epoch itself and the first known start.
+    /// Returns the largest epoch not above `epoch`, and its end offset. For an epoch older than all entries,
+    /// returns that epoch and the first entry's start offset.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let latest = self.latest()?;
         if epoch < 0 {
@@ -229,7 +232,7 @@ impl Epochs {
         begun.checked_sub(1).map(|at| self.entries[at].epoch)
     }
 
-    /// Gives memory back that is not needed.
+    /// Releases unused memory.
     pub(crate) fn shrink(&mut self) {
         self.entries.shrink_to_fit();
     }

@@ -1,16 +1,16 @@
-//! Errors of the storage engine: what the disk says, and what an append may be refused for.
+//! Storage errors and append errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_records::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 
-/// Why the storage engine could not do what was asked. Kafka answers all of them with `KAFKA_STORAGE_ERROR`,
-/// but for [`Error::OffsetOutOfRange`].
+/// A storage error. A broker reports all variants except [`Error::OffsetOutOfRange`] as
+/// `KAFKA_STORAGE_ERROR`.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// An earlier write or fsync in this directory failed; what it holds in memory can no longer be trusted to
-    /// be on disk, so nothing is done there until the process starts again.
+    /// An earlier write or fsync in this directory failed. The state on disk is unknown, so the directory
+    /// stays offline until it is reopened, normally by a restart.
     #[error("log directory {} is offline: {reason}", dir.display())]
     Offline {
         /// The log directory.
@@ -18,36 +18,36 @@ pub enum Error {
         /// The first failure.
         reason: String,
     },
-    /// The disk is full. The file is as it was before; the directory stays in use.
+    /// The disk is full. The write was rolled back, and the directory stays online.
     #[error("no space left to write {}", path.display())]
     DiskFull {
         /// The file.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error("cannot {action} {}: {source}", path.display())]
     Io {
-        /// What was tried: `read`, `write`, `sync` ...
+        /// The failed operation, such as `read`, `write` or `sync`.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file does not hold what its format asks for.
+    /// A file's content is invalid.
     #[error("{} is corrupt at position {position}: {reason}", path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where, in bytes from its start.
+        /// The byte position in the file.
         position: u64,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
     /// The offset is below the log start or beyond the log end.
     #[error("offset {offset} is out of range {start}..={end}")]
     OffsetOutOfRange {
-        /// The offset that was asked for.
+        /// The requested offset.
         offset: Offset,
         /// Log start offset.
         start: Offset,
@@ -75,13 +75,13 @@ impl Error {
         matches!(self, Error::DiskFull { .. }) || self.is_out_of_descriptors()
     }
 
-    /// Whether the file or directory is not there.
+    /// Whether the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Error::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 }
 
-/// Why batches were not appended; nothing was written then, unless the disk failed.
+/// An error appending batches. Nothing was written, unless the variant is [`AppendError::Storage`].
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
     /// The batch does not follow the last one of its producer (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
@@ -91,53 +91,53 @@ pub enum AppendError {
     OutOfOrderSequence {
         /// The producer.
         producer_id: ProducerId,
-        /// The offset the batch would have got.
+        /// The offset the batch would have been assigned.
         offset: Offset,
         /// Its first sequence.
         sequence: Sequence,
         /// The last sequence known; −1 for none.
         expected_after: Sequence,
     },
-    /// A newer epoch of the producer has written already (`INVALID_PRODUCER_EPOCH`).
+    /// The producer is fenced by a newer epoch (`INVALID_PRODUCER_EPOCH`).
     #[error(
         "epoch of producer {producer_id} at offset {offset} is {epoch}, the last seen epoch is {current}"
     )]
     InvalidProducerEpoch {
         /// The producer.
         producer_id: ProducerId,
-        /// The offset the batch would have got.
+        /// The offset the batch would have been assigned.
         offset: Offset,
         /// The batch's epoch.
         epoch: ProducerEpoch,
         /// The newest epoch seen.
         current: ProducerEpoch,
     },
-    /// A plain batch while the producer has a transaction open, or a transactional one that the transaction
-    /// coordinator does not know about (`INVALID_TXN_STATE`).
+    /// A non-transactional batch during an open transaction, or a transactional batch that failed
+    /// verification with the transaction coordinator (`INVALID_TXN_STATE`).
     #[error("producer {producer_id} at offset {offset}: {reason}")]
     InvalidTxnState {
         /// The producer.
         producer_id: ProducerId,
-        /// The offset the batch would have got.
+        /// The offset the batch would have been assigned.
         offset: Offset,
-        /// Which of the two.
+        /// A description of the violation.
         reason: &'static str,
     },
-    /// A marker of a transaction coordinator that has been replaced (`TRANSACTION_COORDINATOR_FENCED`).
+    /// The marker comes from a fenced transaction coordinator (`TRANSACTION_COORDINATOR_FENCED`).
     #[error(
         "coordinator epoch {epoch} for producer {producer_id} at offset {offset} is older than the known {current}"
     )]
     CoordinatorFenced {
         /// The producer.
         producer_id: ProducerId,
-        /// The offset the marker would have got.
+        /// The offset the marker would have been assigned.
         offset: Offset,
         /// The marker's coordinator epoch.
         epoch: i32,
         /// The newest one seen.
         current: i32,
     },
-    /// More bytes than a segment may have (`RECORD_LIST_TOO_LARGE`).
+    /// The batches exceed `segment.bytes` (`RECORD_LIST_TOO_LARGE`).
     #[error("batches of {size} bytes exceed the maximum segment size of {max} bytes")]
     LargerThanSegment {
         /// Bytes to append.
@@ -145,7 +145,7 @@ pub enum AppendError {
         /// `segment.bytes`.
         max: u32,
     },
-    /// Batches that come with their offsets start below the log end.
+    /// Batches with preassigned offsets start below the log end offset.
     #[error("unexpected offset in append: {first} is less than the next offset {expected}")]
     UnexpectedOffset {
         /// Base offset of the first batch.
@@ -155,7 +155,7 @@ pub enum AppendError {
         /// The log end offset.
         expected: Offset,
     },
-    /// Batches that come with their offsets are not in ascending order.
+    /// Batches with preassigned offsets are not in ascending order.
     #[error("out of order offsets in append: {offset} after {previous}")]
     OffsetsOutOfOrder {
         /// Last offset of the offending batch.
@@ -168,21 +168,21 @@ pub enum AppendError {
     WrongEpoch {
         /// The batch's epoch.
         epoch: LeaderEpoch,
-        /// The leader's.
+        /// The leader's epoch.
         expected: LeaderEpoch,
     },
-    /// A batch that another replica sent is damaged (`CORRUPT_MESSAGE`).
+    /// A replicated batch is corrupt (`CORRUPT_MESSAGE`).
     #[error("corrupt batch at byte {position} of the append: {error}")]
     Corrupt {
-        /// Where in the bytes to append.
+        /// The batch's byte position in the input.
         position: usize,
-        /// What is wrong.
+        /// The parse or checksum error.
         error: ottla_records::EntryError,
     },
-    /// The log cannot number any more records.
+    /// The next offset would overflow.
     #[error("the log has run out of offsets")]
     OffsetsExhausted,
-    /// The disk.
+    /// A storage error.
     #[error(transparent)]
     Storage(#[from] Error),
 }

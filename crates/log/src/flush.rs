@@ -1,7 +1,7 @@
-//! Making logs durable, many at once: what arrives while a round of fsyncs runs is served by the next round.
+//! Group commit: flushes that arrive during one round of fsyncs are served together by the next.
 //!
-//! A log says what is to be done ([`Log::flush_work`](crate::Log::flush_work)), which needs its lock; doing it
-//! needs no lock; the outcome goes back to the log ([`Log::flushed`](crate::Log::flushed)).
+//! A flush has three steps. [`Log::flush_work`](crate::Log::flush_work) collects the files under the log's
+//! lock, the fsyncs run without it, and [`Log::flushed`](crate::Log::flushed) applies the result.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +22,10 @@ use crate::index::FileKind;
 /// A flush can wait in the queue while its partition is renamed or deleted, and another partition can take the old name.
 pub(crate) type Location = Arc<Mutex<Option<PathBuf>>>;
 
-/// What has to become durable so that a log's recovery point may move. Holds the files open.
+/// The files that must be synced before a log's recovery point can advance. Keeps them open.
+///
+/// Run it without the log's lock, with [`FlushWork::run`] or a [`Flusher`], and pass the result to
+/// [`Log::flushed`](crate::Log::flushed).
 #[derive(Debug)]
 #[must_use = "nothing is durable before it is run"]
 pub struct FlushWork {
@@ -34,7 +37,7 @@ pub struct FlushWork {
     pub(crate) files: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]>,
     /// New content of `leader-epoch-checkpoint`.
     pub(crate) epochs: Option<Replacement>,
-    /// Whether names in the partition's directory have changed.
+    /// Whether the partition directory needs an fsync because its entries changed.
     pub(crate) names: bool,
     /// Whether the partition's directory itself is new.
     pub(crate) new_dir: bool,
@@ -47,26 +50,26 @@ pub(crate) enum FlushFile {
     PartitionMetadata,
 }
 
-/// What a log is told once [`FlushWork`] is done.
+/// The result of a [`FlushWork`]. Pass it to [`Log::flushed`](crate::Log::flushed) on the same log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Flushed {
-    /// All records before it are durable.
+    /// All records below this offset are durable.
     pub up_to: Offset,
-    /// Segments that are complete and durable with all their files.
+    /// The rolled segments whose files are all durable.
     pub(crate) segments: SmallVec<[Offset; 2]>,
-    /// Versions of what was written along.
+    /// The log's change counters when the work was created.
     pub(crate) epochs: Option<u32>,
     pub(crate) names: u32,
     pub(crate) truncations: u32,
 }
 
 impl FlushWork {
-    /// All records before it will be durable.
+    /// Returns the offset below which records will be durable.
     pub fn up_to(&self) -> Offset {
         self.flushed.up_to
     }
 
-    /// Does it, alone. A failure takes the directory offline.
+    /// Runs the fsyncs on this thread, without group commit. A failed fsync takes the directory offline.
     pub fn run(self) -> Result<Flushed, Error> {
         self.prepare()?;
         for (file, handle) in &self.files {
@@ -75,7 +78,7 @@ impl FlushWork {
         self.finish()
     }
 
-    /// What comes before the files.
+    /// Writes the leader epoch checkpoint, before the files are synced.
     fn prepare(&self) -> Result<(), Error> {
         self.dir.check()?;
         if let Some(replacement) = &self.epochs
@@ -87,7 +90,7 @@ impl FlushWork {
         Ok(())
     }
 
-    /// What comes behind the files.
+    /// Syncs the directories, after the files.
     fn finish(self) -> Result<Flushed, Error> {
         if (self.names || self.epochs.is_some())
             && let Some(path) = &*self.location.lock()
@@ -109,10 +112,13 @@ impl FlushWork {
     }
 }
 
-/// Called when a flush is done, on the thread that did it. The error is one for all: the directory is offline.
+/// A callback that receives the result of a flush, on the thread that ran it. A failed fsync takes the
+/// directory offline, which fails the other flushes too.
 pub type FlushDone = Box<dyn FnOnce(Result<Flushed, Error>) + Send>;
 
-/// The group commit of one directory.
+/// The group commit queue of one directory, returned by [`LogDir::flusher`]. Thread-safe.
+///
+/// Each round syncs every queued file once, or the whole file system if that has recently been faster.
 #[derive(Debug, Default)]
 pub struct Flusher {
     shared: Arc<Shared>,
@@ -122,7 +128,7 @@ pub struct Flusher {
 struct Shared {
     state: Mutex<State>,
     changed: Condvar,
-    /// Used by whoever runs a round.
+    /// Locked by the thread that runs a round.
     costs: Mutex<Costs>,
 }
 
@@ -143,7 +149,10 @@ impl std::fmt::Debug for State {
 }
 
 impl Flusher {
-    /// Has the work done by the next round, on a thread that is started when it is first needed.
+    /// Queues `work` for the next round and returns. The flusher thread starts on first use; if it cannot,
+    /// the round runs on this thread.
+    ///
+    /// `done` runs inside the round, so it must not block or call [`Flusher::flush`].
     pub fn submit(&self, work: FlushWork, done: impl FnOnce(Result<Flushed, Error>) + Send + 'static) {
         let mut state = self.shared.state.lock();
         state.queue.push((work, Box::new(done)));
@@ -152,7 +161,7 @@ impl Flusher {
             let shared = self.shared.clone();
             let spawned = std::thread::Builder::new().name("log-flush".into()).spawn(move || shared.serve());
             if spawned.is_err() {
-                // Out of threads: the work must not be left lying.
+                // No thread is available, so run the round here.
                 state.thread = false;
                 drop(self.shared.run_round(state));
                 return;
@@ -162,7 +171,7 @@ impl Flusher {
         self.shared.changed.notify_all();
     }
 
-    /// Does the work and waits for it: in a round with everybody else's, on this thread if none is running.
+    /// Queues `work` and blocks until it is done. Runs the round on this thread if none is in progress.
     pub fn flush(&self, work: FlushWork) -> Result<Flushed, Error> {
         let outcome = Arc::new(Mutex::new(None));
         let slot = outcome.clone();
@@ -180,7 +189,7 @@ impl Flusher {
         }
     }
 
-    /// Rounds run so far, and flushes they have served.
+    /// Returns the number of rounds run and the number of flushes they served.
     pub fn served(&self) -> (u64, u64) {
         let state = self.shared.state.lock();
         (state.rounds, state.flushes)
@@ -208,7 +217,7 @@ impl Shared {
         }
     }
 
-    /// Serves all that is queued.
+    /// Runs one round for everything in the queue.
     fn run_round<'a>(
         &'a self,
         mut state: parking_lot::MutexGuard<'a, State>,
@@ -230,12 +239,12 @@ impl Shared {
     }
 }
 
-/// Does several works; each file is synced once, however many ask for it, or the whole file system is.
+/// Runs several flushes, syncing either each distinct file once or the whole file system.
 fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed, Error>> {
     let mut outcomes = Vec::with_capacity(works.len());
     let prepared: Vec<_> = works.into_iter().map(|work| work.prepare().map(|()| work)).collect();
     let good = || prepared.iter().flatten();
-    // By address: all works are alive until the last is looked at, so no address is used twice.
+    // Deduplicate by address. All handles exist before the first is dropped, so addresses are unique.
     let address = |handle: &Arc<dyn DiskFile>| Arc::as_ptr(handle).cast::<()>().addr();
     let mut left: hashbrown::HashSet<usize, foldhash::fast::FixedState> =
         good().flat_map(|work| &work.files).map(|(_, handle)| address(handle)).collect();
@@ -267,13 +276,13 @@ fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed,
     outcomes
 }
 
-/// What the two ways of syncing many files have cost lately. Syncing the file system costs about the same however
-/// many files it is about; but if others write a lot, it waits for that too.
+/// Moving averages of the cost of per-file fsyncs and of `syncfs`. The cost of `syncfs` hardly depends on the
+/// number of files, but it also waits for other processes' writes.
 #[derive(Debug)]
 struct Costs {
-    /// Nanoseconds per file, one by one.
+    /// Nanoseconds per fsync.
     per_file: u64,
-    /// Nanoseconds for all at once.
+    /// Nanoseconds per `syncfs`.
     at_once: u64,
 }
 
@@ -297,7 +306,7 @@ impl Costs {
             self.at_once = mix(self.at_once, took);
         } else if files > 0 {
             self.per_file = mix(self.per_file, took / files as u64);
-            // One slow round must not decide for ever.
+            // Decay the estimate, so that one slow `syncfs` does not rule it out forever.
             self.at_once -= self.at_once / 32;
         }
     }

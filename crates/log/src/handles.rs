@@ -1,7 +1,7 @@
-//! Open files under a budget: opened when they are needed, closed when others need the room.
+//! A bounded cache of open files. Files are opened on demand and evicted when the cache is full.
 //!
-//! One [`Handles`] may serve a directory, or a whole process. A file that is in use stays open beyond the budget
-//! until its user lets go; the budget bounds what is kept open for later.
+//! One [`Handles`] can serve a directory or a whole process. The limit applies only to cached files: an
+//! evicted file stays open while it is in use.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +16,7 @@ use crate::fs::DiskFile;
 
 const SHARDS: usize = 16;
 
-/// Open files by key, closed in an order close to least recently used.
+/// A thread-safe cache of open files with approximate LRU (clock) eviction.
 #[derive(Debug)]
 pub struct Handles {
     shards: [Mutex<Shard>; SHARDS],
@@ -27,7 +27,7 @@ pub struct Handles {
 struct Shard {
     budget: usize,
     open: HashMap<u64, Slot, FixedState>,
-    /// Keys in the order in which they are looked at for closing; may name keys that are gone.
+    /// Keys in eviction order. May contain keys that were already removed.
     clock: VecDeque<u64>,
 }
 
@@ -38,7 +38,7 @@ struct Slot {
 }
 
 impl Handles {
-    /// Keeps at most `budget` files open (at least 16).
+    /// Creates a cache for `budget` files, rounded up to a positive multiple of 16.
     pub fn new(budget: usize) -> Arc<Handles> {
         let shard = || {
             Mutex::new(Shard {
@@ -50,17 +50,17 @@ impl Handles {
         Arc::new(Handles { shards: std::array::from_fn(|_| shard()), next_key: AtomicU64::new(1) })
     }
 
-    /// Files that are open now.
+    /// Returns the number of cached files.
     pub fn open_files(&self) -> usize {
         self.shards.iter().map(|shard| shard.lock().open.len()).sum()
     }
 
-    /// `count` keys in a row that nobody else has.
+    /// Allocates `count` consecutive unique keys and returns the first.
     pub(crate) fn new_keys(&self, count: u64) -> u64 {
         self.next_key.fetch_add(count, Ordering::Relaxed)
     }
 
-    /// The open file of this key, opened if need be.
+    /// Returns the file for `key`, opening it if it is not cached.
     pub(crate) fn get(
         &self,
         key: u64,
@@ -71,20 +71,20 @@ impl Handles {
             slot.used = true;
             return Ok(slot.file.clone());
         }
-        // Opened without the lock: a slow disk must not hold up users of other files.
+        // Open without the lock, so that a slow disk does not block access to other files.
         let file = open()?;
         let evicted = shard.lock().insert(key, file.clone());
         drop(evicted);
         Ok(file)
     }
 
-    /// Forgets the file of this key; whoever uses it keeps it open.
+    /// Evicts the file for `key`. It stays open while it is in use.
     pub(crate) fn close(&self, key: u64) {
         let closed = self.shard(key).lock().open.remove(&key);
         drop(closed);
     }
 
-    /// Forgets all files, to free their descriptors; those in use stay open. Returns whether there were any.
+    /// Evicts all files to free their descriptors; those in use stay open. Returns whether there were any.
     pub(crate) fn close_all(&self) -> bool {
         let mut any = false;
         for shard in &self.shards {
@@ -95,7 +95,8 @@ impl Handles {
     }
 
     fn shard(&self, key: u64) -> &Mutex<Shard> {
-        // A segment has four keys in a row; its log file is what is used most.
+        // A segment has four consecutive keys. Divide by four so that the busy `.log` files spread over all
+        // shards.
         &self.shards[(key / 4) as usize % SHARDS]
     }
 }
@@ -113,7 +114,7 @@ impl Shard {
                 Some(slot) if slot.used || oldest == key => {
                     slot.used = false;
                     self.clock.push_back(oldest);
-                    // The file just opened may be the only one there is room for.
+                    // Never evict the file that was just opened.
                     if self.open.len() == 1 {
                         break;
                     }

@@ -1,17 +1,16 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Overview of the engine API
 //!
-//! A [`LogDir`] is a directory with its lock, checkpoints
-//! and group commit; a [`Log`] is one partition in it. Every file has Apache Kafka's name and layout, so that
-//! Kafka can open what this crate has written, and the other way round.
+//! A [`LogDir`] is a log directory with its lock, checkpoints and group commit queue. A [`Log`] is one
+//! partition in it. Both types document their order of calls.
 //!
-//! Three things to know:
-//! * what is appended is in the file when the call returns, and durable when it was flushed: [`Log::flush`], or
-//!   [`Log::flush_work`] with the directory's [`Flusher`] when many logs flush at once;
-//! * a read returns a [`Slice`], a place in a file, which is copied or handed to a socket without the log's lock;
-//! * the first failed write or fsync takes the directory offline for good, because nothing is known then of what
-//!   is on disk. A full disk does not: the append is refused and undone.
+//! * An append is in the page cache when it returns, and durable after a flush: [`Log::flush`], or
+//!   [`Log::flush_work`] with the directory's [`Flusher`] to flush many logs together.
+//! * A read returns a [`Slice`], a byte range of a file, which can be copied or sent to a socket without the
+//!   log's lock.
+//! * The first failed write or fsync takes the directory offline, because the state on disk is then unknown.
+//!   A full disk does not: the append is rolled back and fails.
 
 mod commit_log;
 mod config;
@@ -48,7 +47,7 @@ pub use log::{
     Fetched, LeaderAppend, LoadReport, Log, OpenOptions, Pace, ReadUpTo, Repair, Replaced, Replicated,
     Rewritten, TimestampOffset,
 };
-/// What is appended, read and chosen by, so that nobody needs `ottla-records` beside this crate for it.
+/// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};
 pub use producers::{
     AppendedBatch, BATCHES_REMEMBERED, Origin, ProducerEntry, Transaction, VerificationGuard,

@@ -1,20 +1,20 @@
-//! How much room a file system has left, and what follows from it.
+//! Disk space monitoring: maps a file system's free space to a level that restricts writes.
 //!
-//! A full disk is not a broken one: what is there can be read and deleted, and what deletes needs a little room itself.
-//! So clients' records stop first, other replicas' next, and what the node writes of its own accord never. [`Gauge`]
-//! decides; it is told what was measured and when, and knows no file system.
+//! A full disk is not a failed disk: data can still be read and deleted, and deleting needs a little space
+//! itself. So produce requests stop first, replication next, and the node's internal writes never. [`Gauge`]
+//! computes the level from measurements that the caller supplies; it does no I/O.
 
-/// How far writing may go.
+/// The disk space level, from least to most restrictive.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing to mind.
+    /// There is enough free space.
     #[default]
     Plenty,
-    /// Worth a word; what is past its retention goes at once.
+    /// Space is low: warn, and remove expired segments without delay.
     Low,
-    /// No more records of clients.
+    /// Reject produce requests.
     Refuse,
-    /// No more records of other replicas either.
+    /// Pause replication as well.
     Hold,
 }
 
@@ -24,7 +24,7 @@ impl Level {
     }
 }
 
-/// Free bytes below which a level begins, and what is set aside for the end.
+/// The free-space thresholds in bytes below which each level starts, and the size of the reserve file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     /// [`Level::Low`]
@@ -33,13 +33,14 @@ pub struct Bounds {
     pub refuse: u64,
     /// [`Level::Hold`]
     pub hold: u64,
-    /// Bytes of a file that is removed when there is nothing left, so that there is.
+    /// The size of the reserve file, which is deleted to free space when the disk is full.
     pub reserve: u64,
 }
 
 impl Bounds {
-    /// For a file system of `total` bytes: shares of it, but no more than anybody needs. The size of segments does not count:
-    /// they take room as they grow, and a disk smaller than one would never take a record.
+    /// Returns the default thresholds for a file system of `total` bytes: capped percentages of its size. The
+    /// segment size is ignored, because segments grow gradually and a disk smaller than one would otherwise
+    /// never accept a record.
     pub fn of(total: u64) -> Bounds {
         Bounds {
             low: (total / 10).min(10 << 30),
@@ -59,51 +60,52 @@ impl Bounds {
     }
 }
 
-/// What a file system said.
+/// A measurement of a file system's space.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Measured {
-    /// All its bytes.
+    /// The total size in bytes.
     pub total: u64,
-    /// Those that may still be written.
+    /// The bytes available for writing.
     pub free: u64,
 }
 
-/// What is to be done now.
+/// The actions to take after a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
-    /// How far writing may go.
+    /// The current level.
     pub level: Level,
-    /// Whether the reserve is to be there.
+    /// Whether the reserve file should exist.
     pub reserve: bool,
     /// When to measure again, in milliseconds.
     pub again_ms: u64,
 }
 
-/// Between two measurements, in milliseconds: at rest, and when the next level may be near.
+/// The longest and shortest interval between measurements, in milliseconds.
 const AGAIN_MS: (f64, f64) = (1_000.0, 20.0);
-/// The rate at which a disk fills is taken over about this time.
+/// The time constant of the moving average of the fill rate.
 const MEMORY_MS: f64 = 600_000.0;
 
-/// Decides for one file system.
+/// Tracks the free space of one file system. Call [`Gauge::measured`] at the intervals it returns.
 #[derive(Debug, Default)]
 pub struct Gauge {
     level: Level,
     last: Option<(i64, Measured)>,
     bounds: Option<Bounds>,
-    /// Bytes that were taken for each millisecond, of late and in the last moments.
+    /// The fill rate in bytes per millisecond: `rate / weight` is the long-term average, `speed` the recent
+    /// peak.
     rate: f64,
     weight: f64,
     speed: f64,
 }
 
 impl Gauge {
-    /// Takes in a measurement.
+    /// Records a measurement and returns the actions to take.
     pub fn measured(&mut self, now_ms: i64, measured: Measured, bounds: Bounds) -> Verdict {
         self.learn(now_ms, measured);
         let free = measured.free;
         let enters = |level: &Level| free < bounds.below(*level);
         let worse = [Level::Hold, Level::Refuse, Level::Low].into_iter().find(enters).unwrap_or_default();
-        // Back only with a third more than the bound, or a disk at the edge would come and go.
+        // Hysteresis: leave a level only at a third above its threshold, to avoid flapping.
         let stays = |level: &Level| free < bounds.below(*level).saturating_add(bounds.below(*level) / 3);
         let kept = [Level::Hold, Level::Refuse, Level::Low]
             .into_iter()
@@ -114,11 +116,12 @@ impl Gauge {
         self.bounds = Some(bounds);
         let next = [Level::Low, Level::Refuse, Level::Hold].into_iter().find(|level| *level > self.level);
         let distance = free.saturating_sub(next.map_or(0, |next| bounds.below(next)));
-        // Looked at four times on the way.
+        // Measure four times before the next threshold could be reached.
         let again = if self.speed > 0.0 { distance as f64 / self.speed / 4.0 } else { f64::MAX };
         Verdict {
             level: self.level,
-            // Not out of what has to last: where there is little it is there already, or it is too late.
+            // Never create the reserve out of the last free space: by then it either exists or it is too
+            // late.
             reserve: self.level > Level::Plenty && free > bounds.hold.saturating_add(bounds.reserve),
             again_ms: again.clamp(AGAIN_MS.1, AGAIN_MS.0) as u64,
         }
@@ -140,21 +143,21 @@ impl Gauge {
         self.speed = taken.max(self.speed * 0.75);
     }
 
-    /// How far writing may go.
+    /// Returns the current level.
     pub fn level(&self) -> Level {
         self.level
     }
 
-    /// What was measured last.
+    /// Returns the latest measurement.
     pub fn last(&self) -> Option<Measured> {
         self.last.map(|(_, measured)| measured)
     }
 
-    /// In how many seconds clients' records will be refused, if the disk goes on to fill as of late; nothing where it does
-    /// not, or not within a year.
+    /// Estimates the seconds until produce requests are rejected at the recent fill rate. Returns `None` if
+    /// the disk is not filling, would last over a year, or has been measured for under a minute.
     pub fn full_in_seconds(&self) -> Option<u64> {
         let (bounds, (_, measured)) = (self.bounds?, self.last?);
-        // A minute at least: a single large write is no rate.
+        // Require a minute of data, so that one large write does not set the rate.
         let is_known = self.weight >= 60_000.0 / (60_000.0 + MEMORY_MS);
         let rate = self.rate / self.weight;
         let left = measured.free.saturating_sub(bounds.below(Level::Refuse)) as f64;

@@ -1,4 +1,5 @@
-//! A segment: a piece of a log with its indexes. Knows offsets and positions, nothing of producers or epochs.
+//! A log segment with its indexes (Kafka: `LogSegment`). It handles offsets and positions, not producers or
+//! epochs.
 
 use ottla_records::ids::{NO_TIMESTAMP, Offset, TimestampMs};
 
@@ -8,13 +9,13 @@ use crate::error::Error;
 use crate::index::{AbortedIndex, Entry, FileKind, Index, OffsetEntry, SegmentFiles, TimeEntry};
 use crate::walk::{Head, Heads};
 
-/// The largest position in a segment file: what an index entry can hold.
+/// The largest segment size, limited by the position field of an index entry.
 pub(crate) const MAX_SIZE: u32 = i32::MAX as u32;
 
-/// Bytes of the smallest thing that can lie in a log file: a message of magic 0 without key and value.
+/// The size of the smallest log entry: a magic 0 message without key or value.
 const SMALLEST_BATCH: u32 = 26;
 
-/// One segment of a log. Its files are named by [`SegmentFiles`], which its log makes from it.
+/// One segment of a log. It stores no path: methods take the [`SegmentFiles`] that the log builds for it.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base: Offset,
@@ -26,12 +27,12 @@ pub(crate) struct Segment {
     pub(crate) times: Index<TimeEntry>,
     pub(crate) aborted: AbortedIndex,
     latest: Option<Latest>,
-    /// Largest timestamp of the first batch, if it has been looked at.
+    /// The first batch's largest timestamp, once it has been read.
     first_timestamp: Option<TimestampMs>,
     created_ms: i64,
-    /// Whether all its files are durable; true of no segment that is still written to.
+    /// Whether all its files are durable. Never true for the active segment.
     pub(crate) synced: bool,
-    /// Files that a full disk has not let have their own names yet; see [`SegmentFiles::swapped`].
+    /// The files that are still named `.swap` because the disk was full; see [`SegmentFiles::swapped`].
     pub(crate) swapped: u8,
 }
 
@@ -45,7 +46,7 @@ struct Latest {
     indexed: TimestampMs,
 }
 
-/// Where a batch begins that holds an offset.
+/// The position and size of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Located {
     pub(crate) position: u32,
@@ -58,7 +59,7 @@ impl Segment {
         SegmentFiles { dir, path, base: self.base, key: self.key, suffix: "", swapped: self.swapped }
     }
 
-    /// Makes the files of a new segment; files of these names are emptied.
+    /// Creates the files of a new segment, truncating any that exist.
     pub(crate) fn create(place: SegmentFiles<'_>, now_ms: i64) -> Result<Segment, Error> {
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
             place.create(kind)?;
@@ -87,15 +88,15 @@ impl Segment {
         }
     }
 
-    /// Takes the indexes from their files; of transactions, if it is said that there is one. Returns what is wrong
-    /// with them, if something is: by their length, or with `look` also by what is at their ends.
+    /// Loads the indexes, including the transaction index if `transactions` is set. Returns the reason if
+    /// they must be rebuilt. Checks their lengths and, with `look`, their first and last entries.
     pub(crate) fn load_indexes(
         &mut self,
         place: SegmentFiles<'_>,
         transactions: bool,
         look: bool,
     ) -> Result<Option<&'static str>, Error> {
-        // No batch is smaller than this, and no batch has two entries.
+        // A batch has at most one index entry, which bounds the entry count.
         let most = self.size / SMALLEST_BATCH;
         let Some(offsets) = Index::<OffsetEntry>::load(place)?.filter(|index| index.len() <= most) else {
             return Ok(Some("the offset index is missing or has a wrong length"));
@@ -136,7 +137,7 @@ impl Segment {
         u32::try_from(offset.checked_sub(self.base)?).ok().filter(|relative| *relative <= i32::MAX as u32)
     }
 
-    /// Whether a batch of this size and last offset can be in it at all.
+    /// Whether a batch of this size and last offset fits within the format's limits.
     pub(crate) fn has_room(&self, size: usize, last_offset: Offset) -> bool {
         self.size as usize + size <= MAX_SIZE as usize && self.relative(last_offset).is_some()
     }
@@ -148,7 +149,7 @@ impl Segment {
         }
     }
 
-    /// Whether batches of these bytes, largest timestamp and last offset belong into a new segment.
+    /// Whether an append with this size, largest timestamp and last offset needs a new segment.
     pub(crate) fn should_roll(
         &mut self,
         place: SegmentFiles<'_>,
@@ -158,13 +159,13 @@ impl Segment {
         max_timestamp: TimestampMs,
         last_offset: Offset,
     ) -> Result<bool, Error> {
-        // Read now if need be: once a batch is written, nothing may fail that it has to be taken into.
+        // Load this now, so that indexing cannot fail on a read after the batch is written.
         self.latest(place)?;
         let max_size = config.segment_bytes.min(MAX_SIZE) as usize;
         if self.size as usize + bytes > max_size
             || self.relative(last_offset).is_none()
             || self.offsets.len() >= config.segment_index_bytes / 8
-            // The last entry is for the roll itself.
+            // Reserve the last entry for the roll.
             || self.times.len() >= (config.segment_index_bytes / 12).saturating_sub(1)
         {
             return Ok(true);
@@ -192,7 +193,7 @@ impl Segment {
         Ok(first)
     }
 
-    /// Takes in a batch that has been written at the end of the log file.
+    /// Updates the size and indexes for a batch written at the end of the log file.
     pub(crate) fn appended(
         &mut self,
         place: SegmentFiles<'_>,
@@ -236,7 +237,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Completes the indexes of a segment that is not written to any more.
+    /// Completes the indexes of a segment that is no longer active.
     pub(crate) fn finish(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         self.index_time(place)?;
         self.aborted.finish(place)?;
@@ -270,7 +271,7 @@ impl Segment {
         self.latest(place).map(|latest| (latest.timestamp, latest.offset))
     }
 
-    /// The largest timestamp, or for want of any when the file was last written.
+    /// Returns the largest timestamp, or the file's modification time if no record has one.
     pub(crate) fn age_timestamp(&mut self, place: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
         match self.max_timestamp(place)? {
             (timestamp, _) if timestamp >= 0 => Ok(timestamp),
@@ -282,7 +283,7 @@ impl Segment {
         }
     }
 
-    /// A position at or before the first batch that reaches to `offset`: where the search begins.
+    /// Returns the indexed position from which to scan for `offset`.
     pub(crate) fn floor(&self, place: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
         let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else { return Ok(0) };
         let entry = self.offsets.last_before(place, |entry| i64::from(entry.offset) <= target)?;
@@ -305,8 +306,8 @@ impl Segment {
         Ok(None)
     }
 
-    /// The offset behind the last record; the base if there is none. Fails with [`Error::Corrupt`] if the file does
-    /// not end with a batch, or the index does not lead to one.
+    /// Returns the segment's end offset, or its base offset if it is empty. Fails with [`Error::Corrupt`] if
+    /// the file ends in a partial batch or the last index entry does not point to its batch.
     pub(crate) fn next_offset(&self, place: SegmentFiles<'_>) -> Result<Offset, Error> {
         if self.size == 0 {
             return Ok(self.base);
@@ -327,7 +328,8 @@ impl Segment {
         Ok(next)
     }
 
-    /// Where to look for the first record that is as late as `timestamp` and not before `from`.
+    /// Returns the position from which to scan for the first record at or after both `timestamp` and offset
+    /// `from`.
     pub(crate) fn floor_of_time(
         &self,
         place: SegmentFiles<'_>,
@@ -339,7 +341,7 @@ impl Segment {
         self.floor(place, offset.max(from))
     }
 
-    /// The last offset of the first indexed batch that begins at `position` or behind it.
+    /// Returns the last offset of the first indexed batch at or after `position`.
     pub(crate) fn offset_from_position(
         &self,
         place: SegmentFiles<'_>,
@@ -352,7 +354,7 @@ impl Segment {
         self.offsets.get(place, at).map(|entry| Some(self.base + i64::from(entry.offset)))
     }
 
-    /// Cuts everything off from the batch on that holds `offset`. Returns the bytes cut off.
+    /// Truncates from the batch that contains `offset`. Returns the number of bytes removed.
     pub(crate) fn truncate_to(
         &mut self,
         place: SegmentFiles<'_>,
@@ -384,7 +386,7 @@ impl Segment {
         Ok(cut)
     }
 
-    /// Finds the largest timestamp anew: the last indexed one, or a larger one behind it.
+    /// Recomputes the largest timestamp from the last time index entry and the batches after it.
     fn find_latest(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         let mut latest = self.latest(place)?;
         let position = self.floor(place, latest.offset)?;
@@ -399,8 +401,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Empties the indexes and forgets the size: what [`Segment::appended`] is told from here on is found by
-    /// reading the file.
+    /// Resets the indexes and the size. Recovery then calls [`Segment::appended`] for each batch in the file.
     pub(crate) fn start_recovery(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         self.offsets.reset(place)?;
         self.times.reset(place)?;
@@ -412,7 +413,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether its files are as long as it takes them to be.
+    /// Whether the files have the expected lengths.
     pub(crate) fn has_known_lengths(&self, place: SegmentFiles<'_>) -> Result<bool, Error> {
         let known = [
             (FileKind::Log, u64::from(self.size)),
@@ -427,8 +428,8 @@ impl Segment {
         Ok(true)
     }
 
-    /// Whether no record was ever written here, nor anything into the indexes: then there is nothing to recover, and
-    /// of thousands of partitions that nobody used no file need be opened.
+    /// Whether the segment and its indexes are empty, so that there is nothing to recover. This avoids
+    /// opening the files of thousands of unused partitions.
     pub(crate) fn recover_blank(&mut self, place: SegmentFiles<'_>) -> Result<bool, Error> {
         let has_no_index = |kind| Ok::<bool, Error>(place.len(kind)? == Some(0));
         if self.size > 0
@@ -442,14 +443,14 @@ impl Segment {
         Ok(true)
     }
 
-    /// Gives back memory and files that an idle segment does not need.
+    /// Frees the buffers and file descriptors of an idle segment.
     pub(crate) fn release(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         self.write_indexes(place)?;
         self.close(place);
         Ok(())
     }
 
-    /// Gives back its files only; they are opened again when they are needed.
+    /// Closes the files. They are reopened on demand.
     pub(crate) fn close(&self, place: SegmentFiles<'_>) {
         FileKind::ALL.into_iter().for_each(|kind| place.close(kind));
     }

@@ -1,5 +1,4 @@
-//! A part of a log file: what a read returns. It stays readable after the log's lock is released, and after the
-//! segment was rolled, renamed or deleted.
+//! A byte range of a segment file, as returned by a read.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +6,12 @@ use std::sync::Arc;
 use crate::fs::DiskFile;
 use crate::map::{Mapped, Windows};
 
-/// Some batches of a log, by place. The last one may be cut off by the size asked for.
+/// A byte range of a segment file that holds batches, the last possibly partial (Kafka: a `FileRecords`
+/// slice).
+///
+/// It keeps the file open and needs no lock, so it stays readable after the segment is rolled, renamed or
+/// deleted. If the log is truncated meanwhile, reads fail or return the bytes written there since. Reads
+/// block on disk I/O.
 #[derive(Debug, Clone)]
 pub struct Slice {
     source: Option<Source>,
@@ -23,7 +27,7 @@ struct Source {
 }
 
 impl Slice {
-    /// No bytes.
+    /// Returns an empty slice.
     pub fn empty() -> Slice {
         Slice { source: None, position: 0, len: 0 }
     }
@@ -38,12 +42,12 @@ impl Slice {
         Slice { source: Some(Source { key, file, windows }), position, len }
     }
 
-    /// Bytes in it.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.len as usize
     }
 
-    /// Whether it has none.
+    /// Whether the slice is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -53,14 +57,14 @@ impl Slice {
         self.position.into()
     }
 
-    /// The first `len` bytes of it.
+    /// Returns a slice of at most the first `len` bytes.
     #[must_use]
     pub fn truncated(&self, len: usize) -> Slice {
         let len = u32::try_from(len).unwrap_or(u32::MAX).min(self.len);
         Slice { len, ..self.clone() }
     }
 
-    /// Leaves out its first `bytes` bytes; all of them if it has no more.
+    /// Skips the first `bytes` bytes, or all of them if the slice is shorter.
     pub fn advance(&mut self, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.len);
         self.position += bytes;
@@ -80,23 +84,23 @@ impl Slice {
         Ok(())
     }
 
-    /// A copy of all bytes.
+    /// Reads the whole slice into memory.
     pub fn to_vec(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.len()];
         self.read_at(0, &mut bytes)?;
         Ok(bytes)
     }
 
-    /// The slice in memory maps, for [`write_gathered`](crate::map::write_gathered); `None` where the disk has no
-    /// real files.
+    /// Memory-maps the slice for [`write_gathered`](crate::map::write_gathered). Returns `None` for
+    /// [`Slice::empty`] and on a simulated disk.
     pub fn map(&self) -> io::Result<Option<Mapped>> {
         let Some(source) = &self.source else { return Ok(None) };
         let Some(file) = source.file.as_std() else { return Ok(None) };
         source.windows.map(source.key, file, self.position(), self.len()).map(Some)
     }
 
-    /// The operating system's file, to be read from [`Slice::position`] on (for `sendfile`); `None` where the disk
-    /// has no real files.
+    /// Returns the underlying file, for `sendfile` from [`Slice::position`]. Returns `None` for
+    /// [`Slice::empty`] and on a simulated disk.
     pub fn file(&self) -> Option<&std::fs::File> {
         self.source.as_ref().and_then(|source| source.file.as_std())
     }

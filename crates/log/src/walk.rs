@@ -1,5 +1,4 @@
-//! Walking over the batches of a log file: headers only, to find a place; or whole batches, to check or read
-//! them.
+//! Iterators over a segment file: batch headers for seeking, and whole batches for verifying or reading.
 
 use std::ops::Range;
 
@@ -11,21 +10,21 @@ use crate::error::Error;
 use crate::fs::DiskFile;
 use crate::index::{FileKind, SegmentFiles};
 
-/// Bytes read at once for headers: as much as lies between two entries of the offset index.
+/// The read size for headers, equal to the default `index.interval.bytes`.
 const HEAD_CHUNK: usize = 4096;
-/// Bytes read at once for whole batches.
+/// The read size for whole batches.
 const BODY_CHUNK: usize = 256 * 1024;
-/// Where a magic 1 message has its timestamp.
+/// The position of the timestamp in a magic 1 message.
 const LEGACY_TIMESTAMP_AT: usize = 18;
 
-/// What the head of a batch, or of a message of an older format, says.
+/// The header fields of a batch or a legacy message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// Where it begins in the file.
+    /// The position in the file.
     pub(crate) position: u32,
-    /// Its bytes.
+    /// The size in bytes.
     pub(crate) size: u32,
-    /// First offset; in the older formats that of the last record, the first is not known.
+    /// The base offset. For magic 0 and 1 it is the last offset, because the header lacks the first.
     pub(crate) base_offset: Offset,
     pub(crate) last_offset: Offset,
     /// −1 in magic 0.
@@ -34,20 +33,20 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Position of what follows.
+    /// Returns the position of the next batch.
     pub(crate) fn end(&self) -> u32 {
         self.position + self.size
     }
 }
 
-/// Walks over the heads of batches between two positions of a log file that is known to be sound.
+/// Iterates over the batch headers in a range of a segment file that is known to be valid.
 pub(crate) struct Heads<'a> {
     place: SegmentFiles<'a>,
     file: &'a dyn DiskFile,
     position: u32,
     end: u32,
     buffer: [u8; HEAD_CHUNK],
-    /// What of the file is in the buffer.
+    /// The file position of the buffer's first byte.
     start: u32,
     filled: usize,
 }
@@ -58,7 +57,7 @@ impl<'a> Heads<'a> {
         Heads { place, file, position, end, buffer: [0; HEAD_CHUNK], start: position, filled: 0 }
     }
 
-    /// The next head; `None` at the end.
+    /// Returns the next header, or `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<Head>, Error> {
         if self.position >= self.end {
             return Ok(None);
@@ -78,7 +77,7 @@ impl<'a> Heads<'a> {
         let corrupt = |reason: String| self.place.corrupt(FileKind::Log, self.position.into(), reason);
         let head = head(bytes, self.position).map_err(|error| corrupt(error.to_string()))?;
         if head.size as usize > left {
-            return Err(corrupt(format!("a batch of {} bytes runs over the end", head.size)));
+            return Err(corrupt(format!("a batch of {} bytes extends past the end of the file", head.size)));
         }
         self.position = head.end();
         Ok(Some(head))
@@ -114,18 +113,18 @@ fn head(bytes: &[u8], position: u32) -> Result<Head, EntryError> {
     })
 }
 
-/// A position, and the batch there or why there is none.
+/// A file position, and the batch at it or the parse error.
 pub(crate) type Found<'a> = (u32, Result<Entry<'a>, EntryError>);
 
-/// Walks over whole batches of a log file, which need not be sound.
+/// Iterates over the whole batches of a segment file that may be corrupt.
 pub(crate) struct Batches<'a> {
     place: SegmentFiles<'a>,
     file: &'a dyn DiskFile,
     position: u64,
     end: u64,
-    /// Bytes read at once.
+    /// The read size.
     chunk: usize,
-    /// Positions that are left out, the next ones last.
+    /// The byte ranges to skip, in reverse order.
     gaps: Vec<Range<u32>>,
     buffer: Vec<u8>,
     start: u64,
@@ -145,23 +144,23 @@ impl<'a> Batches<'a> {
         Batches { place, file, position, end, chunk, gaps, buffer, start: position, filled: 0 }
     }
 
-    /// Reads so many bytes at once, but at least one batch, into a buffer that was [used before](Batches::into_buffer).
+    /// Sets the read size (at least one batch is always read) and [reuses](Batches::into_buffer) a buffer.
     pub(crate) fn reading(self, chunk: usize, buffer: Vec<u8>) -> Batches<'a> {
         Batches { chunk, buffer, ..self }
     }
 
-    /// What it has read into.
+    /// Returns the read buffer for reuse.
     pub(crate) fn into_buffer(self) -> Vec<u8> {
         self.buffer
     }
 
-    /// Leaves out what is at these positions, ascending, each from the start of a batch to the end of one.
+    /// Skips these byte ranges, which must be sorted and aligned to batch boundaries.
     pub(crate) fn without(self, gaps: impl DoubleEndedIterator<Item = Range<u32>>) -> Batches<'a> {
         Batches { gaps: gaps.rev().collect(), ..self }
     }
 
-    /// The next batch, unverified, and its position. The inner error says why there is no sound batch: the end
-    /// of the batch lies beyond the file, or it makes no sense.
+    /// Returns the next batch, unverified, and its position. The inner error means that the batch is
+    /// truncated or malformed.
     pub(crate) fn next(&mut self) -> Result<Option<Found<'_>>, Error> {
         while let Some(gap) = self.gaps.pop_if(|gap| u64::from(gap.start) == self.position) {
             self.position = gap.end.into();
@@ -191,7 +190,7 @@ impl<'a> Batches<'a> {
         &self.buffer[(self.position - self.start) as usize..self.filled]
     }
 
-    /// Has `wanted` bytes from the position on in the buffer, or all that there are.
+    /// Buffers `wanted` bytes from the current position, or all that remain.
     fn fill(&mut self, wanted: usize) -> Result<(), Error> {
         let end = self.gaps.last().map_or(self.end, |gap| gap.start.into());
         let left = usize::try_from(end - self.position).unwrap_or(usize::MAX);
@@ -199,7 +198,7 @@ impl<'a> Batches<'a> {
         if self.buffered().len() >= wanted {
             return Ok(());
         }
-        // With the frame of the next batch: if that is large too, it is read at once and no byte twice.
+        // Include the next batch's frame header, so that a run of large batches takes one read each.
         let chunk = wanted.saturating_add(FRAME_SIZE).max(self.chunk).min(left);
         let (at, kept) = ((self.position - self.start) as usize, self.buffered().len());
         self.buffer.copy_within(at..self.filled, 0);

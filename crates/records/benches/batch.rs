@@ -1,4 +1,4 @@
-//! What one batch costs: parse, verify, patch, walk, compress.
+//! Benchmarks the cost of parsing, verifying, patching, iterating and compressing one batch.
 
 use divan::counter::BytesCount;
 use divan::{Bencher, black_box};

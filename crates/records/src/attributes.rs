@@ -5,7 +5,7 @@ use std::fmt;
 /// How the records of a batch are compressed (attribute bits 0-2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Compression {
-    /// Records as they are.
+    /// No compression.
     #[default]
     None,
     /// RFC 1952.
@@ -19,7 +19,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// All kinds, in the order of their ids.
+    /// All codecs, in id order.
     pub const ALL: [Compression; 5] =
         [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
@@ -28,12 +28,12 @@ impl Compression {
         self as u8
     }
 
-    /// The kind with this id; `None` for an id Kafka does not define.
+    /// Returns the codec with this id, or `None` if Kafka does not define it.
     pub fn from_id(id: u8) -> Option<Compression> {
         Compression::ALL.get(usize::from(id)).copied()
     }
 
-    /// Whether this build reads and writes it: each codec is a feature of the crate, and on by default.
+    /// Whether this build supports the codec. Each codec is a crate feature, enabled by default.
     pub fn is_built_in(self) -> bool {
         match self {
             Compression::None => true,
@@ -49,7 +49,7 @@ impl Compression {
         ["none", "gzip", "snappy", "lz4", "zstd"][self as usize]
     }
 
-    /// The kind of this name (any case, as Kafka reads it).
+    /// Returns the codec with this name, ignoring case as Kafka does.
     pub fn from_name(name: &str) -> Option<Compression> {
         Compression::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name))
     }
@@ -61,13 +61,13 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Whose clock a batch's timestamps come from (attribute bit 3).
+/// The source of a batch's timestamps (attribute bit 3).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
-    /// The producer's: every record has its own.
+    /// Set by the producer for each record.
     #[default]
     CreateTime,
-    /// The leader's: all records have the batch's max timestamp.
+    /// Set by the leader: every record has the batch's max timestamp.
     LogAppendTime,
 }
 
@@ -95,7 +95,7 @@ impl Attributes {
         Compression::from_id(self.compression_id())
     }
 
-    /// Bit 3.
+    /// Returns the timestamp type (bit 3).
     #[inline]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & LOG_APPEND_TIME == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }

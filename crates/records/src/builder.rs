@@ -1,4 +1,4 @@
-//! Building magic 2 batches: record by record, or by compressing the body of another one anew.
+//! Builds magic 2 batches, record by record or by recompressing an existing batch.
 
 mod write;
 
@@ -15,7 +15,7 @@ use crate::record::{Header, Record};
 use crate::{Batch, crc, varint};
 use write::{Front, Out};
 
-/// The content of a record that is to be written.
+/// A record to append to a batch.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NewRecord<'a> {
     /// Milliseconds since the epoch; −1 for none.
@@ -35,7 +35,7 @@ impl<'a> NewRecord<'a> {
         NewRecord { timestamp, key, value, headers: &[] }
     }
 
-    /// Bytes the record takes in a batch with these deltas, its length field included.
+    /// Returns the record's encoded size with these deltas, including its length field.
     pub fn size(&self, timestamp_delta: i64, offset_delta: i32) -> usize {
         let body = self.body_size(timestamp_delta, offset_delta);
         varint::size_of_i32(body as i32) + body
@@ -62,16 +62,17 @@ fn nullable_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint::size_of_i32(bytes.len() as i32) + bytes.len())
 }
 
-/// Collects records and makes one batch of them.
+/// Builds one batch from records (Kafka: `MemoryRecordsBuilder`).
 ///
-/// The batch must stay below 2 GiB: callers bound it with [`BatchBuilder::size`], which is checked.
+/// Configure it, append records in offset order, then call [`BatchBuilder::build`]. The batch must stay below
+/// 2 GiB or appending panics; use [`BatchBuilder::size`] to bound it.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     header: BatchHeader,
     level: Option<i32>,
-    /// The records, behind room for the header, and what of the buffer is not used yet.
+    /// Space for the header, then the records, then unused space.
     batch: Vec<u8>,
-    /// Where the records end; 0 while there are none.
+    /// The end of the records, or 0 if there are none.
     filled: usize,
     append_time: Option<TimestampMs>,
     last_offset: Option<Offset>,
@@ -103,13 +104,15 @@ impl BatchBuilder {
         }
     }
 
-    /// Makes room for `bytes` of records at once.
+    /// Reserves capacity for `bytes` of records.
     pub fn reserve(&mut self, bytes: usize) {
         self.batch.reserve(HEADER_SIZE + bytes);
     }
 
-    /// Builds in this buffer, whose content goes: one that was built before is warm, and as large as it has to be. Before the
-    /// first record.
+    /// Reuses `buffer`, overwriting its content, to avoid an allocation and cache misses.
+    ///
+    /// # Panics
+    /// If a record was already appended.
     #[must_use]
     pub fn buffer(mut self, buffer: Vec<u8>) -> Self {
         assert_eq!(self.header.count, 0, "RECORDS-10: the buffer is set before the first record");
@@ -163,7 +166,10 @@ impl BatchBuilder {
         self
     }
 
-    /// Sets the delete horizon (KIP-534), which takes the place of the base timestamp. Before the first record.
+    /// Sets the delete horizon (KIP-534), which replaces the base timestamp.
+    ///
+    /// # Panics
+    /// If a record was already appended.
     #[must_use]
     pub fn delete_horizon(mut self, horizon: TimestampMs) -> Self {
         assert_eq!(self.header.count, 0, "RECORDS-10: the delete horizon is set before the first record");
@@ -172,7 +178,8 @@ impl BatchBuilder {
         self
     }
 
-    /// Keeps the offset range of the batch up to `offset`, although its last records are gone (compaction).
+    /// Sets the batch's last offset, to preserve its offset range after compaction has removed its last
+    /// records.
     #[must_use]
     pub fn last_offset(mut self, offset: Offset) -> Self {
         self.last_offset = Some(offset);
@@ -190,7 +197,11 @@ impl BatchBuilder {
         offset
     }
 
-    /// Appends a record at `offset`, which must be larger than that of the record before.
+    /// Appends a record at `offset`.
+    ///
+    /// # Panics
+    /// If `offset` is below the base offset, not above the previous record's, or more than `i32::MAX` above
+    /// the base, or if the batch would reach 2 GiB.
     #[inline]
     pub fn append_at(&mut self, offset: Offset, record: &NewRecord<'_>) {
         let header = &mut self.header;
@@ -217,13 +228,13 @@ impl BatchBuilder {
         out.record(record, size, timestamp_delta, offset_delta);
     }
 
-    /// Appends a record that is a front, its value, and no headers.
+    /// Fast path: appends a record that consists of a precomputed prefix and a value, with no key or headers.
     #[inline]
     fn append_short(&mut self, front: &Front, value: &[u8]) {
         let (start, at) = (self.size(), front.len as usize);
         let size = at + value.len() + 1;
         assert!(size < i32::MAX as usize - start, "RECORDS-13: a batch stays below 2 GiB");
-        // The whole front is written, whatever its length: what is too much of it goes with what comes behind.
+        // Always write the full 16 bytes of the prefix. The excess is overwritten by what follows.
         let end = start + size.max(Front::MOST);
         if end > self.batch.len() {
             self.grow(end);
@@ -235,7 +246,7 @@ impl BatchBuilder {
         self.filled = start + size;
     }
 
-    /// The next `size` bytes of the batch.
+    /// Extends the batch by `size` bytes and returns them for writing.
     #[inline]
     fn room(&mut self, size: usize) -> Out<'_> {
         let start = self.size();
@@ -247,7 +258,7 @@ impl BatchBuilder {
         Out { bytes: &mut self.batch[start..end], at: 0 }
     }
 
-    /// Has at least `end` bytes in the buffer, and some for what comes next.
+    /// Grows the buffer to at least `end` bytes, plus some slack.
     #[cold]
     fn grow(&mut self, end: usize) {
         const AHEAD: usize = 4096;
@@ -256,7 +267,7 @@ impl BatchBuilder {
         self.batch.resize(self.batch.capacity().min(end + AHEAD), 0);
     }
 
-    /// Appends a record that was read, at its own offset.
+    /// Appends a record from another batch, keeping its offset.
     pub fn append_record(&mut self, record: &Record<'_>) {
         let headers: Vec<Header<'_>> = record.headers.iter().collect();
         let new = NewRecord {
@@ -280,12 +291,17 @@ impl BatchBuilder {
         self.filled.max(HEADER_SIZE)
     }
 
-    /// The batch, compressed with a compressor made for it. See [`BatchBuilder::build_with`].
+    /// Builds the batch with a new compressor. See [`BatchBuilder::build_with`].
     pub fn build(self) -> Vec<u8> {
         self.build_with(&mut Compressor::new())
     }
 
-    /// The batch. Without records it is what compaction leaves of a batch it has emptied: a bare header.
+    /// Compresses and checksums the batch, and returns its bytes. Without records the result is a bare
+    /// header, like a batch emptied by compaction.
+    ///
+    /// # Panics
+    /// If the codec is not compiled in, or if [`BatchBuilder::last_offset`] is below a record's offset or too
+    /// far above the base offset.
     pub fn build_with(mut self, compressor: &mut Compressor) -> Vec<u8> {
         if let Some(time) = self.append_time {
             self.header.max_timestamp = time;
@@ -295,7 +311,7 @@ impl BatchBuilder {
                 .expect("RECORDS-12: offsets of one batch lie within 31 bits");
             assert!(
                 delta >= self.header.last_offset_delta,
-                "RECORDS-14: the last offset {offset} is in front of a record"
+                "RECORDS-14: the last offset {offset} is below a record's offset"
             );
             self.header.last_offset_delta = delta;
         }
@@ -317,8 +333,8 @@ impl BatchBuilder {
     }
 }
 
-/// What compaction leaves of a batch whose records are all gone but whose producer state is still needed:
-/// a header with the same offsets, producer fields and max timestamp, and neither records nor a codec.
+/// Returns the empty batch that compaction leaves to preserve producer state: a header with the same offsets,
+/// producer fields and max timestamp, without records or compression.
 pub fn empty_batch(of: &BatchHeader) -> Vec<u8> {
     let mut header = BatchHeader {
         base_timestamp: NO_TIMESTAMP,
@@ -331,11 +347,11 @@ pub fn empty_batch(of: &BatchHeader) -> Vec<u8> {
     batch
 }
 
-/// The same batch with its body compressed by `codec` (or by nothing): what a leader does when a topic's
-/// `compression.type` is not the producer's. Offsets, timestamps and producer fields stay.
+/// Recompresses a batch with `codec`, as a leader does when the topic's `compression.type` differs from the
+/// producer's. Offsets, timestamps and producer fields are kept.
 ///
-/// `cap` bounds the decompressed body in bytes. The records are not looked at; a batch from a client is
-/// validated with its records first.
+/// `cap` limits the decompressed body in bytes. The records are not parsed, so validate a client's batch,
+/// including its records, first.
 pub fn recompress(
     batch: &Batch<'_>,
     codec: Compression,
@@ -357,13 +373,13 @@ pub fn recompress(
     Ok(out)
 }
 
-/// Refuses a codec that this build leaves out.
+/// Rejects a codec that is not compiled in.
 fn can_write(codec: Compression) -> Result<(), DecompressError> {
     if codec.is_built_in() { Ok(()) } else { Err(DecompressError::UnknownCodec { id: codec.id() }) }
 }
 
-/// As [`recompress`], for a body of any size: it is read piece by piece. `None` if the batch would have more than `most`
-/// bytes.
+/// Like [`recompress`], but streams the body, so its decompressed size is unlimited. Returns `None` if the
+/// result would exceed `most` bytes.
 pub fn recompress_passing(
     batch: &Batch<'_>,
     codec: Compression,
@@ -380,7 +396,7 @@ pub fn recompress_passing(
     if let Some(error) = reader.error {
         return Err(pieces::fault(from, &error));
     }
-    // Nothing but the limit keeps a vector from being written to.
+    // Writing to a vector can fail only because of the size limit.
     if written.is_err() {
         return Ok(None);
     }
@@ -390,7 +406,7 @@ pub fn recompress_passing(
     Ok(Some(out))
 }
 
-/// Remembers why reading failed, to tell it from writing.
+/// A reader that saves its error, to distinguish read failures from write failures.
 struct Told<'a> {
     reader: Box<dyn Read + 'a>,
     error: Option<io::Error>,

@@ -1,10 +1,10 @@
-//! What compaction makes of a batch: some records go, the others keep offset, sequence and timestamp, and the batch
-//! keeps its bounds.
+//! Filters a batch for log compaction. Retained records keep their offset, sequence and timestamp, and the
+//! batch keeps its offset range.
 //!
-//! Bytes come out as Apache Kafka writes them (`MemoryRecords.filterTo`): a batch of which nothing goes is copied as it
-//! is; another one is built anew with the same codec at its default level. A batch that holds a tombstone gets a delete
-//! horizon (KIP-534), the time from which the tombstone may go, in the place of its base timestamp. Once it has one it
-//! keeps it.
+//! The output matches Apache Kafka's `MemoryRecords.filterTo`: a batch that loses no record is copied, and
+//! any other is rebuilt with the same codec at its default level. A batch with a tombstone gets a delete
+//! horizon (KIP-534) in place of its base timestamp: the time after which the tombstone may be removed. Once
+//! set, the horizon never changes.
 
 use crate::attributes::{Compression, TimestampType};
 use crate::batch::{Batch, HEADER_SIZE};
@@ -15,27 +15,27 @@ use crate::ids::TimestampMs;
 use crate::record::{Record, RecordIter};
 use crate::varint;
 
-/// What became of a batch.
+/// The result of filtering a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Sifted {
-    /// All records stay, and so do its bytes, which were appended.
+    /// All records were retained, and the original bytes were appended.
     Unchanged,
     /// A new batch was appended.
     Rebuilt,
-    /// No record stays; nothing was appended.
+    /// No record was retained, and nothing was appended.
     Empty,
 }
 
 /// The delete horizon for a batch that has none yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Horizon {
-    /// From when on the batch's tombstones may go.
+    /// The time after which the batch's tombstones may be removed.
     pub at: TimestampMs,
-    /// Whether a batch without tombstones gets it too: a transaction's marker whose records are all gone.
+    /// Whether to set it even without tombstones, as for a transaction marker whose records are all gone.
     pub always: bool,
 }
 
-/// Takes records out of batches; keep one per thread.
+/// Removes records from batches. It reuses buffers and codec contexts, so keep one per thread.
 #[derive(Debug, Default)]
 pub struct Sieve {
     decompressor: Decompressor,
@@ -44,7 +44,7 @@ pub struct Sieve {
     body: Vec<u8>,
 }
 
-/// A record that stays: where it lies in the body, and its time.
+/// A retained record's range in the body, and its timestamp.
 #[derive(Debug)]
 struct Kept {
     start: usize,
@@ -53,20 +53,20 @@ struct Kept {
 }
 
 impl Sieve {
-    /// Allocates nothing before it is used.
+    /// Creates a filter. Buffers are allocated on first use.
     pub fn new() -> Sieve {
         Sieve::default()
     }
 
-    /// For whoever only reads batches, with the same buffers.
+    /// Returns the decompressor, so that read-only passes can share its buffers.
     pub fn decompressor(&mut self) -> &mut Decompressor {
         &mut self.decompressor
     }
 
-    /// Appends to `out` what is left of `entry` when the records go that `keep` does not want.
+    /// Appends `entry` to `out` with only the records for which `keep` returns true.
     ///
-    /// A message of magic 0 or 1 that has to be built anew becomes a batch of magic 2. `cap` bounds the decompressed
-    /// records in bytes. After an error `out` is as it was.
+    /// A magic 0 or 1 message that must be rebuilt becomes a magic 2 batch. `cap` limits the decompressed
+    /// size in bytes. The CRC is not checked. On error, `out` is unchanged.
     pub fn sift(
         &mut self,
         entry: &Entry<'_>,
@@ -128,7 +128,7 @@ impl Sieve {
         };
         let start = out.len();
         out.resize(start + HEADER_SIZE, 0);
-        match header.compression().expect("RECORDS-19: an unknown codec was refused when it was read") {
+        match header.compression().expect("RECORDS-19: decompression rejects unknown codecs") {
             Compression::None => copy(out),
             codec => {
                 sifted.clear();
@@ -173,7 +173,7 @@ impl Sieve {
         Ok(Sifted::Rebuilt)
     }
 
-    /// Gives buffers back to the allocator that have grown beyond `keep` bytes.
+    /// Frees the buffers that have grown beyond `keep` bytes.
     pub fn shrink(&mut self, keep: usize) {
         self.decompressor.shrink(keep);
         if self.body.capacity() > keep {
@@ -185,7 +185,7 @@ impl Sieve {
     }
 }
 
-/// Appends a sound record with another timestamp delta.
+/// Appends a valid record with a different timestamp delta.
 fn copy_record(record: &[u8], timestamp_delta: i64, out: &mut Vec<u8>) {
     const SOUND: &str = "RECORDS-20: a record is checked before it is copied";
     let mut at = 0;

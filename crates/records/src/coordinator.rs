@@ -1,6 +1,7 @@
-//! What all coordinators share: the two clocks they go by, the records that their logs are made of, and how these are read. It stands
-//! here, below `ottla-coordinator`, because programs of the first release name it here. That crate runs coordinators on their logs, and
-//! shows what a program needs of this: embed that.
+//! Types shared by all coordinators: clocks, log records, and helpers for loading a log.
+//!
+//! They are defined in this crate because the first release exposed them here. To embed a coordinator, use
+//! `ottla-coordinator`, which runs coordinators on their logs and re-exports the types you need.
 
 use bytes::Bytes;
 
@@ -10,22 +11,22 @@ use crate::control::ControlRecord;
 use crate::ids::Offset;
 use crate::record::RecordError;
 
-/// One moment on both clocks.
+/// One instant, read from both the monotonic and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Moment {
-    /// Milliseconds on a clock that never goes back: deadlines go by it.
+    /// Monotonic milliseconds, used for deadlines.
     pub running_ms: i64,
-    /// Milliseconds since 1970: what is stored goes by it.
+    /// Milliseconds since the Unix epoch, used for stored timestamps.
     pub wall_ms: i64,
 }
 
-/// Names a request to whoever runs the machine; the reply carries the same number. Opaque to the machine.
+/// Correlates a request with its response. The caller chooses it; it is opaque to the state machine.
 pub type Token = u64;
 
-/// Names records that the machine wants appended, to whoever appends them and reports the outcome.
+/// Correlates an append requested by the state machine with the result that the caller reports.
 pub type AppendId = u64;
 
-/// A record of the log, as it stands in a batch.
+/// A serialized record of a coordinator's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Record type and key message.
@@ -34,45 +35,45 @@ pub struct Record {
     pub value: Option<Bytes>,
 }
 
-/// What a batch of the log holds for the machine.
+/// An item to replay from a coordinator's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found<'a> {
     /// A record.
     Record {
-        /// Its position.
+        /// The record's offset.
         offset: Offset,
         /// As [`Record::key`].
         key: &'a [u8],
         /// As [`Record::value`].
         value: Option<&'a [u8]>,
     },
-    /// The transaction of the batch's producer ends here.
+    /// A marker that ends the transaction of the batch's producer.
     EndTransaction {
         /// Commit or abort.
         commit: bool,
     },
 }
 
-/// What one batch of the log may become when it is decompressed.
+/// The limit on a batch's decompressed size during loading.
 const LOAD_BATCH_BYTES: usize = 256 * 1024 * 1024;
 
-/// Why a log cannot be read. `E` says why a record cannot be taken in.
+/// An error loading a coordinator's log. `E` is the error of replaying a record.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError<E> {
-    /// Bytes that are no sound batch.
+    /// A batch is malformed or fails its CRC check.
     #[error("after offset {offset}: {error}")]
     Malformed {
-        /// The last offset before them.
+        /// The offset that loading had reached.
         offset: Offset,
-        /// What is wrong with them.
+        /// The cause.
         error: BatchIterError,
     },
-    /// A batch with bytes that are no sound record.
+    /// A batch contains a malformed record.
     #[error("batch at offset {offset}: {error}")]
     Record {
         /// The batch's first offset.
         offset: Offset,
-        /// What is wrong with it.
+        /// The cause.
         error: RecordError,
     },
     /// A batch that cannot be decompressed.
@@ -80,27 +81,27 @@ pub enum LoadError<E> {
     Compressed {
         /// The batch's first offset.
         offset: Offset,
-        /// What is wrong with it.
+        /// The cause.
         error: DecompressError,
     },
-    /// A record that cannot be taken in.
+    /// A record could not be replayed.
     #[error("offset {offset}: {error}")]
     Replay {
         /// The record's offset.
         offset: Offset,
-        /// What is wrong with it.
+        /// The cause.
         error: E,
     },
     /// The bytes end within the first batch.
-    #[error("no whole batch at offset {offset}")]
+    #[error("no complete batch at offset {offset}")]
     NoBatch {
-        /// Where one should begin.
+        /// The offset at which a batch was expected.
         offset: Offset,
     },
 }
 
-/// Hands the whole batches of one read to `take`, from the one that holds `offset` on; the last may be cut off by the size
-/// that was asked for. Gives the offset to go on from.
+/// Verifies each complete batch of one read and passes it to `take`, starting with the one that contains
+/// `offset`. A partial batch at the end is ignored. Returns the offset for the next read.
 pub fn whole_batches<E>(
     bytes: &[u8],
     offset: Offset,
@@ -110,7 +111,7 @@ pub fn whole_batches<E>(
     for batch in BatchIter::verified(bytes) {
         let batch = match batch {
             Ok(batch) => batch,
-            // The size asked for cut it off: the next read begins with it.
+            // The read's size limit cut this batch short. The next read starts with it.
             Err(e) if e.error.is_torn() && at > offset => break,
             Err(e) => return Err(LoadError::Malformed { offset: at, error: e }),
         };
@@ -123,8 +124,8 @@ pub fn whole_batches<E>(
     if at == offset { Err(LoadError::NoBatch { offset }) } else { Ok(at) }
 }
 
-/// Hands what stands in a batch to `take`, in its order. Records without a key say nothing to a machine: they are passed over
-/// and added to `keyless`. So are control records that end no transaction. Gives how many records `take` has got.
+/// Passes a batch's records and transaction markers to `take`, in order. Skips other control records, and
+/// records without a key, which it counts in `keyless`. Returns the number of data records passed.
 pub fn each_record<E>(
     decompressor: &mut Decompressor,
     batch: &Batch<'_>,

@@ -1,4 +1,4 @@
-//! CRC-32C, which guards a magic 2 batch and a producer snapshot, and CRC-32, which guarded magic 0 and 1.
+//! CRC-32C for magic 2 batches and producer snapshots, and CRC-32 for magic 0 and 1 messages.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -23,9 +23,11 @@ pub fn crc32(bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes)
 }
 
-/// Compares the fast implementation picked for this processor with a bitwise one on inputs of many lengths.
+/// Compares the CRC implementation selected for this CPU with a bitwise one on inputs of many lengths.
+/// Returns whether they agree.
 ///
-/// A server calls it once at start: a wrong checksum would silently make a log that nobody else can read.
+/// A server calls it once at startup, because wrong checksums would silently produce a log that other
+/// machines cannot read.
 pub fn self_check() -> bool {
     let bytes: Vec<u8> = (0..700u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
     [0, 1, 7, 8, 15, 16, 31, 33, 63, 64, 65, 127, 129, 255, 256, 257, 511, 513, 700].iter().all(|&len| {

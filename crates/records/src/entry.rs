@@ -1,4 +1,4 @@
-//! What lies in a segment file, whatever its format: magic 2 batches and older messages behind one view.
+//! A common view of the entries in a segment file: magic 2 batches and legacy messages.
 
 use crate::batch::{Batch, BatchError, peek};
 use crate::compress::{DecompressError, Decompressor};
@@ -7,7 +7,8 @@ use crate::legacy::{LegacyError, LegacyMessage, LegacyMessages};
 use crate::record::{Passing, Record, RecordError, RecordIter, Unread};
 use crate::{Compression, TimestampType};
 
-/// One batch of magic 2, or one message (possibly a wrapper) of magic 0 or 1.
+/// A magic 2 batch, or a magic 0 or 1 message (possibly a compressed wrapper). [`Entry::parse`] checks only
+/// the structure; call [`Entry::verify`] for the CRC.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entry<'a> {
     /// Magic 2.
@@ -16,19 +17,19 @@ pub enum Entry<'a> {
     Legacy(LegacyMessage<'a>),
 }
 
-/// Why an entry cannot be read.
+/// An error reading an [`Entry`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EntryError {
-    /// A magic 2 batch, or the frame of either.
+    /// An invalid magic 2 batch, or a framing or CRC error in any format.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// A message of magic 0 or 1.
+    /// An invalid magic 0 or 1 message.
     #[error(transparent)]
     Legacy(LegacyError),
     /// The records of a magic 2 batch cannot be decompressed.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// A record of a magic 2 batch.
+    /// An invalid record in a magic 2 batch.
     #[error(transparent)]
     Record(#[from] RecordError),
 }
@@ -43,14 +44,15 @@ impl From<LegacyError> for EntryError {
 }
 
 impl EntryError {
-    /// Whether more bytes could make the entry whole; everything else is corruption.
+    /// Whether the entry is only incomplete, so that more bytes could fix it. All other errors mean
+    /// corruption.
     pub fn is_torn(&self) -> bool {
         matches!(self, EntryError::Batch(error) if error.is_torn())
     }
 }
 
 impl<'a> Entry<'a> {
-    /// The entry at the start of `bytes`, which may go on behind it. The CRC is not checked.
+    /// Parses the entry at the start of `bytes`, ignoring anything after it. Does not check the CRC.
     pub fn parse(bytes: &'a [u8]) -> Result<Entry<'a>, EntryError> {
         Ok(match peek(bytes)?.magic {
             0 | 1 => Entry::Legacy(LegacyMessage::parse(bytes)?),
@@ -58,7 +60,7 @@ impl<'a> Entry<'a> {
         })
     }
 
-    /// Checks the CRC, and of a magic 2 batch count and offsets.
+    /// Checks the CRC and, for a magic 2 batch, the record count and offsets.
     pub fn verify(&self) -> Result<(), EntryError> {
         match self {
             Entry::Batch(batch) => Ok(batch.verify()?),
@@ -74,7 +76,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// 0, 1 or 2.
+    /// Returns the magic: 0, 1 or 2.
     pub fn magic(&self) -> i8 {
         match self {
             Entry::Batch(_) => crate::batch::MAGIC,
@@ -109,7 +111,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         match self {
             Entry::Batch(batch) => batch.timestamp_type(),
@@ -158,8 +160,8 @@ impl<'a> Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// The first record whose timestamp and offset are `wanted`. `cap` bounds what is held of them at once; the records of a
-    /// larger batch are read piece by piece.
+    /// Returns the timestamp and offset of the first record that satisfies `wanted`. A batch that
+    /// decompresses to more than `cap` bytes is streamed.
     pub fn find_record(
         &self,
         decompressor: &mut Decompressor,

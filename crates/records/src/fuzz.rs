@@ -1,5 +1,5 @@
-//! Entry points for fuzzers: every function takes any bytes at all, does with them what a node would, and must
-//! return. Memory stays below four times the input plus the decompressor's `cap`.
+//! Entry points for fuzzers. Each function processes arbitrary bytes as a broker would, and must not panic or
+//! hang. Memory use stays below four times the input plus the decompressor's `cap`.
 
 use crate::batch::{BatchIter, LeaderFields};
 use crate::builder::recompress;
@@ -10,11 +10,12 @@ use crate::record::Record;
 use crate::validate::{Rules, produced, sound_records};
 use crate::{Compression, TimestampType, uuid_text};
 
-/// The bytes as a run of batches of any format, as found in a segment file. Returns the records read.
+/// Reads the bytes as a segment file with batches of any format. Returns the number of records and verified
+/// batches read.
 pub fn log(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> usize {
     let (mut at, mut count) = (0, 0);
     while let Ok(entry) = Entry::parse(&bytes[at..]) {
-        // Unsound entries are looked into as well: only they hold surprises.
+        // Read invalid entries too, because they are the ones that find bugs.
         let _ = entry.verify();
         let _ = entry.base_offset(decompressor, cap);
         if let Ok(records) = entry.records(decompressor, cap) {
@@ -31,8 +32,8 @@ pub fn log(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> usize {
     count + BatchIter::verified(bytes).filter(Result::is_ok).count()
 }
 
-/// The bytes as what a produce request carries for one partition, by the default rules of a topic and by strict
-/// ones. Returns whether either accepted them.
+/// Validates the bytes as one partition's produce data, under default, strict and LogAppendTime rules.
+/// Returns whether any accepted them.
 pub fn produce(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> bool {
     let now_ms = 1_700_000_000_000;
     let loose = Rules { max_decompressed_bytes: cap, ..Rules::default() };
@@ -62,7 +63,7 @@ pub fn produce(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> boo
     accepted
 }
 
-/// The bytes as compressed by each codec; what decompresses must survive a round trip. Returns how many did.
+/// Decompresses the bytes with each codec. Returns how many codecs succeeded within `cap`.
 pub fn decompress(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> usize {
     Compression::ALL
         .into_iter()
@@ -70,7 +71,7 @@ pub fn decompress(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> 
         .count()
 }
 
-/// The first batch of the bytes, compressed anew with each codec.
+/// Recompresses the first batch with each codec. Returns how many succeeded.
 pub fn recompressed(
     bytes: &[u8],
     decompressor: &mut Decompressor,
@@ -84,7 +85,8 @@ pub fn recompressed(
         .count()
 }
 
-/// The bytes as key and value of a control record, and as text of a UUID. Returns whether one was read.
+/// Parses the bytes as a control record's key and value, and as a UUID string. Returns whether a control
+/// record was parsed.
 pub fn control(bytes: &[u8]) -> bool {
     let _ = std::str::from_utf8(bytes).map(uuid_text::decode);
     let (key, value) = bytes.split_at(bytes.len().min(4));
@@ -92,7 +94,7 @@ pub fn control(bytes: &[u8]) -> bool {
         Ok(ControlRecord::Unknown { .. }) | Err(_) => false,
         Ok(record) => {
             let again = ControlRecord::parse_parts(Some(&record.control_type().key()), Some(&record.value()));
-            // An unknown version of a marker is read as version 0, so its bytes may differ, its meaning not.
+            // An unknown marker version is read as version 0, so compare the parsed records, not the bytes.
             assert_eq!(again, Ok(record), "RECORDS-21: a control record is read as it was written");
             true
         }

@@ -1,4 +1,4 @@
-//! Magic 0 and 1 messages, as brokers before 0.11 kept them: read, never written.
+//! Read-only support for magic 0 and 1 messages, the formats before Kafka 0.11.
 //!
 //! ```text
 //! i64 offset, i32 size of what follows
@@ -25,25 +25,25 @@ const BODY_AT: [usize; 2] = [18, 26];
 const COMPRESSION_MASK: u8 = 0x07;
 const LOG_APPEND_TIME: u8 = 0x08;
 
-/// Why bytes are not a sound message set.
+/// An error parsing a magic 0 or 1 message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LegacyError {
-    /// Torn, of another magic, too short or with a wrong CRC.
+    /// The message is truncated or too short, or has the wrong magic or CRC.
     #[error(transparent)]
     Frame(#[from] BatchError),
     /// Key or value run over the end of the message.
-    #[error("message structure runs over its end")]
+    #[error("a message field extends past the end of the message")]
     Overrun,
-    /// Message bytes remain behind the value.
-    #[error("{left} bytes remain behind the value of the message")]
+    /// There are extra bytes after the value.
+    #[error("{left} extra bytes after the value of the message")]
     Slack {
-        /// How many.
+        /// The number of extra bytes.
         left: usize,
     },
     /// The wrapper's value cannot be decompressed.
     #[error(transparent)]
     Decompress(#[from] DecompressError),
-    /// Zstd came with magic 2.
+    /// The codec is not valid for this magic. Zstd requires magic 2.
     #[error("magic {magic} wrapper with compression id {id}")]
     BadCodec {
         /// The wrapper's magic.
@@ -85,7 +85,7 @@ pub struct LegacyMessage<'a> {
 }
 
 impl<'a> LegacyMessage<'a> {
-    /// The message at the start of `bytes`, which may go on behind it. The CRC is not checked.
+    /// Parses the message at the start of `bytes`, ignoring anything after it. Does not check the CRC.
     pub fn parse(bytes: &'a [u8]) -> Result<LegacyMessage<'a>, LegacyError> {
         let frame = peek(bytes)?;
         if frame.magic > 1 {
@@ -138,7 +138,7 @@ impl<'a> LegacyMessage<'a> {
         Compression::from_id(self.attributes & COMPRESSION_MASK).filter(|codec| *codec != Compression::Zstd)
     }
 
-    /// Whose clock the timestamp is; CreateTime in magic 0, which has none.
+    /// Returns the timestamp type. It is CreateTime for magic 0, which has no timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.magic > 0 && self.attributes & LOG_APPEND_TIME != 0 {
             TimestampType::LogAppendTime
@@ -147,9 +147,9 @@ impl<'a> LegacyMessage<'a> {
         }
     }
 
-    /// The message itself, or the messages in the wrapper, decompressed to at most `cap` bytes.
+    /// Returns the message itself or, for a wrapper, its inner messages, decompressed to at most `cap` bytes.
     ///
-    /// The whole wrapper is walked over before the first message comes out; messages do not fail afterwards.
+    /// The whole wrapper is parsed first, so the iterator cannot fail.
     pub fn messages<'s>(
         &self,
         decompressor: &'s mut Decompressor,
@@ -189,8 +189,8 @@ impl<'a> LegacyMessage<'a> {
     }
 }
 
-/// Checks all messages of a wrapper; returns the bytes they take and the offset of the last. A torn message
-/// at the end is left out, as Kafka does.
+/// Parses all messages of a wrapper, and returns their total size and the last offset. Ignores a partial
+/// message at the end, as Kafka does.
 fn walk(inner: &[u8]) -> Result<(usize, Offset), LegacyError> {
     let (mut at, mut last_offset) = (0, None);
     while at < inner.len() {

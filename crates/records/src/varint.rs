@@ -6,10 +6,10 @@
 
 /// A number ran off the end of the input, or has more bytes than its type allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("variable-length integer is cut off or too long")]
+#[error("variable-length integer is truncated or too long")]
 pub struct VarintError;
 
-/// Reads an unsigned 32-bit number at `*at` and moves `*at` behind it.
+/// Reads an unsigned 32-bit varint at `*at` and advances `*at` past it.
 #[inline]
 pub fn read_u32(bytes: &[u8], at: &mut usize) -> Result<u32, VarintError> {
     // One byte holds everything up to 127, which nearly every field of a record is.
@@ -35,7 +35,7 @@ fn read_u32_long(bytes: &[u8], at: &mut usize) -> Result<u32, VarintError> {
     Err(VarintError)
 }
 
-/// Reads an unsigned 64-bit number at `*at` and moves `*at` behind it.
+/// Reads an unsigned 64-bit varint at `*at` and advances `*at` past it.
 #[inline]
 pub fn read_u64(bytes: &[u8], at: &mut usize) -> Result<u64, VarintError> {
     match bytes.get(*at) {
@@ -60,13 +60,13 @@ fn read_u64_long(bytes: &[u8], at: &mut usize) -> Result<u64, VarintError> {
     Err(VarintError)
 }
 
-/// Reads a zig-zag 32-bit number at `*at` and moves `*at` behind it.
+/// Reads a zig-zag 32-bit varint at `*at` and advances `*at` past it.
 #[inline]
 pub fn read_i32(bytes: &[u8], at: &mut usize) -> Result<i32, VarintError> {
     read_u32(bytes, at).map(|raw| (raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
-/// Reads a zig-zag 64-bit number at `*at` and moves `*at` behind it.
+/// Reads a zig-zag 64-bit varint at `*at` and advances `*at` past it.
 #[inline]
 pub fn read_i64(bytes: &[u8], at: &mut usize) -> Result<i64, VarintError> {
     read_u64(bytes, at).map(|raw| (raw >> 1) as i64 ^ -((raw & 1) as i64))

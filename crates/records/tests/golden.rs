@@ -1,5 +1,5 @@
-//! Batches written by Apache Kafka 4.3.1's own classes (`golden/Golden.java`), read here field by field; and,
-//! where no compressor has a say, written here byte for byte.
+//! Reads batches written by Apache Kafka 4.3.1's own classes (`golden/Golden.java`) field by field, and
+//! rebuilds the uncompressed ones byte for byte.
 
 use ottla_records::builder::empty_batch;
 use ottla_records::control::{

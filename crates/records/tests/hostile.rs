@@ -15,7 +15,7 @@ use ottla_records::{
     fuzz,
 };
 
-/// What the current thread holds, and the most it has held since the mark was last set.
+/// An allocator that tracks each thread's current and peak memory use.
 struct Counting;
 
 thread_local! {
@@ -99,7 +99,7 @@ fn mutate(random: &mut Random, input: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Makes length and CRC of a mutated batch right again, so that what lies behind those checks is reached.
+/// Fixes the length and CRC of a mutated batch, so that the code after those checks is reached.
 fn reseal(bytes: &mut [u8]) {
     if bytes.len() >= HEADER_SIZE {
         let length = (bytes.len() - 12) as i32;
@@ -115,10 +115,10 @@ fn rounds() -> usize {
 }
 
 const CAP: usize = 256 * 1024;
-/// What texts of errors and lists of offenders may take, whatever the input.
+/// The memory allowed for error messages and lists of rejected records, regardless of the input.
 const FIXED: usize = 64 * 1024;
 
-/// Feeds mutations of `inputs` to `work`, which says whether an input was accepted; some must be.
+/// Feeds mutations of `inputs` to `work`, which returns whether it accepted one. Some must be accepted.
 fn storm(seed: u64, inputs: &[Vec<u8>], sealed: bool, mut work: impl FnMut(&[u8]) -> bool) {
     let mut random = Random::new(seed);
     let mut accepted = 0;
@@ -180,7 +180,7 @@ fn old_messages() -> Vec<Vec<u8>> {
     sets
 }
 
-/// A decompressor whose contexts are made, so that only its output is counted.
+/// Returns a decompressor with its contexts allocated, so that only its output is counted.
 fn warm() -> Decompressor {
     let mut decompressor = Decompressor::new();
     for bytes in batches() {
@@ -243,7 +243,7 @@ fn recompression() {
         for _ in 0..rounds() / 8 {
             let mut bytes = mutate(&mut random, &input);
             reseal(&mut bytes);
-            // The output is a batch of its own, so only panics are looked for.
+            // The output is a new batch, so only check for panics.
             fuzz::recompressed(&bytes, &mut decompressor, &mut compressor, CAP);
         }
     }

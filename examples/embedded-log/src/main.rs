@@ -1,4 +1,4 @@
-//! A log inside a program: no server, no network, no runtime.
+//! Embeds a log in a program, without a server, network or async runtime.
 
 use ottla_log::CommitLog;
 
@@ -9,7 +9,7 @@ fn main() -> anyhow::Result<()> {
     for order in ["two apples", "a pear", "six plums"] {
         log.append(order)?;
     }
-    log.flush()?; // durable from here on, whatever becomes of this process or the machine
+    log.flush()?; // durable from here on, even after a crash or power loss
     log.close()?;
 
     let log = CommitLog::open(directory.path())?;
@@ -17,7 +17,7 @@ fn main() -> anyhow::Result<()> {
         let record = record?;
         println!("{}: {}", record.offset, String::from_utf8_lossy(record.value().unwrap_or_default()));
     }
-    log.delete_before(2)?; // those are done with
-    println!("offsets {}..{} are left", log.start()?, log.end()?);
+    log.delete_before(2)?; // the first two records are no longer needed
+    println!("offsets {}..{} remain", log.start()?, log.end()?);
     Ok(())
 }

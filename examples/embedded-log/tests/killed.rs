@@ -1,4 +1,5 @@
-//! A program with a log inside appends, reads by offset and by time, is killed with SIGKILL while it writes, and looks at what is left.
+//! Appends to an embedded log, reads by offset and timestamp, kills the writer with SIGKILL, and checks what
+//! survives.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -9,12 +10,12 @@ use ottla_log::{CommitLog, CommitLogOptions, CommitLogRecord};
 use ottla_records::NewRecord;
 
 const RECORDS: i64 = 100_000;
-/// Timestamp of record 0; one millisecond lies between two records.
+/// The timestamp of record 0. Records are one millisecond apart.
 const FIRST_TIMESTAMP_MS: i64 = 1_700_000_000_000;
 /// Flushes the child has to report before it is killed.
 const FLUSHES_BEFORE_KILL: usize = 40;
 const KILLS: usize = 3;
-/// Makes this test the writer, in the directory that it names.
+/// If set, this test process acts as the writer, in the given directory.
 const WRITER: &str = "EMBEDDED_LOG_WRITER";
 
 fn open(dir: &Path) -> Result<CommitLog> {
@@ -91,12 +92,12 @@ fn kill_a_writer(dir: &Path, before: i64) -> Result<i64> {
     let mut flushes = 0;
     for line in lines {
         let line = line?;
-        // The test harness has its say too.
+        // Skip the test harness's own output.
         let Some((_, end)) = line.split_once("flushed: ") else { continue };
         promised = end.parse().context("what the writer says")?;
         flushes += 1;
         if flushes == FLUSHES_BEFORE_KILL {
-            // SIGKILL; what it still says afterwards counts too.
+            // SIGKILL. Output that is still in the pipe counts too.
             child.kill().context("killing the writer")?;
         }
     }
@@ -107,7 +108,7 @@ fn kill_a_writer(dir: &Path, before: i64) -> Result<i64> {
     Ok(promised)
 }
 
-/// Appends and flushes, and says after each flush how many records are durable.
+/// Appends and flushes in a loop, printing the number of durable records after each flush.
 fn write_until_killed(dir: &Path) -> Result<()> {
     let log = open(dir)?;
     let mut out = std::io::stdout();

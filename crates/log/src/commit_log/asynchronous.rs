@@ -1,4 +1,4 @@
-//! The log for asynchronous programs, on any runtime.
+//! A runtime-independent async wrapper of [`CommitLog`].
 
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,14 @@ use super::jobs::Threads;
 use super::{CommitLog, CommitLogError, CommitLogOptions, CommitLogRecord, Records, now_ms};
 use crate::dir::DirError;
 
-/// A [`CommitLog`] whose calls are awaited. What is done in memory is done at once; what may wait for a disk is done on threads of
-/// the log's own, so no runtime is needed, and none is held up.
+/// An async [`CommitLog`] that works on any runtime.
 ///
-/// Clones are handles to the same log. Whatever has no face here is called on [`AsyncCommitLog::blocking`]. End it with
-/// [`AsyncCommitLog::close`]: the last handle that is dropped instead waits for the disk where it is dropped.
+/// In-memory work is done inline. Calls that may wait for the disk run on the log's own threads, so they
+/// never block the executor. Clones are handles to the same log. For methods without an async version, use
+/// [`AsyncCommitLog::blocking`].
+///
+/// Call [`AsyncCommitLog::close`] when done: dropping the last handle also closes the log, but blocks the
+/// current thread on disk I/O. Dropping the future of an append does not necessarily cancel the append.
 #[derive(Debug, Clone)]
 pub struct AsyncCommitLog {
     log: CommitLog,
@@ -26,18 +29,18 @@ pub struct AsyncCommitLog {
 }
 
 impl AsyncCommitLog {
-    /// Opens the log in this directory, which is made if it is not there.
+    /// Opens the log in `path` with default options, creating the directory if needed.
     ///
     /// # Errors
-    /// Those of [`CommitLogOptions::open`].
+    /// See [`CommitLogOptions::open`].
     pub async fn open(path: impl AsRef<Path>) -> Result<AsyncCommitLog, CommitLogError> {
         AsyncCommitLog::open_with(CommitLogOptions::default(), path).await
     }
 
-    /// Opens the log in this directory with options.
+    /// Opens the log in `path` with the given options.
     ///
     /// # Errors
-    /// Those of [`CommitLogOptions::open`].
+    /// See [`CommitLogOptions::open`].
     pub async fn open_with(
         options: CommitLogOptions,
         path: impl AsRef<Path>,
@@ -48,23 +51,23 @@ impl AsyncCommitLog {
         Ok(AsyncCommitLog { log, threads: Arc::new(threads) })
     }
 
-    /// The same log for who may wait.
+    /// Returns the blocking handle of the same log.
     pub fn blocking(&self) -> &CommitLog {
         &self.log
     }
 
-    /// Appends a record with this value and the present time; see [`CommitLog::append`].
+    /// Appends a record with this value and the current time, and returns its offset.
     ///
     /// # Errors
-    /// Those of [`CommitLog::append`].
+    /// See [`CommitLog::append`].
     pub async fn append(&self, value: impl AsRef<[u8]>) -> Result<Offset, CommitLogError> {
         self.append_record(&NewRecord::new(now_ms(), None, Some(value.as_ref()))).await
     }
 
-    /// Appends a record with key, time and headers of its own.
+    /// Appends a record with its own key, timestamp and headers, and returns its offset.
     ///
     /// # Errors
-    /// Those of [`CommitLog::append_record`].
+    /// See [`CommitLog::append_record`].
     pub async fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
         if let Some(offset) = self.append_in_memory(record) {
             return Ok(offset);
@@ -73,7 +76,7 @@ impl AsyncCommitLog {
         self.threads.run(move || record.append_to(&log)).await
     }
 
-    /// Unless somebody else has the log just now, or a buffer has to be written first.
+    /// Fast path. Returns `None` if the intake is locked or the open batch must be written first.
     fn append_in_memory(&self, record: &NewRecord<'_>) -> Option<Offset> {
         let mut intake = self.log.shared.intake.try_lock()?;
         let offset = intake.collect(record)?;
@@ -81,20 +84,20 @@ impl AsyncCommitLog {
         Some(offset)
     }
 
-    /// Makes everything durable that was appended before; see [`CommitLog::flush`].
+    /// Makes all previously appended records durable, and returns the offset after them.
     ///
     /// # Errors
-    /// Those of [`CommitLog::flush`].
+    /// See [`CommitLog::flush`].
     pub async fn flush(&self) -> Result<Offset, CommitLogError> {
         self.threads.flush(self.log.clone()).await
     }
 
-    /// The records from this offset on, up to the end that the log has when it is reached.
+    /// Returns a reader that starts at `from` and stops when it reaches the log end.
     pub fn read(&self, from: Offset) -> AsyncRecords {
         self.records(from, false)
     }
 
-    /// The records from this offset on, and then those to come, until the log is closed.
+    /// Returns a reader that starts at `from` and waits for new records until the log is closed.
     pub fn tail(&self, from: Offset) -> AsyncRecords {
         self.records(from, true)
     }
@@ -104,17 +107,18 @@ impl AsyncCommitLog {
         AsyncRecords { records, threads: self.threads.clone(), has_no_end }
     }
 
-    /// Makes everything durable and ends the log, for all handles.
+    /// Flushes and closes the log for all handles.
     ///
     /// # Errors
-    /// Those of [`CommitLog::close`].
+    /// See [`CommitLog::close`].
     pub async fn close(self) -> Result<(), CommitLogError> {
         let AsyncCommitLog { log, threads } = self;
         threads.run(move || log.close()).await
     }
 }
 
-/// Records that are read as they are asked for.
+/// An async reader, returned by [`AsyncCommitLog::read`] and [`AsyncCommitLog::tail`]. It reads on demand and
+/// ends after the first error.
 #[derive(Debug)]
 pub struct AsyncRecords {
     records: Arc<Mutex<Reading>>,
@@ -122,7 +126,7 @@ pub struct AsyncRecords {
     has_no_end: bool,
 }
 
-/// A reader, and the error that it has met: that is kept for the next call if this one is given up.
+/// A reader and its unreported error, which is kept for the next call if the current one is cancelled.
 #[derive(Debug)]
 struct Reading {
     records: Records,
@@ -134,7 +138,7 @@ impl Reading {
         self.untold.take().map(Err).or_else(|| self.records.pop())
     }
 
-    /// Returns whether there is something to pop.
+    /// Reads more if needed. Returns whether a record or an error is available.
     fn read_on(&mut self) -> bool {
         let has_record = self.records.read_on().map_err(|error| self.untold = Some(error));
         has_record == Ok(true) || self.untold.is_some()
@@ -142,10 +146,12 @@ impl Reading {
 }
 
 impl AsyncRecords {
-    /// The next record; `None` at the end, and after an error. No record is lost if the future is dropped before it is ready.
+    /// Returns the next record, or `None` at the end and after an error.
+    ///
+    /// Cancel safe: no record is lost if the future is dropped before it completes.
     pub async fn next(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
         loop {
-            // It is held by the thread when a call before this one was given up.
+            // The worker thread may still hold the lock if the previous call was cancelled.
             match self.records.try_lock().and_then(|mut records| records.pop()) {
                 Some(Err(CommitLogError::Closed)) if self.has_no_end => return None,
                 Some(record) => return Some(record),
@@ -165,7 +171,7 @@ impl AsyncRecords {
         }
     }
 
-    /// Waits for more than was read; `false` if there will never be.
+    /// Waits for unread records. Returns `false` if the log is closed or the reader has failed.
     async fn has_grown(&self) -> bool {
         let (shared, next) = {
             let reading = self.records.lock();
@@ -177,7 +183,7 @@ impl AsyncRecords {
         };
         poll_fn(|context| {
             let Some(mut intake) = shared.intake.try_lock() else {
-                // Somebody has it, and may be writing to the disk: the thread waits for that.
+                // The lock holder may be writing to disk, so wait for the lock on the worker thread.
                 let (shared, waker) = (shared.clone(), context.waker().clone());
                 drop(self.threads.run(move || {
                     drop(shared.intake.lock());
@@ -201,7 +207,7 @@ impl AsyncRecords {
     }
 }
 
-/// A record on its way to another thread.
+/// An owned copy of a record, for sending to the worker thread.
 struct Owned {
     timestamp: i64,
     key: Option<Vec<u8>>,
@@ -247,7 +253,7 @@ mod tests {
         }
     }
 
-    /// All the runtime that it takes.
+    /// A minimal executor.
     fn block_on<T>(future: impl Future<Output = T>) -> T {
         let waker = Waker::from(Arc::new(Unpark(current())));
         let (mut future, mut context) = (pin!(future), Context::from_waker(&waker));
@@ -285,7 +291,7 @@ mod tests {
                 assert_eq!(records.next().await.unwrap().unwrap().offset, n);
             }
             assert!(records.next().await.is_none());
-            // Whoever reads is through, or finds the log closed.
+            // The reader has either finished or finds the log closed.
             while log.blocking().shared.intake.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }
@@ -318,7 +324,7 @@ mod tests {
         (0..9).for_each(|_| _ = block_on(log.append("x")).unwrap());
         log.blocking().delete_before(5).unwrap();
         let mut tail = log.tail(0);
-        // The call that meets it is given up before the thread gets to the log.
+        // The call that hits the error is cancelled before the worker thread reaches the log.
         let given_up =
             |_: &mut _| Ok(pin!(tail.next()).poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert!(log.blocking().shared.with_writer(given_up).unwrap());

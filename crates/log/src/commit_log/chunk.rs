@@ -1,6 +1,7 @@
-//! What a reader takes out of the log at once, and where that lay.
+//! A reader's buffer of batches, and their position in the log.
 //!
-//! A batch's checksum leaves out its offset and its length: these are held against what lies around it.
+//! A batch's CRC does not cover its base offset or length, so both are checked against the neighbouring
+//! batches.
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -15,31 +16,31 @@ use crate::error::Error;
 use crate::log::{Log, ReadUpTo};
 use crate::slice::Slice;
 
-/// Bytes that are read at once: a processor's cache has room for them while they are checked and handed out.
+/// Read size. Small enough to stay in the CPU cache while the records are verified and returned.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Batches, of which the first is whole and the last may be cut off.
+/// A run of batches. The first is complete; the last may be partial.
 #[derive(Debug, Default)]
 pub(super) struct Chunk {
-    /// They are its first `filled`. Nobody else has it once its records are dropped; then it is read into again.
+    /// The first `filled` bytes are valid. The buffer is reused once all records that share it are dropped.
     pub(super) bytes: Arc<Vec<u8>>,
     pub(super) filled: usize,
-    /// Not a copy of what waits for room on the disk.
+    /// False for an in-memory copy of a batch that could not be written because the disk is full.
     pub(super) is_from_file: bool,
-    /// The segment, and where in its file they begin.
+    /// The segment's base offset. `position` is where the chunk starts in its file.
     segment: Offset,
     position: u64,
 }
 
 enum Source {
-    /// All from a batch on to the end of its segment.
+    /// The bytes from a batch to the end of its segment.
     Segment {
         slice: Slice,
         base: Offset,
         end: Offset,
     },
     Memory(Vec<u8>),
-    /// The segment ends at this position, and has not had the offset.
+    /// The segment ends at `position` without containing the offset.
     Missing {
         base: Offset,
         position: u64,
@@ -47,8 +48,8 @@ enum Source {
 }
 
 impl Chunk {
-    /// Reads from the batch on that holds `next`; nothing at the log's end. `knows_start` if the reader can tell by itself
-    /// where that batch has to begin.
+    /// Reads from the batch that contains `next`, or nothing at the log end. `knows_start` is true if the
+    /// caller checks that batch's base offset itself.
     pub(super) fn fill(
         &mut self,
         shared: &Shared,
@@ -85,20 +86,24 @@ impl Chunk {
                 if is_placed && next < to {
                     return Ok(());
                 }
-                let why = format!("a batch with offsets {from}..{to} is out of place where {next} is due");
+                let why = format!("found a batch with offsets {from}..{to} where offset {next} was expected");
                 Err(self.corrupt(shared, 0, &why))
             }
         }
     }
 
-    /// Reads at least the first batch and the frame behind it.
+    /// Reads at least the first batch and the frame header of the next one.
     fn read_first(&mut self, shared: &Shared, slice: &Slice) -> Result<BatchHeader, CommitLogError> {
         self.read(shared, slice, CHUNK_BYTES)?;
         let first = BatchHeader::parse(&self.bytes[..self.filled]);
         let first = first.map_err(|error| self.corrupt(shared, 0, &error))?;
         let size = first.size_in_bytes();
         if size > slice.len() {
-            return Err(self.corrupt(shared, 0, &format_args!("a batch of {size} bytes runs over the end")));
+            return Err(self.corrupt(
+                shared,
+                0,
+                &format_args!("a batch of {size} bytes extends past the end of the file"),
+            ));
         }
         if size + FRAME_SIZE > CHUNK_BYTES {
             self.read(shared, slice, size + FRAME_SIZE)?;
@@ -111,14 +116,14 @@ impl Chunk {
         if Arc::get_mut(&mut self.bytes).is_none_or(|bytes| bytes.len() < len) {
             self.bytes = Arc::new(vec![0; len.next_power_of_two()]);
         }
-        let bytes = Arc::get_mut(&mut self.bytes).expect("LOG-31: nobody else has it");
+        let bytes = Arc::get_mut(&mut self.bytes).expect("LOG-31: the buffer is not shared");
         let read = slice.read_at(0, &mut bytes[..len]);
         read.map_err(|source| Error::io("read", &self.path(shared), source))?;
         self.filled = len;
         Ok(())
     }
 
-    /// Whether the first batch begins with its segment, or ends where the next batch begins, or with the segment.
+    /// Checks the first batch's offsets against the segment base, the next batch or the segment end.
     fn is_between_neighbours(&self, first: &BatchHeader, end: Offset) -> bool {
         match &self.bytes[first.size_in_bytes()..self.filled] {
             _ if self.position == 0 => first.base_offset == self.segment,
@@ -131,14 +136,14 @@ impl Chunk {
         shared.dir.partition_path(&shared.partition).join(format!("{:020}.log", self.segment))
     }
 
-    /// That there is something wrong with the batch that begins at this byte of it.
+    /// Returns a corruption error for the batch that starts at byte `at` of the chunk.
     #[cold]
     pub(super) fn corrupt(&self, shared: &Shared, at: usize, why: &dyn Display) -> CommitLogError {
         Error::corrupt(&self.path(shared), self.position + at as u64, why.to_string()).into()
     }
 }
 
-/// Where the batch lies that holds this offset.
+/// Locates the batch that contains `offset`.
 fn locate(log: &Log, offset: Offset) -> Result<Source, Error> {
     let slice = log.read(offset, usize::MAX, true, ReadUpTo::LogEnd)?.slice;
     if offset == log.log_end() {
@@ -147,7 +152,7 @@ fn locate(log: &Log, offset: Offset) -> Result<Source, Error> {
     let ends = log.segments().skip(1).map(|(base, _)| base).chain([log.log_end()]);
     let mut segments = log.segments().zip(ends).skip_while(|(_, end)| *end <= offset).peekable();
     let (base, size) = segments.peek().map_or((offset, 0), |(segment, _)| *segment);
-    // The log goes on to a later segment by itself.
+    // `Log::read` may have skipped to a later segment.
     let file_end = slice.position() + slice.len() as u64;
     Ok(match segments.find(|((_, size), _)| !slice.is_empty() && u64::from(*size) == file_end) {
         Some(((base, _), end)) => Source::Segment { slice, base, end },

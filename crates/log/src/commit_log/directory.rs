@@ -1,4 +1,5 @@
-//! Whose a directory is: a log is begun only where nothing else is.
+//! Checks that a directory is empty or holds exactly one log, so that a log is never created among unrelated
+//! files.
 
 use std::path::Path;
 
@@ -6,10 +7,11 @@ use super::CommitLogError;
 use crate::dir::{DirError, DirKind, LogDir, PartitionDir};
 use crate::fs::{DirEntry, Disk, RealDisk};
 
-/// What the log is called in its directory, unless there is one already.
+/// The topic name of a newly created log.
 pub(super) const NAME: &str = "log";
 
-/// Makes the directory if it is not there. Refuses one that holds something and no log, before anything is put into it.
+/// Creates the directory if needed. Rejects, without modifying it, a directory that has other files and no
+/// log.
 pub(super) fn prepare(path: &Path) -> Result<(), CommitLogError> {
     let failed = |source| DirError::Io { path: path.to_owned(), source };
     std::fs::create_dir_all(path).map_err(failed)?;
@@ -25,7 +27,8 @@ pub(super) fn prepare(path: &Path) -> Result<(), CommitLogError> {
     Err(CommitLogError::NotItsOwn { path: path.to_owned(), what })
 }
 
-/// One that was begun here, or one of another name that has a segment: `photos-2024` is named like a partition too.
+/// Whether `entry` is a log created by `CommitLog`, or another partition directory with a segment. The name
+/// alone is not enough: `photos-2024` also parses as a partition.
 fn is_log(path: &Path, entry: &DirEntry) -> bool {
     let is_segment = |file: &DirEntry| {
         let base = file.name.to_str().and_then(|name| name.strip_suffix(".log"));
@@ -37,7 +40,7 @@ fn is_log(path: &Path, entry: &DirEntry) -> bool {
     entry.is_dir && partition.is_ok_and(|found| found == PartitionDir::current(NAME, 0) || has_segment())
 }
 
-/// The log that is there; an error if there are several.
+/// Returns the directory's only log, if any. Fails if there are several.
 pub(super) fn partition_in(dir: &LogDir) -> Result<Option<PartitionDir>, CommitLogError> {
     let mut logs = dir.partitions()?;
     logs.retain(|partition| partition.kind == DirKind::Current);

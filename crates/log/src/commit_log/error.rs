@@ -1,4 +1,4 @@
-//! Why a log could not do what its owner asked for.
+//! The error type of [`CommitLog`](crate::CommitLog).
 
 use std::path::PathBuf;
 
@@ -7,39 +7,39 @@ use ottla_records::Compression;
 use crate::dir::DirError;
 use crate::error::{AppendError, Error};
 
-/// Why a [`CommitLog`](crate::CommitLog) could not do what was asked.
+/// An error from a [`CommitLog`](crate::CommitLog) operation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitLogError {
-    /// The directory cannot be used: another process has it, or the operating system refuses.
+    /// The directory is locked by another process or cannot be accessed.
     #[error(transparent)]
     Directory(#[from] DirError),
-    /// The directory is not one log's own.
+    /// The directory contains unrelated files, a Kafka node's data, or several logs.
     #[error("{} holds {what}; give the log a directory of its own", path.display())]
     NotItsOwn {
         /// The directory.
         path: PathBuf,
-        /// What is there.
+        /// A description of the unexpected contents.
         what: String,
     },
-    /// The log was to be compressed by a codec that this build leaves out.
+    /// The configured compression codec is not compiled in.
     #[error("this program was built without {codec}; turn on the feature of that name of ottla-log")]
     CodecLeftOut {
         /// The codec.
         codec: Compression,
     },
-    /// The record is larger than a segment may be.
+    /// The record is larger than the segment size.
     #[error("a record of {size} bytes is larger than a segment of {max} bytes; raise segment_bytes")]
     TooLarge {
-        /// Bytes that it takes in the log.
+        /// An upper bound on the record's encoded size.
         size: usize,
-        /// Bytes of a segment.
+        /// The segment size in bytes.
         max: usize,
     },
-    /// The batch was refused.
+    /// The log rejected the batch.
     #[error(transparent)]
     Append(AppendError),
-    /// The disk, or a file that does not hold what it should.
+    /// An I/O error, a full disk, a corrupt file, or an offset out of range.
     #[error(transparent)]
     Storage(#[from] Error),
     /// The log was closed through another handle.
@@ -48,7 +48,8 @@ pub enum CommitLogError {
 }
 
 impl CommitLogError {
-    /// Whether the disk has no room. That passes: [`CommitLog::delete_before`](crate::CommitLog::delete_before) makes some.
+    /// Whether the disk is full. The call can be retried after freeing space, for example with
+    /// [`CommitLog::delete_before`](crate::CommitLog::delete_before).
     pub fn is_disk_full(&self) -> bool {
         matches!(self, CommitLogError::Storage(Error::DiskFull { .. }))
     }

@@ -1,4 +1,4 @@
-//! What goes on while the disk has no room: reading, and deleting, which makes some.
+//! Operations that must work on a full disk: reads, and deletions that free space.
 
 use ottla_records::Batch;
 use ottla_records::ids::Offset;
@@ -10,12 +10,12 @@ use super::writer::Writer;
 use crate::dir::CheckpointKind;
 
 impl Shared {
-    /// Writes what was appended before, as far as the disk takes it.
+    /// Writes all appended records, ignoring a full disk.
     pub(super) fn write_if_room(&self, writer: &mut Writer) -> Result<(), CommitLogError> {
         self.write_all(writer).or_else(|error| if error.is_disk_full() { Ok(()) } else { Err(error) })
     }
 
-    /// A copy of the batch that holds this offset and is not written yet; no bytes at the end, and `None` behind it.
+    /// Returns a copy of the unwritten batch that contains `offset`: empty at the log end, `None` past it.
     pub(super) fn unwritten(&self, writer: &Writer, offset: Offset) -> Option<Vec<u8>> {
         let intake = self.intake.lock();
         if offset >= intake.end() {
@@ -29,7 +29,8 @@ impl Shared {
         batches.find(|bytes| Batch::parse(bytes).is_ok_and(|batch| batch.next_offset() > offset))
     }
 
-    /// Files go first: the checkpoint may need their room, and so may records that wait for it.
+    /// Advances the log start offset. Files are deleted first, because the checkpoint and any unwritten
+    /// records may need the space.
     pub(super) fn delete_before(&self, writer: &mut Writer, offset: Offset) -> Result<(), CommitLogError> {
         self.write_if_room(writer)?;
         let (written, end) = (writer.log.log_end(), self.intake.lock().end());

@@ -1,4 +1,4 @@
-//! Where records come in: they are collected in an open batch.
+//! The append buffer, which accumulates records in an open batch.
 
 use std::task::Waker;
 
@@ -8,10 +8,10 @@ use ottla_records::ids::Offset;
 use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::Condvar;
 
-/// What a record has beside its key, value and headers, its length, attributes and numbers, takes no more.
+/// An upper bound on a record's encoding overhead: length, attributes, deltas and counts.
 const MOST_BESIDE_A_RECORD: usize = 40;
 
-/// The most that a record takes in a batch, without a look at how large its numbers will be.
+/// Returns an upper bound on a record's encoded size, without computing its varints.
 #[inline]
 pub(super) fn most(record: &NewRecord<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
@@ -19,12 +19,12 @@ pub(super) fn most(record: &NewRecord<'_>) -> usize {
     MOST_BESIDE_A_RECORD + length(record.key) + length(record.value) + headers.sum::<usize>()
 }
 
-/// A batch that takes no more records.
+/// A closed batch that is waiting to be written.
 #[derive(Debug)]
 pub(super) enum Full {
-    /// It is as it will lie in the file.
+    /// The final bytes, as they will be written.
     Sealed(Vec<u8>),
-    /// It still lacks its checksum, and is to be compressed if the log is.
+    /// Not yet checksummed or compressed.
     Loose(BatchBuilder),
 }
 
@@ -36,7 +36,7 @@ impl Full {
         }
     }
 
-    /// How many bytes it has before it is compressed.
+    /// Returns the uncompressed size.
     pub(super) fn len(&self) -> usize {
         match self {
             Full::Sealed(bytes) => bytes.len(),
@@ -44,7 +44,7 @@ impl Full {
         }
     }
 
-    /// Its bytes, for a reader.
+    /// Returns a copy of the batch for a reader.
     pub(super) fn copy(&self) -> Vec<u8> {
         match self {
             Full::Sealed(bytes) => bytes.clone(),
@@ -53,23 +53,24 @@ impl Full {
     }
 }
 
-/// The open batch, and who waits for its records.
+/// The open batch, and the readers that are waiting for new records.
 #[derive(Debug)]
 pub(super) struct Intake {
     batch: BatchBuilder,
-    /// Where the open batch begins: all before it are in the queue or the log.
+    /// The base offset of the open batch. Earlier records are in the queue or the log.
     first: Offset,
     end: Offset,
     codec: Compression,
     buffer_bytes: usize,
-    /// The open batch takes records up to so many bytes: `buffer_bytes`, or 0 while something has to be looked at first.
+    /// The size limit of the open batch: `buffer_bytes`, or 0 to force appends onto the slow path.
     limit: usize,
-    /// Somebody appends a row of records and waits for room: nobody else's come between them.
+    /// An `append_all` call is waiting for queue space. Other appends must wait so that its records stay
+    /// contiguous.
     has_row: bool,
     is_closed: bool,
-    /// How many wait for records.
+    /// The number of threads waiting for records.
     pub(super) waiting: usize,
-    /// Tasks that do.
+    /// The async tasks waiting for records.
     pub(super) wakers: Vec<Waker>,
 }
 
@@ -121,7 +122,7 @@ impl Intake {
         self.limit = if self.has_row || self.is_closed { 0 } else { self.buffer_bytes };
     }
 
-    /// Takes a record in, if the open batch has room for it.
+    /// Adds a record to the open batch if it fits, and returns its offset.
     #[inline(always)]
     pub(super) fn collect(&mut self, record: &NewRecord<'_>) -> Option<Offset> {
         (self.batch.size() + most(record) < self.limit).then(|| self.collect_anyway(record))
@@ -134,17 +135,18 @@ impl Intake {
         offset
     }
 
-    /// Whether a new batch would have room for a record, and there may be one.
+    /// Whether the record would fit in a new batch, and the open batch is non-empty and can be closed.
     pub(super) fn fits_behind(&self, record: &NewRecord<'_>) -> bool {
         HEADER_SIZE + most(record) < self.limit && self.batch.count() > 0
     }
 
-    /// Whether the open batch is as large as it is to become.
+    /// Whether the open batch has reached its target size.
     pub(super) fn is_due(&self) -> bool {
         self.batch.size() >= self.buffer_bytes
     }
 
-    /// Ends the open batch and begins the next, in this buffer. Its checksum is left to a writer that keeps up.
+    /// Closes the open batch and starts the next one in `buffer`. The checksum is left to the writer thread
+    /// unless it lags.
     pub(super) fn turn(&mut self, buffer: Vec<u8>, is_writer_behind: bool) -> Full {
         self.first = self.end;
         let next = batch_at(self.end, self.codec).buffer(buffer);
@@ -155,18 +157,18 @@ impl Intake {
         }
     }
 
-    /// The bytes of the open batch so far, for a reader.
+    /// Returns a copy of the open batch for a reader.
     pub(super) fn copy(&self) -> Vec<u8> {
         copy(&self.batch)
     }
 
-    /// Forgets the last record, which was the only one of its batch.
+    /// Rolls back the last record, which must have been the only one in its batch.
     pub(super) fn take_back(&mut self, offset: Offset) {
         (self.first, self.end) = (offset, offset);
         self.batch = batch_at(offset, self.codec);
     }
 
-    /// Wakes who waits for records.
+    /// Wakes the readers that are waiting for records.
     #[inline]
     pub(super) fn tell(&mut self, grown: &Condvar) {
         if self.waiting > 0 {

@@ -1,4 +1,4 @@
-//! What waits for a disk, on threads of its own, and the futures of its outcome: no runtime is needed for them.
+//! Worker threads for blocking calls, and runtime-independent futures for their results.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use super::{CommitLog, CommitLogError};
 
 type Job = Box<dyn FnOnce() + Send>;
 type Outcome<T> = Result<T, CommitLogError>;
-/// A log to be flushed, and who wants to know.
+/// A flush request: the log and the reply channel.
 type Flush = (CommitLog, Reply<Offset>);
 
 #[derive(Debug)]
 enum State<T> {
     Open(Option<Waker>),
     Done(Outcome<T>),
-    /// It was taken, or nobody will ever send it.
+    /// The result was taken, or the sender was dropped.
     Over,
 }
 
-/// Where an outcome is put.
+/// The sending half of a one-shot result.
 #[derive(Debug)]
 pub(super) struct Reply<T>(Arc<Mutex<State<T>>>);
 
-/// The outcome, when it is there.
+/// The receiving half of a one-shot result.
 #[derive(Debug)]
 pub(super) struct JobFuture<T>(Arc<Mutex<State<T>>>);
 
@@ -75,7 +75,8 @@ impl<T> Future for JobFuture<T> {
     }
 }
 
-/// Two threads: what reads and writes does not wait for fsyncs. They end when this is dropped.
+/// One thread for reads and writes and one for flushes, so that neither waits for an fsync. Both exit on
+/// drop.
 #[derive(Debug)]
 pub(super) struct Threads {
     jobs: Sender<Job>,
@@ -93,13 +94,13 @@ impl Threads {
         Ok(Threads { jobs, flushes })
     }
 
-    /// Runs this on the thread, after what came before.
+    /// Queues a job for the worker thread. Jobs run in order.
     pub(super) fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> Outcome<T> + Send + 'static,
     ) -> JobFuture<T> {
         let (reply, answer) = promise();
-        // Without a thread the reply is dropped, and says so.
+        // If the thread has exited, the reply is dropped and the future returns `Closed`.
         let _ = self.jobs.send(Box::new(move || reply.send(job())));
         answer
     }
@@ -111,14 +112,14 @@ impl Threads {
     }
 }
 
-/// Whoever came while the disk was busy shares the next fsync.
+/// Serves flush requests. Those that arrive during an fsync share the next one (group commit).
 fn flush(inbox: &Receiver<Flush>) {
     while let Ok((log, reply)) = inbox.recv() {
         let others: Vec<Flush> = inbox.try_iter().collect();
         let end = log.flush();
         drop(log);
         for (log, reply) in others {
-            // After a failure each finds out for itself what is wrong.
+            // The error cannot be cloned, so after a failure each request flushes again to get its own.
             let end = end.as_ref().map_or_else(|_| log.flush(), |end| Ok(*end));
             drop(log);
             reply.send(end);

@@ -1,4 +1,5 @@
-//! A log for a program of its own: [`CommitLog`] minds the directory's lock, checkpoints, watermarks, flushes and retention.
+//! [`CommitLog`]: a standalone log that manages its directory lock, checkpoints, high watermark, flushes and
+//! retention.
 
 #[cfg(any(test, feature = "async"))]
 mod asynchronous;
@@ -40,7 +41,21 @@ use shared::Handle;
 pub use tail::Tail;
 use writer::last_segment;
 
-/// An append-only log in a directory of its own. Clones are handles to the same log; the last one closes it.
+/// An append-only log in its own directory.
+///
+/// # Contract
+///
+/// * **Threads.** Clones are handles to the same log and can be used concurrently. Dropping the last one
+///   closes the log. Only one process can open the directory at a time.
+/// * **Blocking.** Any call may block on disk I/O, although most appends only copy into a buffer.
+/// * **Durability.** A record is visible to readers as soon as its append returns, and durable once a later
+///   [`flush`](CommitLog::flush) or [`close`](CommitLog::close) returns. After a crash the log holds a prefix
+///   of the appended records that includes all flushed ones.
+/// * **Errors.** A full disk ([`CommitLogError::is_disk_full`]) is recoverable: buffered records are kept and
+///   retried, and reads and deletions still work. After any other failed write or fsync, drop all handles and
+///   reopen the log.
+///
+/// # Examples
 ///
 /// ```
 /// use ottla_log::CommitLog;
@@ -62,7 +77,7 @@ pub struct CommitLog {
     shared: Arc<Handle>,
 }
 
-/// The time of the system's last tick, which is had without a look at the hardware: each record asks for it.
+/// The coarse clock, which is cheap enough to read for every record.
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::RealtimeCoarse;
 #[cfg(not(target_os = "linux"))]
@@ -75,24 +90,35 @@ fn now_ms() -> TimestampMs {
 }
 
 impl CommitLog {
-    /// Opens the log in this directory, which is made if it is not there. [`CommitLogOptions`] says more.
+    /// Opens the log in `path` with default options, creating the directory if needed.
+    ///
+    /// # Errors
+    /// See [`CommitLogOptions::open`].
     pub fn open(path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
         CommitLogOptions::default().open(path)
     }
 
-    /// Appends a record with this value and the present time. Returns its offset.
+    /// Appends a record with this value and the current time, and returns its offset.
     ///
-    /// Readers see it at once. It is durable after the next [`CommitLog::flush`]; until then it may be in this process
-    /// alone ([`CommitLogOptions::buffer_bytes`]).
+    /// Readers see the record immediately. It is durable after the next [`CommitLog::flush`]; until then it
+    /// may exist only in this process's memory ([`CommitLogOptions::buffer_bytes`]).
     ///
-    /// The time is that of the system's last tick, 1 to 10 ms behind `SystemTime::now`. [`CommitLog::append_record`] takes an
-    /// exact one.
+    /// On Linux the timestamp comes from the coarse clock, 1 to 10 ms behind `SystemTime::now`. Use
+    /// [`CommitLog::append_record`] to set an exact one.
+    ///
+    /// # Errors
+    /// See [`CommitLog::append_record`].
     #[inline]
     pub fn append(&self, value: impl AsRef<[u8]>) -> Result<Offset, CommitLogError> {
         self.append_record(&NewRecord::new(now_ms(), None, Some(value.as_ref())))
     }
 
-    /// Appends a record with key, time and headers of its own.
+    /// Appends a record with its own key, timestamp and headers, and returns its offset.
+    ///
+    /// # Errors
+    /// Fails if the record is larger than a segment, the log is closed, or the buffer is full and cannot be
+    /// written. The record is not appended, although after an I/O error other than a full disk it may still
+    /// be found on reopening.
     #[inline]
     pub fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
         let mut intake = self.shared.intake.lock();
@@ -101,13 +127,17 @@ impl CommitLog {
         Ok(offset)
     }
 
-    /// Appends many records, nothing of anybody else's between them. Returns their offsets; an error names the first
-    /// one that was not taken, those before it are in the log. The iterator is run to its end before the first is taken.
+    /// Appends records at consecutive offsets and returns their range. The iterator is drained before the
+    /// first append.
+    ///
+    /// # Errors
+    /// As [`CommitLog::append_record`], for the first record that fails. The call is not atomic: the records
+    /// before that one stay in the log.
     pub fn append_all<'a>(
         &self,
         records: impl IntoIterator<Item = NewRecord<'a>>,
     ) -> Result<Range<Offset>, CommitLogError> {
-        // It is the caller's code: it may be slow, or use the log.
+        // Drain the iterator before locking: it is the caller's code, and may be slow or use the log.
         let records: Vec<NewRecord<'a>> = records.into_iter().collect();
         let (mut intake, mut first) = (self.shared.intake.lock(), None);
         let appended = records.iter().try_for_each(|record| {
@@ -119,8 +149,9 @@ impl CommitLog {
         appended.map(|()| first.unwrap_or(intake.end())..intake.end())
     }
 
-    /// Makes everything durable that was appended before. Returns the offset behind it. Whoever calls at the same time
-    /// shares the disk's work.
+    /// Makes all previously appended records durable, and returns the offset after them.
+    ///
+    /// Blocks until the fsync completes. Concurrent callers share one fsync (group commit).
     pub fn flush(&self) -> Result<Offset, CommitLogError> {
         let (work, end) = self.shared.with_writer(|writer| {
             self.shared.write_all(writer)?;
@@ -131,7 +162,8 @@ impl CommitLog {
         let noted = self.shared.with_writer(|writer| {
             writer.log.flushed(&flushed, now_ms());
             let segment = last_segment(&writer.log);
-            // After a crash all from here on is read again: once a segment is near enough.
+            // Recovery rereads the whole segment that holds the recovery point, so one checkpoint per segment
+            // is enough.
             if writer.checkpointed < segment {
                 self.shared.checkpoint(CheckpointKind::RecoveryPoint, writer.log.recovery_point())?;
                 writer.checkpointed = segment;
@@ -139,19 +171,22 @@ impl CommitLog {
             Ok(())
         });
         match noted {
-            // It was closed meanwhile, or the checkpoint waits for room: the records are durable.
+            // The records are durable even if the log was closed meanwhile or the checkpoint hit a full disk.
             Ok(()) | Err(CommitLogError::Closed | CommitLogError::Storage(Error::DiskFull { .. })) => Ok(end),
             Err(error) => Err(error),
         }
     }
 
-    /// The records from this offset on, up to the end that the log has when it is reached. Below the
-    /// [start](CommitLog::start) it is an error.
+    /// Returns a reader that starts at `from` and stops when it reaches the log end.
+    ///
+    /// If `from` is below the [log start offset](CommitLog::start) or above the end, the reader yields an
+    /// error.
     pub fn read(&self, from: Offset) -> Records {
         Records::new(self.shared.clone(), from)
     }
 
-    /// The records from the first one on that is of this time or later, in milliseconds since 1970.
+    /// Returns a reader that starts at the first record whose timestamp is at least `timestamp_ms`
+    /// (milliseconds since the Unix epoch).
     pub fn read_since(&self, timestamp_ms: TimestampMs) -> Result<Records, CommitLogError> {
         let (found, written) = self.shared.with_writer(|writer| {
             self.shared.write_if_room(writer)?;
@@ -161,7 +196,7 @@ impl CommitLog {
         if let Some(found) = found {
             return Ok(self.read(found.offset));
         }
-        // It may be among those that wait for room.
+        // On a full disk the record may still be in memory.
         let end = self.end()?;
         for record in self.read(written).take((end - written) as usize) {
             let record = record?;
@@ -172,49 +207,56 @@ impl CommitLog {
         Ok(self.read(end))
     }
 
-    /// The records from this offset on, and then those to come.
+    /// Returns a reader that starts at `from` and waits for new records until the log is closed.
     pub fn tail(&self, from: Offset) -> Tail {
         Tail::new(self.read(from))
     }
 
-    /// Offset of the first record.
+    /// Returns the log start offset.
     pub fn start(&self) -> Result<Offset, CommitLogError> {
         self.shared.with_writer(|writer| Ok(writer.log.log_start()))
     }
 
-    /// The offset that the next record gets.
+    /// Returns the log end offset, which the next record will get.
     pub fn end(&self) -> Result<Offset, CommitLogError> {
         let intake = self.shared.intake.lock();
         if intake.is_closed() { Err(CommitLogError::Closed) } else { Ok(intake.end()) }
     }
 
-    /// Deletes what the limits of [`CommitLogOptions`] do not keep, in whole segments. It happens by itself whenever a
-    /// segment is complete or the disk is full; this is for a log that nobody writes to. Returns how many went.
+    /// Deletes the segments that exceed the retention limits of [`CommitLogOptions`], and returns their
+    /// number.
+    ///
+    /// Retention also runs automatically when a segment rolls or the disk is full, so only an idle log needs
+    /// this call.
     pub fn retain(&self) -> Result<usize, CommitLogError> {
         self.shared.with_writer(|writer| {
-            // First what makes room, then what may need it.
+            // Free space first, because the write may need it.
             let deleted = writer.retain()?;
             self.shared.write_if_room(writer)?;
             Ok(deleted + writer.retain()?)
         })
     }
 
-    /// Takes the records before this offset out of the log, durably; their files go when whole segments are free.
+    /// Durably advances the log start offset to `offset`, like Kafka's `DeleteRecords`. Segments that are
+    /// entirely below it are deleted.
     ///
-    /// On a full disk they go first. An error means that it is not durable yet: call it again.
+    /// Works on a full disk, because files are deleted first. After an error the new start offset may not be
+    /// durable: call it again.
     pub fn delete_before(&self, offset: Offset) -> Result<(), CommitLogError> {
         self.shared.with_writer(|writer| self.shared.delete_before(writer, offset))
     }
 
-    /// What opening the log has found and mended.
+    /// Returns what recovery checked and repaired when the log was opened.
     pub fn report(&self) -> &LoadReport {
         &self.shared.report
     }
 
-    /// Makes everything durable and ends the log, for all handles. Dropping the last one does the same, and cannot say
-    /// whether it has worked.
+    /// Flushes and closes the log for all handles. Dropping the last handle does the same but cannot report
+    /// errors.
     ///
-    /// If the disk has no room for the last records, those before are made durable, and the log stays open for other handles.
+    /// # Errors
+    /// If the disk is too full for the buffered records, the earlier ones are made durable, the call fails,
+    /// and the log stays open for other handles.
     pub fn close(self) -> Result<(), CommitLogError> {
         self.shared.close()
     }

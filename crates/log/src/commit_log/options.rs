@@ -1,4 +1,4 @@
-//! How a log of one's own is opened.
+//! Options for opening a [`CommitLog`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::config::LogConfig;
 use crate::dir::{CheckpointKind, DirOptions, LogDir, PartitionDir};
 use crate::log::{LoadReport, Log, OpenOptions};
 
-/// Settings of a [`CommitLog`].
+/// A builder for opening a [`CommitLog`]. Options are not stored on disk: pass them on every open.
 #[derive(Debug, Clone)]
 pub struct CommitLogOptions {
     config: LogConfig,
@@ -23,7 +23,7 @@ pub struct CommitLogOptions {
 }
 
 impl Default for CommitLogOptions {
-    /// Segments of 1 GiB, nothing deleted, 256 KiB collected before they are written, no compression.
+    /// Segments of 1 GiB, unlimited retention, a 256 KiB write buffer and no compression.
     fn default() -> CommitLogOptions {
         let config = LogConfig {
             retention_ms: -1,
@@ -36,45 +36,55 @@ impl Default for CommitLogOptions {
 }
 
 impl CommitLogOptions {
-    /// Bytes of a segment, at most 2 GiB. A log is deleted from in whole segments.
+    /// Sets the segment size (`segment.bytes`), capped at 2 GiB. Retention deletes whole segments.
     #[must_use]
     pub fn segment_bytes(mut self, bytes: u32) -> CommitLogOptions {
         self.config.segment_bytes = bytes.min(i32::MAX as u32);
         self
     }
 
-    /// Old segments go when the others hold so many bytes.
+    /// Sets size-based retention (`retention.bytes`): old segments are deleted as long as the rest holds at
+    /// least `bytes`.
     #[must_use]
     pub fn retain_bytes(mut self, bytes: u64) -> CommitLogOptions {
         self.config.retention_bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self
     }
 
-    /// Segments go when their newest record is so old.
+    /// Sets time-based retention (`retention.ms`): a segment is deleted once its newest record is older than
+    /// `age`.
     #[must_use]
     pub fn retain_for(mut self, age: Duration) -> CommitLogOptions {
         self.config.retention_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         self
     }
 
-    /// Records are collected up to so many bytes, and then written while the next ones come in: two megabytes of them may
-    /// wait for a slow disk. With 0, each append writes, and what was appended outlives the process even if nobody has
-    /// flushed it.
+    /// Sets the size of the write buffer, capped at 16 MiB and at half a segment.
+    ///
+    /// Full buffers are written in the background while appends continue; about 2 MB can queue up for a slow
+    /// disk. With 0, every append writes to the file, so records survive a process crash (but not a power
+    /// loss) without a flush.
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> CommitLogOptions {
         self.buffer_bytes = bytes.min(16 << 20);
         self
     }
 
-    /// How what is written at once is compressed.
+    /// Sets the compression codec. Each write buffer is compressed as one batch.
     #[must_use]
     pub fn compression(mut self, codec: Compression) -> CommitLogOptions {
         self.compression = codec;
         self
     }
 
-    /// Opens the log in this directory, which is made if it is not there; one with other files and no log is refused. After
-    /// a crash its end is checked, and cut off at the first batch that is not whole.
+    /// Opens the log in `path`, creating the directory if needed.
+    ///
+    /// After a crash, the tail of the log is verified and truncated at the first invalid batch; see
+    /// [`CommitLog::report`].
+    ///
+    /// # Errors
+    /// Fails if the directory is locked, if it contains other files and no log, if the codec is not compiled
+    /// in, on an I/O error, and on corruption that recovery cannot repair.
     pub fn open(&self, path: impl AsRef<Path>) -> Result<CommitLog, CommitLogError> {
         if !self.compression.is_built_in() {
             return Err(CommitLogError::CodecLeftOut { codec: self.compression });
@@ -103,7 +113,7 @@ impl CommitLogOptions {
                 (Log::create(&dir, &PartitionDir::current(NAME, 0), None, &options)?, LoadReport::default())
             }
         };
-        // From here on, until it is closed, a crash is a crash.
+        // From here until `close`, a crash must trigger recovery on the next open.
         dir.forget_clean_shutdown()?;
         let partition = partition.unwrap_or_else(|| PartitionDir::current(NAME, 0));
         let buffer_bytes = self.buffer_bytes.min(self.config.segment_bytes as usize / 2);

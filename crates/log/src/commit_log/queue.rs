@@ -1,27 +1,27 @@
-//! Full batches on their way from who appends to who writes. Neither of them has it for longer than it takes to put one in or
-//! take one out, so that they do not wait for each other.
+//! The queue of closed batches between appenders and the writer. Its lock is held only to push or pop, so
+//! neither side waits for the other.
 
 use std::collections::VecDeque;
 use std::thread::JoinHandle;
 
 use super::intake::Full;
 
-/// Bytes of full batches that may wait, but at least one batch.
+/// The queue's capacity in bytes. It always holds at least one batch.
 const MOST_BYTES_WAITING: usize = 1 << 20;
 
-/// See the module.
+/// Closed batches waiting to be written, and the state of the writer thread.
 #[derive(Debug)]
 pub(super) struct Queue {
     /// The oldest first.
     full: VecDeque<Full>,
     most_full: usize,
-    /// What batches that are written were built in.
+    /// Buffers of written batches, kept for reuse.
     spare: Vec<Vec<u8>>,
     buffer_bytes: usize,
-    /// The disk has refused a batch: before anything else, it is tried again.
+    /// A write has failed. That batch must be retried before any other.
     pub(super) has_refused: bool,
     pub(super) is_closed: bool,
-    /// Whether a thread writes what waits here, and the one that does or did it.
+    /// Whether the writer thread is running. `thread` is the current or most recent one.
     pub(super) has_thread: bool,
     pub(super) thread: Option<JoinHandle<()>>,
 }
@@ -44,12 +44,12 @@ impl Queue {
         self.full.is_empty()
     }
 
-    /// Whether another batch may wait.
+    /// Whether another batch can be queued.
     pub(super) fn has_room(&self) -> bool {
         self.full.len() < self.most_full
     }
 
-    /// Whether those who wait for room are to go on: not for each batch that is taken out.
+    /// Whether to wake blocked appenders. Waiting until the queue is half empty avoids a wakeup per batch.
     pub(super) fn has_much_room(&self) -> bool {
         self.full.len() <= self.most_full / 2
     }
@@ -58,7 +58,7 @@ impl Queue {
         self.full.push_back(batch);
     }
 
-    /// The oldest batch, and those behind it with which it has no more than so many bytes.
+    /// Removes the oldest batch, plus following ones up to a total of `bytes`.
     pub(super) fn pop(&mut self, bytes: usize) -> Vec<Full> {
         let sums = self.full.iter().scan(0, |sum, batch| {
             *sum += batch.len();
@@ -77,12 +77,12 @@ impl Queue {
         self.spare.pop().unwrap_or_default()
     }
 
-    /// Gives back what a batch was built in.
+    /// Keeps a written batch's buffer for reuse.
     pub(super) fn recycle(&mut self, mut buffer: Vec<u8>) {
         let is_of_use = buffer.capacity() > 0 && buffer.capacity() <= 2 * self.buffer_bytes;
         if is_of_use && self.spare.len() <= 2 * self.most_full {
-            // Another core has it in its cache. An empty one is zeroed a page ahead of its records, which fetches it at once:
-            // else each record would wait for its own lines.
+            // The buffer is in another core's cache. The builder zeroes an empty buffer a page ahead of its
+            // records, which fetches the cache lines in bulk instead of stalling on each record.
             buffer.clear();
             self.spare.push(buffer);
         }

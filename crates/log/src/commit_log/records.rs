@@ -11,21 +11,24 @@ use super::CommitLogError;
 use super::chunk::Chunk;
 use super::shared::Handle;
 
-/// The most that a batch may become when it is decompressed: more than a writer collects.
+/// The limit on a batch's decompressed size, far above any write buffer.
 const MOST_BYTES: usize = 1 << 30;
 
-/// A record of a [`CommitLog`](crate::CommitLog). It shares the bytes that were read with its neighbours.
+/// A record read from a [`CommitLog`](crate::CommitLog).
+///
+/// It shares a read buffer (usually 256 KiB) with neighbouring records and keeps that buffer alive. Copy the
+/// data out to keep a few records for a long time.
 #[derive(Debug, Clone)]
 pub struct CommitLogRecord {
-    /// Its number in the log.
+    /// The record's offset.
     pub offset: Offset,
-    /// When it was made, in milliseconds since 1970.
+    /// The record's timestamp, in milliseconds since the Unix epoch.
     pub timestamp_ms: TimestampMs,
     bytes: Arc<Vec<u8>>,
     parts: Parts,
 }
 
-/// Where the parts of a record lie in the bytes that were read.
+/// The positions of a record's key, value and headers in the read buffer.
 #[derive(Debug, Clone)]
 struct Parts {
     key: Option<Span>,
@@ -51,17 +54,17 @@ impl Span {
 }
 
 impl CommitLogRecord {
-    /// Its key, if it has one.
+    /// Returns the key, or `None` if it is null.
     pub fn key(&self) -> Option<&[u8]> {
         self.parts.key.map(|key| key.cut(&self.bytes))
     }
 
-    /// Its value; `None` if it was appended without.
+    /// Returns the value, or `None` if it is null.
     pub fn value(&self) -> Option<&[u8]> {
         self.parts.value.map(|value| value.cut(&self.bytes))
     }
 
-    /// Its headers, in order.
+    /// Returns the headers in order.
     pub fn headers(&self) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
         self.parts
             .headers
@@ -70,21 +73,24 @@ impl CommitLogRecord {
     }
 }
 
-/// The records of a log from an offset on, up to its end. After an error it ends.
+/// A blocking reader that yields records in offset order up to the log end.
 ///
-/// As an iterator it hands out records that may be kept. [`Records::next_borrowed`] is for who looks at one after the other.
+/// It verifies each batch's CRC and ends after the first error. It counts as a handle, so the log stays open
+/// while it exists. As an iterator it yields owned records; [`Records::next_borrowed`] is cheaper if each
+/// record is used only until the next.
 #[derive(Debug)]
 pub struct Records {
     pub(super) shared: Arc<Handle>,
-    /// Behind the last batch that was opened; the record that was asked for, before there was one.
+    /// The offset after the last opened batch; initially the requested start offset.
     pub(super) next: Offset,
-    /// The offset that the next batch has to begin with, where that is known.
+    /// The expected base offset of the next batch, if known.
     expected: Option<Offset>,
-    /// What was read last, and where in it the open batch and the next one begin.
+    /// The read buffer. `opened` and `position` are where the current and the next batch start in it.
     chunk: Chunk,
     opened: usize,
     position: usize,
-    /// The records to come of the open batch, and where they lie: in the chunk, or `unpacked` if it is compressed.
+    /// The remaining records of the current batch. `body` is their range in the chunk, or in `unpacked` if
+    /// the batch is compressed.
     cursor: RecordCursor,
     body: Range<usize>,
     is_unpacked: bool,
@@ -111,7 +117,7 @@ impl Records {
         }
     }
 
-    /// The next record, as it lies in what was read: nothing is copied or counted for it.
+    /// Returns the next record, borrowed from the read buffer, without copying or reference counting.
     ///
     /// ```
     /// # use ottla_log::{CommitLog, CommitLogError};
@@ -133,7 +139,8 @@ impl Records {
         }
     }
 
-    /// The next record of the open batch. In the caller's loop its fields stay in registers, and those that nobody wants are not made.
+    /// Returns the next record of the current batch. Inlining keeps its fields in registers and eliminates
+    /// unused ones.
     #[inline(always)]
     fn pop_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
         if self.cursor.left() == 0 {
@@ -149,7 +156,7 @@ impl Records {
         }
     }
 
-    /// The same to be kept.
+    /// Like `pop_borrowed`, but returns an owned record.
     #[inline]
     pub(super) fn pop(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
         let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk.bytes }.clone();
@@ -164,7 +171,7 @@ impl Records {
         Some(Ok(CommitLogRecord { offset: record.offset, timestamp_ms: record.timestamp, bytes, parts }))
     }
 
-    /// Reads on if everything that was read is handed out. Returns whether there is a next record.
+    /// Opens the next batch if the current one is exhausted. Returns whether a record is available.
     #[inline]
     pub(super) fn read_on(&mut self) -> Result<bool, CommitLogError> {
         if self.cursor.left() > 0 {
@@ -176,7 +183,7 @@ impl Records {
         self.advance().inspect_err(|_| self.has_failed = true)
     }
 
-    /// Opens the next batch that has something. Returns whether there was one.
+    /// Opens the next non-empty batch. Returns whether there was one.
     fn advance(&mut self) -> Result<bool, CommitLogError> {
         loop {
             let at = self.position;
@@ -186,7 +193,7 @@ impl Records {
                     if let Some(due) = self.expected.filter(|due| *due != batch.base_offset) {
                         let found = batch.base_offset;
                         return Err(corrupt(&format_args!(
-                            "a batch begins with offset {found} where {due} is due"
+                            "found a batch with base offset {found} where {due} was expected"
                         )));
                     }
                     batch.verify().map_err(|error| corrupt(&error))?;
@@ -204,7 +211,7 @@ impl Records {
                     }
                     let bytes = if self.is_unpacked { &self.unpacked } else { &self.chunk.bytes };
                     let mut cursor = RecordCursor::new(batch.header());
-                    // The first batch may have records in front of the one that was asked for.
+                    // Skip the records of the first batch that precede the requested offset.
                     let mut ahead = cursor.clone();
                     while let Some(record) = ahead.next(&bytes[self.body.clone()]) {
                         if record.map_err(|error| corrupt(&error))?.offset >= self.next {
@@ -213,7 +220,7 @@ impl Records {
                         cursor = ahead.clone();
                     }
                     self.next = self.next.max(batch.next_offset());
-                    // What was copied from memory may grow before it is written.
+                    // A batch copied from memory may still grow before it is written.
                     let is_followed = self.chunk.is_from_file && !self.shared.may_have_gaps();
                     self.expected = is_followed.then_some(batch.next_offset());
                     (self.opened, self.position) = (at, end);
@@ -222,7 +229,7 @@ impl Records {
                         return Ok(true);
                     }
                 }
-                // The last batch of a chunk may be cut off.
+                // The last batch of a chunk may be partial.
                 Err(error) if error.is_torn() => {
                     self.position = 0;
                     self.chunk.fill(&self.shared, self.next, self.expected.is_some())?;

@@ -1,7 +1,7 @@
-//! What all handles of a log share: the records that come in, the log, and the thread that brings them there.
+//! The state shared by all handles of a log: the append buffer, the log, and the background writer thread.
 //!
-//! Locks are taken in this order: the writer, the intake, the queue. The first is held while the disk works; the intake only
-//! for a record too large to be collected, and for the one that finds the disk full.
+//! Lock order: writer, intake, queue. The writer lock is held during disk I/O. The intake lock is held during
+//! I/O only for a record too large to buffer, or one that finds the disk full.
 
 use std::sync::{Arc, LazyLock};
 use std::thread::{Builder, JoinHandle, available_parallelism, panicking};
@@ -21,9 +21,9 @@ use crate::dir::{CheckpointEntry, CheckpointKind, LogDir, PartitionDir};
 use crate::error::Error;
 use crate::log::LoadReport;
 
-/// The thread that writes ends when nothing came for so long.
+/// The writer thread exits after this long without work.
 const IDLE: Duration = Duration::from_secs(1);
-/// Whether a second thread can write while the first goes on.
+/// Whether there is a second core for a background writer.
 static HAS_CORES: LazyLock<bool> = LazyLock::new(|| available_parallelism().map_or(1, usize::from) > 1);
 
 #[derive(Debug)]
@@ -36,13 +36,13 @@ pub(super) struct Shared {
     writer: Mutex<Option<Writer>>,
     pub(super) intake: Mutex<Intake>,
     pub(super) queue: Mutex<Queue>,
-    /// There is something new for a [`Tail`](super::Tail).
+    /// Signalled when there are new records for a [`Tail`](super::Tail).
     pub(super) grown: Condvar,
-    /// Somebody's row of records is through.
+    /// Signalled when a blocked `append_all` call resumes.
     through: Condvar,
-    /// There is something in the queue.
+    /// Signalled when a batch is queued.
     full: Condvar,
-    /// There is room in it.
+    /// Signalled when the queue has space.
     room: Condvar,
 }
 
@@ -71,7 +71,7 @@ impl Shared {
         }
     }
 
-    /// A log that was not begun here may have been compacted.
+    /// Whether offsets may have gaps: a log that `CommitLog` did not create may have been compacted.
     pub(super) fn may_have_gaps(&self) -> bool {
         self.partition.topic != NAME
     }
@@ -83,7 +83,8 @@ impl Shared {
         act(self.writer.lock().as_mut().ok_or(CommitLogError::Closed)?)
     }
 
-    /// Takes a record in. An error means that it was not taken. In a row, nobody else's comes between it and the last one.
+    /// Appends a record; on error it was not appended. With `in_row`, no other append can come between it and
+    /// the caller's previous record.
     #[inline(always)]
     pub(super) fn append(
         self: &Arc<Self>,
@@ -134,7 +135,7 @@ impl Shared {
         }
     }
 
-    /// Waits for something without the intake. Nobody else's records come into a row meanwhile.
+    /// Runs `wait` with the intake unlocked. With `in_row`, other appends stay blocked meanwhile.
     fn apart<T>(&self, intake: &mut Locked<'_>, in_row: bool, wait: impl FnOnce() -> T) -> T {
         if !in_row {
             return MutexGuard::unlocked(intake, wait);
@@ -142,7 +143,7 @@ impl Shared {
         intake.set_row(true);
         let result = MutexGuard::unlocked(intake, wait);
         intake.set_row(false);
-        // They come once this thread lets go of the lock.
+        // The waiters proceed once this thread releases the lock.
         self.through.notify_all();
         result
     }
@@ -154,7 +155,7 @@ impl Shared {
         }
     }
 
-    /// Puts the open batch into the queue.
+    /// Closes the open batch and queues it.
     fn turn(&self, intake: &mut Intake) {
         let mut queue = self.queue.lock();
         let (buffer, is_writer_behind) = (queue.buffer(), !queue.is_empty());
@@ -163,7 +164,8 @@ impl Shared {
         self.queue.lock().push(batch);
     }
 
-    /// Appends a record behind everything that waits to be written; at once, if it is large.
+    /// Writes all pending batches on this thread, then appends `record`. A large record is written
+    /// immediately.
     fn append_through(
         &self,
         writer: &mut Writer,
@@ -176,22 +178,23 @@ impl Shared {
             return Ok(offset);
         }
         self.write_held(writer, intake).map(|()| offset).inspect_err(|_| {
-            // It is alone in what was refused: it goes, and its owner is told.
+            // The failed batch holds only this record, so roll it back and return the error.
             writer.give_up();
             intake.take_back(offset);
             self.queue.lock().has_refused = false;
         })
     }
 
-    /// Writes everything, and lets nobody append meanwhile.
+    /// Writes all pending records with the intake locked, which blocks other appends.
     fn write_held(&self, writer: &mut Writer, intake: &mut Intake) -> Result<(), CommitLogError> {
-        // The open batch stays open while the disk refuses another: else one after the other would wait.
+        // Write the queue before closing the open batch, or failed attempts on a full disk would pile up
+        // batches.
         self.write_to(writer, intake.first())?;
         self.turn_before(intake, intake.end());
         self.write_to(writer, intake.end())
     }
 
-    /// Writes everything that was appended before.
+    /// Writes all previously appended records.
     pub(super) fn write_all(&self, writer: &mut Writer) -> Result<(), CommitLogError> {
         let intake = self.intake.lock();
         let (first, end) = (intake.first(), intake.end());
@@ -201,14 +204,14 @@ impl Shared {
         self.write_to(writer, end)
     }
 
-    /// Puts the open batch into the queue if it has records in front of this offset.
+    /// Queues the open batch if it has records below `end`.
     fn turn_before(&self, intake: &mut Intake, end: Offset) {
         if intake.first() < end {
             self.turn(intake);
         }
     }
 
-    /// Writes what is in the queue, up to this offset.
+    /// Writes queued batches until the log reaches `end`.
     fn write_to(&self, writer: &mut Writer, end: Offset) -> Result<(), CommitLogError> {
         while writer.log.log_end() < end {
             self.write_some(writer, 0)?;
@@ -216,7 +219,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes the oldest batch, and more up to so many bytes; or again one that the disk has refused.
+    /// Retries a failed batch if there is one. Otherwise writes the oldest queued batch, plus more up to
+    /// `bytes`.
     fn write_some(&self, writer: &mut Writer, bytes: usize) -> Result<(), CommitLogError> {
         let batches = if writer.has_refused() { Vec::new() } else { self.queue.lock().pop(bytes) };
         if batches.len() > 1 {
@@ -231,8 +235,8 @@ impl Shared {
         written.map(|buffers| buffers.into_iter().for_each(|buffer| queue.recycle(buffer)))
     }
 
-    /// Whether a thread writes full batches, while others are filled. It is started for the first one, and does nothing while
-    /// the disk refuses one: that is tried again by those who append, and they are told.
+    /// Starts the writer thread if needed, and returns whether it will write queued batches. After a failed
+    /// write it pauses: appenders retry the batch themselves, so that they see the error.
     fn has_thread(self: &Arc<Self>) -> bool {
         let mut queue = self.queue.lock();
         if !queue.has_thread && !queue.has_refused && *HAS_CORES {
@@ -242,7 +246,7 @@ impl Shared {
                 shared.write_behind();
             });
             if let Ok(thread) = started {
-                // The one before is at its end.
+                // The previous thread is already exiting.
                 let before = queue.thread.replace(thread);
                 let _ = before.map(JoinHandle::join);
                 queue.has_thread = true;
@@ -251,7 +255,7 @@ impl Shared {
         queue.has_thread && !queue.has_refused
     }
 
-    /// Writes full batches until the log is closed, or none has come for a while.
+    /// The writer thread: writes queued batches until the log is closed or the queue stays idle.
     fn write_behind(&self) {
         loop {
             let mut queue = self.queue.lock();
@@ -266,10 +270,11 @@ impl Shared {
             drop(queue);
             let mut writer = self.writer.lock();
             let Some(writer) = writer.as_mut() else { return };
-            // Somebody else may have written it by now.
+            // Another thread may have drained the queue meanwhile.
             let is_there = !self.queue.lock().is_empty();
             if is_there {
-                // The system takes one large piece sooner than several small ones. What does not compress grows a little.
+                // One large write is faster than several small ones. Halve the limit because incompressible
+                // data grows slightly.
                 let _ = self.write_some(writer, writer.room_bytes() / 2);
             }
         }
@@ -281,29 +286,30 @@ impl Shared {
         self.dir.write_checkpoint(kind, [entry])
     }
 
-    /// Whoever else closes waits for the writer, and is told how it went.
+    /// Flushes and closes the log. A concurrent caller waits for the writer lock, and fails if this call took
+    /// the directory offline.
     pub(super) fn close(&self) -> Result<(), CommitLogError> {
         let mut guard = self.writer.lock();
         let Some(writer) = guard.as_mut() else { return Ok(self.dir.check()?) };
         let mut intake = self.intake.lock();
         if let Err(error) = self.write_held(writer, &mut intake) {
-            // What cannot be written now stays, for another try. What is written is made durable: that needs no room.
+            // Keep the unwritten records for a retry. Sync the written ones, which needs no free space.
             drop(intake);
             return self.dir.sync_closed_logs().map_err(Into::into).and(Err(error));
         }
         let end = intake.end();
-        let writer = guard.take().expect("LOG-30: it was there a moment ago");
+        let writer = guard.take().expect("LOG-30: the writer was checked above");
         self.end(intake);
         let closed = writer.log.close().and_then(|()| self.dir.mark_clean_shutdown(0));
         let closed = match closed.and_then(|()| self.checkpoint(CheckpointKind::RecoveryPoint, end)) {
-            // No record is among what has no room: the next start reads them, and makes it anew.
+            // Only derived files failed to be written. The next open rebuilds them from the records.
             Err(Error::DiskFull { .. }) => self.dir.sync_closed_logs(),
             closed => closed,
         };
         Ok(closed.inspect_err(|error| self.dir.poison(|| error.to_string()))?)
     }
 
-    /// Tells everybody that nothing comes any more.
+    /// Marks the log closed and wakes all waiters.
     fn end(&self, mut intake: Locked<'_>) {
         intake.close();
         intake.wakers.drain(..).for_each(std::task::Waker::wake);
@@ -315,7 +321,7 @@ impl Shared {
     }
 }
 
-/// Told when the thread that writes ends: if that was a panic, others must not wait for it.
+/// Wakes blocked appenders if the writer thread panics.
 struct Gone<'a>(&'a Shared);
 
 impl Drop for Gone<'_> {
@@ -327,7 +333,7 @@ impl Drop for Gone<'_> {
     }
 }
 
-/// The last handle closes the log.
+/// Closes the log on drop. Shared by all user-visible handles, but not by the writer thread.
 #[derive(Debug)]
 pub(super) struct Handle(pub(super) Arc<Shared>);
 
@@ -342,11 +348,11 @@ impl std::ops::Deref for Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        // The next start finds out what is there.
+        // If this fails, the next open runs recovery.
         let _ = self.close();
         let intake = self.intake.lock();
         self.end(intake);
-        // The directory is free once the thread is gone.
+        // The thread holds the directory lock until it exits.
         let thread = self.queue.lock().thread.take();
         let _ = thread.map(JoinHandle::join);
     }

@@ -1,11 +1,13 @@
-//! Reading what is still to come.
+//! A reader that waits for new records.
 
 use std::time::{Duration, Instant};
 
 use super::{CommitLogError, CommitLogRecord, Records};
 
-/// The records of a log from an offset on, without an end: it waits for the next one until the log is closed. After an
-/// error it ends.
+/// A reader that blocks at the log end until more records are appended, like `tail -f`.
+///
+/// It ends when the log is closed with [`CommitLog::close`](super::CommitLog::close), or after the first
+/// error. It counts as a handle, so dropping the other handles does not end it.
 #[derive(Debug)]
 pub struct Tail {
     records: Records,
@@ -16,7 +18,7 @@ impl Tail {
         Tail { records }
     }
 
-    /// The next record; `None` if there is none within this time, or never will be, because the log is closed or there was an error.
+    /// Returns the next record. Returns `None` on timeout, if the log is closed, or after an earlier error.
     pub fn next_within(&mut self, patience: Duration) -> Result<Option<CommitLogRecord>, CommitLogError> {
         self.next_until(Instant::now().checked_add(patience))
     }

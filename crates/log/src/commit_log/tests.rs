@@ -1,4 +1,4 @@
-//! What an owner sees: everything appended comes back, whoever reads, however it ended.
+//! Tests of the public API: appended records are read back, by any reader and after any kind of shutdown.
 
 mod damage;
 mod full;
@@ -83,7 +83,7 @@ fn what_was_flushed_is_there_after_a_crash() {
     }
     assert_eq!(log.flush().unwrap(), 500);
     log.append("never written").unwrap();
-    // As a kill leaves it: nobody has closed it.
+    // The state after a kill: the log was not closed.
     let copy = place.path().join("copy");
     for (from, to) in [("log", "copy"), ("log/log-0", "copy/log-0")]
         .map(|(a, b)| (place.path().join(a), place.path().join(b)))

@@ -1,4 +1,4 @@
-//! The log's end: batches on their way into the file.
+//! Writes batches to the underlying [`Log`].
 
 use std::sync::Arc;
 
@@ -13,28 +13,28 @@ use super::{CommitLogError, now_ms};
 use crate::config::LogConfig;
 use crate::log::{LeaderAppend, Log};
 
-/// Only who writes so much at once gains by room that is found ahead.
+/// The smallest write that benefits from preallocation.
 const BULK_BYTES: usize = 128 << 10;
-/// How far behind a segment's end the file system is asked for it. Smaller pieces would scatter the file, and then each fsync has
-/// to write down where they are.
+/// Bounds on how far past the segment end to preallocate. Smaller extents would fragment the file, and every
+/// fsync would then have to journal them.
 const LEAST_AHEAD_BYTES: u64 = 2 << 20;
 const MOST_AHEAD_BYTES: u64 = 8 << 20;
 
-/// The log itself.
+/// The log and its write state.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) log: Log,
-    /// The batches that are being written. If the disk refuses them, they stay: before anything else they are tried again, one
-    /// by one.
+    /// The batches being written. After a failed write they stay here and are retried one by one, before any
+    /// other.
     held: Vec<Vec<u8>>,
     compressor: Compressor,
-    /// The segment that the recovery point on the disk was written in.
+    /// The base offset of the active segment when the recovery point was last checkpointed.
     pub(super) checkpointed: Offset,
-    /// The start that is known to be on the disk.
+    /// The checkpointed log start offset.
     pub(super) durable_start: Offset,
-    /// The segment whose first batch retention has last looked at.
+    /// The base offset of the active segment when retention last ran after a roll.
     swept: Offset,
-    /// The segment that the file system was told of last, and up to where it will be written.
+    /// The segment that was last preallocated, and the end of its preallocated range.
     announced: (Offset, u64),
 }
 
@@ -52,33 +52,33 @@ impl Writer {
         }
     }
 
-    /// The batches that the disk has refused.
+    /// Returns the batches whose write failed.
     pub(super) fn refused(&self) -> &[Vec<u8>] {
         &self.held
     }
 
-    /// Whether there are any.
+    /// Whether a failed write awaits a retry.
     pub(super) fn has_refused(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// Forgets what the disk has refused.
+    /// Discards the batches whose write failed.
     pub(super) fn give_up(&mut self) {
         self.held.clear();
     }
 
-    /// Bytes that the last segment has room for.
+    /// Returns the bytes left in the active segment.
     pub(super) fn room_bytes(&self) -> usize {
         let size = self.log.segments().last().map_or(0, |(_, size)| size);
         self.log.config().segment_bytes.saturating_sub(size) as usize
     }
 
-    /// Writes these batches at once; or again the first that the disk has refused: then there must be no others. Returns what
-    /// those that are written were built in.
+    /// Writes `batches` with one call, or retries the first failed batch, in which case `batches` must be
+    /// empty. Returns the buffers of the written batches for reuse.
     pub(super) fn write(&mut self, batches: Vec<Full>) -> Result<Vec<Vec<u8>>, CommitLogError> {
         assert!(
             batches.is_empty() || !self.has_refused(),
-            "LOG-32: a batch overtakes one that the disk has refused"
+            "LOG-32: a new batch was written before a failed one was retried"
         );
         let count = batches.len().max(1);
         self.held.extend(batches.into_iter().map(|batch| batch.seal(&mut self.compressor)));
@@ -90,7 +90,7 @@ impl Writer {
         }
         let segment = last_segment(&self.log);
         if std::mem::replace(&mut self.swept, segment) != segment {
-            // The records are in the log all the same; what could not be deleted goes with the next segment.
+            // The write succeeded, so ignore a retention error. Retention runs again at the next roll.
             let _ = self.retain();
         }
         if self.held[..count].iter().map(Vec::len).sum::<usize>() >= BULK_BYTES {
@@ -99,8 +99,8 @@ impl Writer {
         Ok(self.held.drain(..count).collect())
     }
 
-    /// Has the file system find room for what comes next, many batches at once: that takes a third off what writing them costs.
-    /// A log takes at most a quarter more of the disk than it holds, and never more than its segments will.
+    /// Preallocates space for many batches at once, which cuts the cost of writing them by a third. The extra
+    /// space is at most a quarter of the segment's size, and never exceeds `segment.bytes`.
     fn announce(&mut self) {
         let Some((segment, size)) = self.log.segments().last() else { return };
         let size = u64::from(size);
@@ -114,22 +114,23 @@ impl Writer {
     }
 
     fn append_held(&mut self, count: usize) -> Result<(), CommitLogError> {
-        let held = self.held.get(..count).expect("LOG-33: what is not in the log yet waits to be written");
+        let held = self.held.get(..count).expect("LOG-33: unwritten records are queued");
         let (mut batches, mut next) = (SmallVec::<[Accepted<'_>; 4]>::new(), self.log.log_end());
         for bytes in held {
-            // It was built here: nothing else is to be checked.
+            // The batch was built locally, so it needs no validation.
             let batch = Batch::parse(bytes).ok().filter(|batch| batch.base_offset == next);
             let batch = batch.expect("LOG-34: a batch follows the one before it");
             next = batch.next_offset();
             batches.push(Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) });
         }
         self.log.append_as_leader(&LeaderAppend::from_client(now_ms(), 0), &batches)?;
-        // Nobody else has a copy.
+        // There are no replicas, so every record is committed.
         self.log.set_high_watermark(Offset::MAX);
         Ok(())
     }
 
-    /// Raises the start, and deletes the segments before it: the last one too if nothing is left, which needs no room.
+    /// Advances the log start offset and deletes the segments below it. If no records remain, the active
+    /// segment is deleted too, which needs no free space.
     pub(super) fn delete_before(&mut self, offset: Offset) -> Result<(), CommitLogError> {
         self.log.delete_records_before(offset)?;
         if self.log.log_start() < self.log.log_end() {
@@ -142,7 +143,7 @@ impl Writer {
         deleted.map(drop)
     }
 
-    /// Deletes what retention does not keep. Returns how many segments.
+    /// Applies retention and returns the number of deleted segments.
     pub(super) fn retain(&mut self) -> Result<usize, CommitLogError> {
         let now_ms = now_ms();
         let deleted = self.log.apply_retention(now_ms)?;
@@ -151,7 +152,7 @@ impl Writer {
     }
 }
 
-/// Where the segment begins that is written to.
+/// Returns the base offset of the active segment.
 pub(super) fn last_segment(log: &Log) -> Offset {
     log.segments().last().map_or(0, |(base, _)| base)
 }

@@ -1,4 +1,4 @@
-//! Checkpoint files: a few lines of text, replaced as a whole.
+//! Checkpoint files: small text files that are replaced atomically.
 //!
 //! ```text
 //! 0                     version
@@ -16,12 +16,13 @@ use ottla_records::ids::Offset;
 use crate::error::Error;
 use crate::fs::{Disk, read_file, replace_file};
 
-/// Which of a log directory's checkpoint files.
+/// The checkpoint files of a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum CheckpointKind {
     /// `recovery-point-offset-checkpoint`: below it everything is durable, indexes too.
     RecoveryPoint,
-    /// `log-start-offset-checkpoint`: only of logs that start later than their first segment.
+    /// `log-start-offset-checkpoint`: lists only logs whose start offset is above their first segment's base
+    /// offset.
     LogStart,
     /// `replication-offset-checkpoint`: high watermarks.
     HighWatermark,
@@ -30,7 +31,7 @@ pub enum CheckpointKind {
 }
 
 impl CheckpointKind {
-    /// The file's name.
+    /// Returns the file name.
     pub fn file_name(self) -> &'static str {
         match self {
             CheckpointKind::RecoveryPoint => "recovery-point-offset-checkpoint",
@@ -44,7 +45,7 @@ impl CheckpointKind {
 /// One line of a checkpoint file.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct CheckpointEntry {
-    /// The topic. Entries of one topic share it, when they are read.
+    /// The topic. When a file is read, consecutive entries of one topic share the string.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
@@ -75,7 +76,7 @@ pub(super) fn write(disk: &dyn Disk, path: &Path, entries: &[CheckpointEntry]) -
     replace_file(disk, path, text.as_bytes())
 }
 
-/// The text of a checkpoint of number pairs, such as `leader-epoch-checkpoint`.
+/// Encodes a checkpoint of number pairs, such as `leader-epoch-checkpoint`.
 pub(crate) fn encode_pairs(pairs: impl ExactSizeIterator<Item = (i32, Offset)>) -> Vec<u8> {
     let mut text = format!("0\n{}\n", pairs.len());
     for (first, second) in pairs {
@@ -84,7 +85,7 @@ pub(crate) fn encode_pairs(pairs: impl ExactSizeIterator<Item = (i32, Offset)>) 
     text.into_bytes()
 }
 
-/// The pairs of a checkpoint of number pairs; the error has the byte position of the line.
+/// Decodes a checkpoint of number pairs. The error carries the byte position of the bad line.
 pub(crate) fn decode_pairs(bytes: &[u8]) -> Result<Vec<(i32, Offset)>, (u64, String)> {
     decode(bytes, |line| {
         let mut words = line.split_whitespace();

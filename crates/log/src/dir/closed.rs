@@ -1,10 +1,10 @@
-//! `.ottla-closed-logs`: what was known of each log when its directory was closed cleanly, so that the next start need
-//! not look into thousands of directories to find it out again.
+//! `.ottla-closed-logs`: a summary of each log at clean shutdown, so that the next startup need not list
+//! thousands of partition directories.
 //!
-//! It is a cache, never the truth. It counts only beside the very clean-shutdown marker it was written for: whoever
-//! starts on the directory in between, Apache Kafka included, removes that marker. And it counts for a partition only as
-//! long as nothing in the partition's directory was made, renamed or removed since, which the directory's change time
-//! tells. All integers are big-endian:
+//! It is only a cache. It is valid only with the exact clean shutdown marker it was written for; any broker
+//! that starts on the directory, including Apache Kafka, removes that marker. An entry is valid only while
+//! the ctime of its partition directory is unchanged, meaning that no file was created, renamed or removed.
+//! All integers are big-endian:
 //!
 //! ```text
 //! "OTTLACL1"  marker inode u64  marker change time i64 (ns)  count u32
@@ -32,7 +32,7 @@ const MAGIC: &[u8; 8] = b"OTTLACL1";
 /// Magic, marker, count.
 const HEAD: usize = 8 + 16 + 4;
 
-/// What is known of a log that was closed.
+/// The summary of a closed log. Pass it to [`LogDir::write_closed_logs`](crate::LogDir::write_closed_logs).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClosedLog {
     /// The name of its directory.
@@ -45,7 +45,7 @@ pub struct ClosedLog {
     pub(crate) epochs: Vec<EpochEntry>,
 }
 
-/// What is known of a segment without aborted transactions.
+/// The summary of a segment that has no transaction index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClosedSegment {
     pub(crate) base: Offset,
@@ -56,14 +56,15 @@ pub(crate) struct ClosedSegment {
     pub(crate) times: u32,
 }
 
-/// What a directory says of its logs.
+/// The log summaries saved at the last clean shutdown. Pass them to
+/// [`Log::open_closed`](crate::Log::open_closed).
 #[derive(Debug)]
 pub struct ClosedLogs {
     bytes: Vec<u8>,
     count: usize,
 }
 
-/// Writes the file for the marker that is there now. Logs of which something does not fit are left out.
+/// Writes the file for the current clean shutdown marker. Logs that exceed the format's limits are omitted.
 pub(super) fn write(disk: &dyn Disk, dir: &Path, logs: &[ClosedLog]) -> std::io::Result<()> {
     let Some(marker) = disk.stamp(&dir.join(shutdown::FILE))? else { return Ok(()) };
     let mut stamped = Vec::with_capacity(logs.len());
@@ -78,7 +79,7 @@ pub(super) fn write(disk: &dyn Disk, dir: &Path, logs: &[ClosedLog]) -> std::io:
     file.write_at(&mut [std::io::IoSlice::new(&bytes)], 0)
 }
 
-/// Reads the file; `None` if there is none, or it is not of the marker that is there.
+/// Reads the file. Returns `None` if it is missing, invalid, or was written for another marker.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Option<ClosedLogs> {
     let marker = disk.stamp(&dir.join(shutdown::FILE)).ok()??;
     let bytes = read_file(disk, &dir.join(FILE)).ok()??;
@@ -132,7 +133,7 @@ fn encode(marker: Stamp, logs: &[(&ClosedLog, Stamp)]) -> Vec<u8> {
 }
 
 impl ClosedLogs {
-    /// Takes the file's bytes, if they are whole and of this marker.
+    /// Validates the file's CRC and checks that it belongs to `marker`.
     fn new(mut bytes: Vec<u8>, marker: Stamp) -> Option<ClosedLogs> {
         let body = bytes.len().checked_sub(4).filter(|body| *body >= HEAD)?;
         let crc = Cursor(&bytes[body..]).u32()?;
@@ -147,17 +148,17 @@ impl ClosedLogs {
         (found == marker && is_there).then_some(ClosedLogs { bytes, count })
     }
 
-    /// How many logs there are.
+    /// Returns the number of logs.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether there are no logs.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The log of this directory, and what its directory was then.
+    /// Looks up a log by directory name. Also returns the directory's stamp at shutdown.
     pub(crate) fn find(&self, name: &str) -> Option<(ClosedLog, Stamp)> {
         let (mut low, mut high) = (0, self.count);
         while low < high {
@@ -179,7 +180,7 @@ impl ClosedLogs {
     }
 }
 
-/// Bytes that are read from the front.
+/// A big-endian reader over a byte slice.
 struct Cursor<'a>(&'a [u8]);
 
 impl<'a> Cursor<'a> {
@@ -217,7 +218,7 @@ impl<'a> Cursor<'a> {
         (0..count).map(|_| one(self)).collect()
     }
 
-    /// What stands behind the name.
+    /// Parses the rest of an entry after its name.
     fn log(mut self, name: &str) -> Option<(ClosedLog, Stamp)> {
         let stamp = Stamp { inode: self.u64()?, changed_ns: self.i64()? };
         let topic_id = Uuid::from_bytes(self.take()?);

@@ -1,4 +1,5 @@
-//! Running out of file descriptors, which says nothing about the disk and passes when other files or sockets are closed.
+//! Retries calls that fail for lack of file descriptors. That is not a disk failure: it ends when other files
+//! or sockets are closed.
 
 use std::io;
 use std::path::Path;

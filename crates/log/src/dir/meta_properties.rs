@@ -1,4 +1,4 @@
-//! `meta.properties`: which cluster and node a log directory belongs to, and its own id.
+//! `meta.properties`: the cluster id, node id and directory id of a log directory.
 //!
 //! Version 1 (KRaft) has `cluster.id`, `node.id` and `directory.id`; version 0 (before KRaft) has `broker.id` and
 //! perhaps `cluster.id`. The file is in Java's properties format.
@@ -19,37 +19,37 @@ pub(super) const FILE: &str = "meta.properties";
 pub struct MetaProperties {
     /// 0 or 1.
     pub version: i32,
-    /// The cluster; always there in version 1.
+    /// The cluster id. Always present in version 1.
     pub cluster_id: Option<String>,
-    /// The node; always there in version 1.
+    /// The node id. Always present in version 1.
     pub node_id: Option<i32>,
     /// The directory's own id; missing in directories formatted before Kafka 3.7.
     pub directory_id: Option<Uuid>,
 }
 
-/// Why `meta.properties` cannot be read.
+/// An error reading `meta.properties`.
 #[derive(Debug, thiserror::Error)]
 pub enum MetaPropertiesError {
-    /// The operating system refused.
+    /// An I/O error.
     #[error("cannot read {}: {source}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A property is missing or has no sense.
+    /// A property is missing or invalid.
     #[error("{}: {reason}", path.display())]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
 }
 
 impl MetaProperties {
-    /// Version 1.
+    /// Creates version 1 (KRaft) properties.
     pub fn new(cluster_id: impl Into<String>, node_id: i32, directory_id: Uuid) -> MetaProperties {
         MetaProperties {
             version: 1,
@@ -59,7 +59,7 @@ impl MetaProperties {
         }
     }
 
-    /// Reads the file of a directory; `None` if it has none: the directory is not formatted.
+    /// Reads the file in `dir`. Returns `None` if it is missing, meaning that the directory is not formatted.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, MetaPropertiesError> {
         let path = dir.join(FILE);
         match read_file(disk, &path) {
@@ -72,7 +72,7 @@ impl MetaProperties {
         }
     }
 
-    /// Replaces the file of a directory, durably.
+    /// Atomically and durably replaces the file in `dir`.
     pub fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE), self.encode().as_bytes())
     }
@@ -136,7 +136,8 @@ fn escape(value: &str, out: &mut String) {
     }
 }
 
-/// Java's properties format: comments, `=`, `:` or blanks behind the key, escapes, lines that go on.
+/// Parses Java's properties format: comments, `=`, `:` or whitespace separators, escapes and continuation
+/// lines.
 fn parse(bytes: &[u8]) -> BTreeMap<String, String> {
     // Java reads the bytes as Latin-1, Kafka's writer as UTF-8; a UTF-8 file without escapes is ASCII in practice.
     let text = String::from_utf8_lossy(bytes);

@@ -1,4 +1,4 @@
-//! One log directory: its lock, its identity, its checkpoints, the partitions in it, and whether it still works.
+//! A log directory (one entry of `log.dirs`): its lock, identity, checkpoints, partitions and online state.
 
 mod checkpoint;
 pub(crate) mod closed;
@@ -37,19 +37,19 @@ pub use shutdown::CleanShutdown;
 /// The lock file of a log directory.
 pub const LOCK_FILE: &str = ".lock";
 
-/// The file in a partition's directory that says which topic's it is.
+/// The file in a partition directory that holds the topic id.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 
-/// What a log directory shares with others, and how it works.
+/// Options for [`LogDir::open`].
 #[derive(Debug, Clone)]
 pub struct DirOptions {
     /// The file system.
     pub disk: Arc<dyn Disk>,
-    /// The open files' budget; one may serve all directories of a process.
+    /// The cache of open files. It can be shared by all directories of a process.
     pub handles: Arc<Handles>,
-    /// Memory maps for reading; one may serve all directories of a process.
+    /// The cache of memory maps for reads. It can be shared by all directories of a process.
     pub windows: Arc<Windows>,
-    /// Whether to take the lock: not for tools that only look.
+    /// Whether to lock the directory. Read-only tools can turn this off.
     pub lock: bool,
 }
 
@@ -65,22 +65,22 @@ impl Default for DirOptions {
     }
 }
 
-/// Why a log directory cannot be used.
+/// An error opening a log directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DirError {
-    /// There is nothing of this name.
+    /// The directory does not exist.
     #[error("log directory {} does not exist", path.display())]
     Missing {
         /// The directory.
         path: PathBuf,
     },
-    /// It is a file.
+    /// The path is not a directory.
     #[error("{} is not a directory", path.display())]
     NotADirectory {
         /// The path.
         path: PathBuf,
     },
-    /// Another process works in it.
+    /// Another process, or another `LogDir` in this one, holds the lock.
     #[error(
         "failed to acquire lock on file {}: {}; a process using this directory is running",
         lock_file.display(), held_by(.pid)
@@ -88,15 +88,15 @@ pub enum DirError {
     Locked {
         /// The lock file.
         lock_file: PathBuf,
-        /// The process that holds the lock, where the system tells.
+        /// The process that holds the lock, if known.
         pid: Option<u32>,
     },
-    /// The operating system refused.
+    /// An I/O error.
     #[error("cannot use log directory {}: {source}", path.display())]
     Io {
         /// The directory.
         path: PathBuf,
-        /// The operating system's answer.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -108,11 +108,28 @@ fn held_by(pid: &Option<u32>) -> String {
     }
 }
 
-/// A log directory in use. Clones are handles to the same one; the lock is given back with the last, or by [`LogDir::unlock`].
+/// An open log directory, which holds any number of partition [`Log`](crate::Log)s.
+///
+/// Clones are thread-safe handles to the same directory. The lock is released when the last one is dropped,
+/// or by [`LogDir::unlock`]. Methods that touch files block.
+///
+/// # Order of calls
+///
+/// 1. [`LogDir::open`], then [`LogDir::clean_shutdown`] and [`LogDir::read_checkpoint`].
+/// 2. Open the logs listed by [`LogDir::partitions`].
+/// 3. [`LogDir::forget_clean_shutdown`], before the first write.
+/// 4. Periodically, [`LogDir::write_checkpoint`] and [`LogDir::remove_doomed`].
+/// 5. At shutdown, close every log, then call [`LogDir::mark_clean_shutdown`].
+///
+/// # Errors
+///
+/// The first failed write or fsync takes the directory offline: every later write through this `LogDir` fails
+/// with [`Error::Offline`]. A write that fails because the disk is full or no file descriptor is left does
+/// not, and can be retried.
 #[derive(Debug, Clone)]
 pub struct LogDir {
     shared: Arc<Shared>,
-    /// Whether writing waits for room.
+    /// Whether writes block on a full disk instead of failing.
     is_patient: bool,
 }
 
@@ -126,14 +143,14 @@ struct Shared {
     poison: Poison,
     doomed: Mutex<Vec<Doomed>>,
     flusher: Flusher,
-    /// The directory, open since before anything was written to it.
+    /// The directory itself, opened before any write so that `syncfs` on it reports all write errors.
     handle: Arc<dyn DiskFile>,
-    /// Files that are complete under their temporary name and get their own once they are durable.
+    /// Files written under their temporary name, to be renamed once they are durable.
     unnamed: Mutex<Vec<PathBuf>>,
     lock: Mutex<Option<LockGuard>>,
 }
 
-/// A file that has got its `.deleted` name and is removed at its time.
+/// A `.deleted` file that is scheduled for removal.
 #[derive(Debug)]
 struct Doomed {
     due_ms: i64,
@@ -147,7 +164,8 @@ impl std::fmt::Debug for Shared {
 }
 
 impl LogDir {
-    /// Takes a directory that is there into use. Whether it is formatted shows [`LogDir::meta_properties`].
+    /// Opens and locks an existing directory. Use [`LogDir::meta_properties`] to check whether it is
+    /// formatted.
     pub fn open(path: &Path, options: DirOptions) -> Result<LogDir, DirError> {
         let DirOptions { disk, handles, windows, lock } = options;
         let io_error = |source| DirError::Io { path: path.to_owned(), source };
@@ -185,76 +203,80 @@ impl LogDir {
         })
     }
 
-    /// Gives the lock back although handles are left, for an owner that has ended everything that writes here.
+    /// Releases the lock while handles still exist. The caller must have stopped all writers.
     pub fn unlock(&self) {
         *self.shared.lock.lock() = None;
     }
 
-    /// Its path.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.shared.path
     }
 
-    /// Its file system.
+    /// Returns the file system.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         if self.is_patient { &self.shared.patient } else { &self.shared.disk }
     }
 
-    /// The same directory for a log that cannot do without it: on a full disk what is written through this waits until
-    /// there is room, or until [`LogDir::stop_waiting`]. It waits for a file descriptor in the same way.
+    /// Returns a handle whose writes block on a full disk instead of failing, for logs that cannot tolerate a
+    /// failed write. Writes wait until there is space or [`LogDir::stop_waiting`] is called. They wait for a
+    /// file descriptor in the same way.
     #[must_use]
     pub fn patient(&self) -> LogDir {
         LogDir { is_patient: true, ..self.clone() }
     }
 
-    /// Whether what is written through this waits for room.
+    /// Whether writes through this handle block on a full disk.
     pub(crate) fn is_patient(&self) -> bool {
         self.is_patient
     }
 
-    /// The same directory without that patience.
+    /// Returns a handle whose writes fail with [`Error::DiskFull`] on a full disk, which is the default.
     #[must_use]
     pub fn impatient(&self) -> LogDir {
         LogDir { is_patient: false, ..self.clone() }
     }
 
-    /// Nobody waits for room any more: what finds none fails.
+    /// Makes current and future writes that would block on a full disk fail instead. Call it at shutdown.
     pub fn stop_waiting(&self) {
         self.shared.room.close();
     }
 
-    /// How far writing may go here. Nothing in this crate goes by it: a full disk refuses by itself.
+    /// Returns the disk space level. This crate does not reject writes because of it; enforcing it is up to
+    /// the caller.
     #[inline]
     pub fn level(&self) -> Level {
         self.shared.room.level()
     }
 
-    /// Says how far writing may go; a write that finds no room says [`Level::Hold`] by itself.
+    /// Sets the disk space level. A write that hits a full disk sets [`Level::Hold`] automatically.
     pub fn set_level(&self, level: Level) {
         self.shared.room.set_level(level);
     }
 
-    /// Keeps a file of so many bytes, which goes when a write finds no room; 0 for none. Not every file system can.
+    /// Allocates a reserve file of `bytes`, which is deleted to free space when a write hits a full disk; 0
+    /// removes it. Returns whether anything changed. Not every file system supports this.
     pub fn keep_reserve(&self, bytes: u64) -> io::Result<bool> {
         self.shared.room.keep_reserve(bytes)
     }
 
-    /// Its open files.
+    /// Returns the cache of open files.
     pub fn handles(&self) -> &Arc<Handles> {
         &self.shared.handles
     }
 
-    /// Its memory maps.
+    /// Returns the cache of memory maps.
     pub fn windows(&self) -> &Arc<Windows> {
         &self.shared.windows
     }
 
-    /// Its group commit.
+    /// Returns the directory's group commit queue.
     pub fn flusher(&self) -> &Flusher {
         &self.shared.flusher
     }
 
-    /// Why nothing works here any more, if so: the first write or fsync that failed.
+    /// Returns [`Error::Offline`] with the first write or fsync failure, or `None` if the directory is
+    /// online.
     pub fn offline(&self) -> Option<Error> {
         let reason = self.shared.poison.reason()?;
         Some(Error::Offline { dir: self.shared.path.clone(), reason: reason.to_owned() })
@@ -265,12 +287,12 @@ impl LogDir {
         self.offline().map_or(Ok(()), Err)
     }
 
-    /// Takes the directory offline for good.
+    /// Takes the directory offline permanently. Only the first reason is kept.
     pub fn poison(&self, reason: impl FnOnce() -> String) {
         self.shared.poison.set(reason);
     }
 
-    /// `meta.properties`; `None` if the directory is not formatted.
+    /// Reads `meta.properties`. Returns `None` if the directory is not formatted.
     pub fn meta_properties(&self) -> Result<Option<MetaProperties>, MetaPropertiesError> {
         MetaProperties::read(&**self.disk(), self.path())
     }
@@ -282,7 +304,7 @@ impl LogDir {
         self.changed("write", &self.path().join(meta_properties::FILE), written)
     }
 
-    /// Reads one of the checkpoint files; no entries if it is not there.
+    /// Reads a checkpoint file. A missing file has no entries.
     pub fn read_checkpoint(&self, kind: CheckpointKind) -> Result<Vec<CheckpointEntry>, Error> {
         checkpoint::read(&**self.disk(), &self.path().join(kind.file_name()))
     }
@@ -300,14 +322,15 @@ impl LogDir {
         self.changed("write", &path, written)
     }
 
-    /// Whether the last user stopped cleanly. The marker stays: see [`LogDir::forget_clean_shutdown`].
+    /// Reads the clean shutdown marker; `None` means an unclean shutdown. The marker stays until
+    /// [`LogDir::forget_clean_shutdown`].
     pub fn clean_shutdown(&self) -> Result<Option<CleanShutdown>, Error> {
         let path = self.path().join(shutdown::FILE);
         shutdown::read(&**self.disk(), &path).map_err(|source| Error::io("read", &path, source))
     }
 
-    /// Removes the marker, durably. Called after all logs are open and before the first write: from then on a
-    /// crash is a crash.
+    /// Durably removes the clean shutdown marker, so that a crash triggers recovery. Call it after opening
+    /// all logs and before the first write.
     pub fn forget_clean_shutdown(&self) -> Result<(), Error> {
         self.check()?;
         let path = self.path().join(shutdown::FILE);
@@ -315,7 +338,7 @@ impl LogDir {
         self.changed("remove", &path, removed)
     }
 
-    /// Makes everything in the directory durable, then leaves the marker. Called after all logs are closed.
+    /// Syncs the whole directory, then writes the clean shutdown marker. Call it after closing all logs.
     pub fn mark_clean_shutdown(&self, broker_epoch: i64) -> Result<(), Error> {
         self.sync_closed_logs()?;
         let path = self.path().join(shutdown::FILE);
@@ -323,9 +346,11 @@ impl LogDir {
         self.changed("write", &path, written)
     }
 
-    /// Makes everything in the directory durable after logs were closed with
-    /// [`Log::close_at_shutdown`](crate::Log::close_at_shutdown). Before that no checkpoint may say that their records are
-    /// there: the next start would not look for what their epoch files lack.
+    /// Syncs the whole directory after logs were closed with
+    /// [`Log::close_at_shutdown`](crate::Log::close_at_shutdown).
+    ///
+    /// Do not checkpoint their recovery points before this returns: the next startup would not rebuild the
+    /// entries missing from their leader epoch checkpoints.
     pub fn sync_closed_logs(&self) -> Result<(), Error> {
         self.check()?;
         let disk = &**self.disk();
@@ -340,10 +365,11 @@ impl LogDir {
         Ok(())
     }
 
-    /// Leaves for the next start what is known of the logs, after [`LogDir::mark_clean_shutdown`]. Where it cannot be
-    /// written the next start takes longer, and nothing else.
+    /// Saves log summaries that speed up the next startup. Call it after [`LogDir::mark_clean_shutdown`]. A
+    /// failure only makes that startup slower.
     pub fn write_closed_logs(&self, mut logs: Vec<ClosedLog>) -> Result<(), Error> {
-        // A start that looks into the directory removes what waits for its removal there.
+        // Omit logs with `.deleted` files, so that the next startup lists their directories and removes those
+        // files.
         let doomed: HashSet<PathBuf> = self
             .shared
             .doomed
@@ -356,20 +382,21 @@ impl LogDir {
         closed::write(&**self.disk(), self.path(), &logs).map_err(|source| Error::io("write", &path, source))
     }
 
-    /// What [`LogDir::write_closed_logs`] left, if nobody worked here since. To be read before
-    /// [`LogDir::forget_clean_shutdown`].
+    /// Reads the summaries saved by [`LogDir::write_closed_logs`], unless the directory has been used since.
+    /// Call it before [`LogDir::forget_clean_shutdown`].
     pub fn closed_logs(&self) -> Option<ClosedLogs> {
         closed::read(&**self.disk(), self.path())
     }
 
-    /// All partition directories, also those to be deleted, moved or not assigned. Other names are skipped, but
-    /// for directories that look like partitions and are none: those are errors, as in Kafka.
+    /// Lists all partition directories, including `-delete`, `-future` and `-stray` ones.
+    ///
+    /// Files, hidden directories, `lost+found` and `remote-log-index-cache` are skipped. Any other directory
+    /// that is not named like a partition is an error, as in Kafka.
     pub fn partitions(&self) -> Result<Vec<PartitionDir>, Error> {
         let entries = self.disk().list(self.path());
         let entries = entries.map_err(|source| Error::io("list", self.path(), source))?;
         let dirs = entries.into_iter().filter(|entry| entry.is_dir);
         dirs.filter_map(|entry| {
-            // Directories of others: a file system's lost+found, the remote log's index cache.
             let name = entry.name.to_str().unwrap_or("");
             if name == "lost+found" || name == "remote-log-index-cache" || name.starts_with('.') {
                 return None;
@@ -395,7 +422,7 @@ impl LogDir {
         self.changed("sync", self.path(), self.disk().sync_dir(self.path()))
     }
 
-    /// Removes a partition directory and all that is in it. What is gone already is no error.
+    /// Removes a partition directory and its files. Succeeds if it does not exist.
     pub fn remove_partition(&self, partition: &PartitionDir) -> Result<(), Error> {
         self.check()?;
         self.remove_partition_at(&self.partition_path(partition))
@@ -406,7 +433,7 @@ impl LogDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             entries => entries.map_err(|source| Error::io("list", path, source))?,
         };
-        // As long as there are records it is said whose they are: no other topic of this name takes them for its own.
+        // Remove the topic id last, so that a recreated topic of the same name cannot adopt leftover records.
         entries.sort_by_key(|entry| entry.name == PARTITION_METADATA);
         for entry in entries {
             self.remove_file(&path.join(entry.name))?;
@@ -414,10 +441,11 @@ impl LogDir {
         self.remove_file(path)
     }
 
-    /// Removes the files whose time has come. Returns when the next one is due, if there are more.
+    /// Removes the `.deleted` files whose `file.delete.delay.ms` has elapsed. Returns when the next one is
+    /// due, if any.
     ///
-    /// Cheap when nothing is due; meant for a timer. A file that is gone already is no error: its partition may
-    /// have been removed as a whole.
+    /// Call it from a timer; it is cheap when nothing is due. Missing files are ignored, because their
+    /// partition may have been removed.
     pub fn remove_doomed(&self, now_ms: i64) -> Result<Option<i64>, Error> {
         let due: Vec<Doomed> = {
             let mut doomed = self.shared.doomed.lock();
@@ -432,13 +460,13 @@ impl LogDir {
         Ok(self.shared.doomed.lock().iter().map(|file| file.due_ms).min())
     }
 
-    /// Has `path` removed at `due_ms` by [`LogDir::remove_doomed`].
+    /// Schedules `path` for removal by [`LogDir::remove_doomed`] at `due_ms`.
     pub(crate) fn doom(&self, path: PathBuf, due_ms: i64) {
         self.shared.doomed.lock().push(Doomed { due_ms, path });
     }
 
-    /// Writes a file under its temporary name; [`LogDir::mark_clean_shutdown`] gives it its own. A crash before that
-    /// leaves the old file.
+    /// Writes a file under its temporary name, for [`LogDir::mark_clean_shutdown`] to rename. A crash before
+    /// that leaves the old file.
     pub(crate) fn replace_at_shutdown(&self, path: PathBuf, bytes: &[u8]) -> Result<(), Error> {
         let file = self.open_file(&temporary_name(&path), OpenMode::Replace)?;
         let written = file.write_at(&mut [io::IoSlice::new(bytes)], 0);
@@ -451,14 +479,15 @@ impl LogDir {
         &self.shared.handle
     }
 
-    /// Removes a file; that it is not there is no error.
+    /// Removes a file. Succeeds if it does not exist.
     pub(crate) fn remove_file(&self, path: &Path) -> Result<(), Error> {
         let remove = || match self.disk().remove(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             result => self.changed("remove", path, result),
         };
         match remove() {
-            // Some file systems take room to give some back. The reserve has gone for it.
+            // Some file systems need free space to delete a file. The first attempt released the reserve
+            // file.
             Err(Error::DiskFull { .. }) => remove(),
             removed => removed,
         }
@@ -472,11 +501,11 @@ impl LogDir {
         self.changed("sync", path, self.disk().sync_dir(path))
     }
 
-    /// Opens a file for writing outside the budget.
+    /// Opens a file, bypassing the cache of open files.
     pub(crate) fn open_file(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, Error> {
         match self.disk().open(path, mode) {
             Ok(file) => Ok(file),
-            // Not being able to read is not a reason to give up the directory.
+            // Failing to open an existing file does not take the directory offline.
             Err(source) if matches!(mode, OpenMode::Read | OpenMode::Write) => {
                 Err(Error::io("open", path, source))
             }
@@ -484,8 +513,8 @@ impl LogDir {
         }
     }
 
-    /// Turns the result of a changing call into an [`Error`]. A failure takes the directory offline, but for a
-    /// full disk or a lack of file descriptors.
+    /// Converts the result of a mutating call. A failure takes the directory offline, unless the disk is full
+    /// (other than in an fsync) or no file descriptor is left.
     pub(crate) fn changed<T>(
         &self,
         action: &'static str,

@@ -5,30 +5,30 @@ use std::fmt;
 
 use uuid::Uuid;
 
-/// The longest name most file systems take, in bytes.
+/// The file name length limit of most file systems, in bytes.
 const MAX_NAME: usize = 255;
 
-/// What a partition directory is there for.
+/// The role of a partition directory, as given by its name suffix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DirKind {
-    /// The partition itself.
+    /// The live replica (no suffix).
     Current,
-    /// Waits for its deletion.
+    /// Marked for deletion (`-delete`).
     Delete(Uuid),
-    /// Becomes the partition once it has caught up.
+    /// A future replica (`-future`), which replaces the current one once it has caught up.
     Future(Uuid),
-    /// Found, but not assigned to this broker.
+    /// A replica that is not assigned to this broker (`-stray`).
     Stray(Uuid),
 }
 
-/// A partition directory, by name.
+/// The parsed name of a partition directory. `Display` produces the name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PartitionDir {
-    /// The topic; of a directory to be deleted or stray possibly cut short.
+    /// The topic. It may be truncated in `-delete` and `-stray` directories.
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// What it is there for.
+    /// The directory's role.
     pub kind: DirKind,
 }
 
@@ -43,12 +43,13 @@ pub struct NameError {
 }
 
 impl PartitionDir {
-    /// The directory of a partition in use.
+    /// Returns the name of a live replica's directory.
     pub fn current(topic: impl Into<String>, partition: i32) -> PartitionDir {
         PartitionDir { topic: topic.into(), partition, kind: DirKind::Current }
     }
 
-    /// The same partition as another kind; the topic is cut if the name would be too long for a file system.
+    /// Returns the same partition with another role. For `-delete` and `-stray`, the topic is truncated to
+    /// fit the file name limit.
     #[must_use]
     pub fn with_kind(&self, kind: DirKind) -> PartitionDir {
         let mut dir = PartitionDir { kind, ..self.clone() };
@@ -59,7 +60,7 @@ impl PartitionDir {
         dir
     }
 
-    /// Reads a name.
+    /// Parses a directory name.
     pub fn parse(name: &str) -> Result<PartitionDir, NameError> {
         PartitionDir::try_parse(name).ok_or_else(|| NameError { name: name.to_owned() })
     }

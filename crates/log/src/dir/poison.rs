@@ -1,4 +1,4 @@
-//! Whether a directory still works. Once it does not, it never does again in this process.
+//! The offline state of a log directory. It is set once and never cleared.
 
 use std::sync::OnceLock;
 

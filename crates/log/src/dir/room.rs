@@ -1,4 +1,5 @@
-//! The room in a log directory, for those who write there: how far they may go, and the reserve for the end.
+//! Full-disk handling for a log directory: the disk space level, the reserve file, and writes that block
+//! until there is space.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -12,36 +13,37 @@ use super::is_out_of_descriptors;
 use crate::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
 use crate::room::Level;
 
-/// Takes up room until there is none left, then makes some. Apache Kafka does not look at files here.
+/// The reserve file, which is deleted to free space when the disk is full. Apache Kafka ignores plain files
+/// in a log directory.
 const RESERVE: &str = ".ottla-reserve";
-/// Between two attempts of who waits for room.
+/// The retry interval of a write that is blocked on a full disk.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Whether this is what a disk without room says.
+/// Whether the error is `ENOSPC` or `EDQUOT`.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Whether the reserve is there.
+/// The state of the reserve file.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Reserve {
-    /// Nobody has looked.
+    /// Not checked yet.
     #[default]
     Unknown,
     There,
     Missing,
-    /// The file system cannot set bytes aside.
+    /// The file system does not support preallocation.
     Impossible,
 }
 
-/// What is known of the room in one directory.
+/// The disk space state of one directory.
 #[derive(Debug)]
 pub(super) struct Room {
     disk: Arc<dyn Disk>,
     level: AtomicU8,
     reserve: PathBuf,
     kept: Mutex<Reserve>,
-    /// Nobody waits any more.
+    /// Set at shutdown: writes no longer block.
     is_closing: AtomicBool,
 }
 
@@ -64,13 +66,13 @@ impl Room {
         self.level.store(level as u8, Ordering::Relaxed);
     }
 
-    /// There is not a byte left. Returns whether there is now, because the reserve went.
+    /// Handles a full disk. Returns whether deleting the reserve file freed space.
     pub(super) fn met_full(&self) -> bool {
         self.set_level(Level::Hold);
         self.keep_reserve(0).unwrap_or(false)
     }
 
-    /// Has a reserve of so many bytes, which are really taken, or none. Returns whether anything changed.
+    /// Allocates a reserve file of `bytes`, or removes it if `bytes` is 0. Returns whether anything changed.
     pub(super) fn keep_reserve(&self, bytes: u64) -> io::Result<bool> {
         let mut kept = self.kept.lock();
         if *kept == Reserve::Unknown {
@@ -85,7 +87,7 @@ impl Room {
             Reserve::Missing if bytes > 0 => {
                 let file = self.disk.open(&self.reserve, OpenMode::Replace)?;
                 if let Err(error) = file.allocate(bytes) {
-                    // An empty reserve would be taken for one.
+                    // An empty file would later be mistaken for a reserve.
                     self.disk.remove(&self.reserve)?;
                     if !is_full(&error) {
                         *kept = Reserve::Impossible;
@@ -127,8 +129,8 @@ impl Room {
     }
 }
 
-/// A file system on which writing waits for room instead of failing: for a log whose owner cannot do without it, and for
-/// whom a slow disk is nothing new.
+/// A file system whose writes block on a full disk instead of failing. It suits callers that cannot tolerate
+/// a failed write but already cope with a slow disk.
 #[derive(Debug)]
 pub(super) struct PatientDisk(pub(super) Arc<Room>);
 
@@ -187,7 +189,7 @@ impl DiskFile for PatientFile {
     }
 
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
-        // An attempt uses them up as far as it gets.
+        // Copy the slices, because a partial write advances them.
         self.room.wait_for(|| self.file.write_at(&mut bufs.to_vec(), position))
     }
 

@@ -1,7 +1,7 @@
-//! `.kafka_cleanshutdown`: a file that is there if the last user of the directory stopped cleanly.
+//! `.kafka_cleanshutdown`: the marker file of a clean shutdown.
 //!
-//! Its content is `{"version":0,"brokerEpoch":N}`. Older Kafka left it empty; whatever it holds, that it is there
-//! says "clean", and what cannot be read says nothing about the epoch.
+//! It contains `{"version":0,"brokerEpoch":N}`; older Kafka versions left it empty. Its presence alone means
+//! a clean shutdown. If the content cannot be parsed, the broker epoch is unknown.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -10,10 +10,10 @@ use crate::fs::{Disk, OpenMode, read_file};
 
 pub(super) const FILE: &str = ".kafka_cleanshutdown";
 
-/// What a clean shutdown left behind.
+/// The content of the clean shutdown marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanShutdown {
-    /// The broker's epoch then, if the file says it.
+    /// The broker epoch at shutdown, if recorded.
     pub broker_epoch: Option<i64>,
 }
 

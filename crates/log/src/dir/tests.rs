@@ -32,7 +32,7 @@ fn a_directory_has_one_user_at_a_time() {
     }
     drop(first);
     assert!(open(temp.path()).is_err(), "a clone holds it too");
-    // Those who only look need no lock.
+    // Read-only users need no lock.
     let look = DirOptions { lock: false, ..DirOptions::default() };
     LogDir::open(temp.path(), look).unwrap();
     drop(clone);
@@ -45,7 +45,7 @@ fn a_directory_has_one_user_at_a_time() {
 fn the_process_that_holds_the_lock_is_named() {
     let temp = tempfile::tempdir().unwrap();
     // Another process takes the lock the way a JVM does.
-    let script = "import fcntl,sys,time\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nprint('held',flush=True)\ntime.sleep(60)";
+    let script = "import fcntl,sys,time\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nprint('held',flush=True)\ntime.sleep(600)";
     let mut child = match Command::new("python3")
         .args(["-c", script])
         .arg(temp.path().join(LOCK_FILE))

@@ -1,11 +1,11 @@
-//! The seam to the file system: the few calls everything in this crate goes through.
+//! The file system abstraction that all I/O in this crate goes through.
 //!
-//! [`RealDisk`] makes the system calls. [`SimDisk`] keeps files in memory, forgets on a power cut what was not
-//! synced, tears writes and fails on the call you choose.
+//! [`RealDisk`] makes system calls. [`SimDisk`] keeps files in memory and simulates power loss, torn writes
+//! and I/O errors.
 //!
-//! What a caller may count on after a power cut is what POSIX promises and no more: bytes of a file are there
-//! once [`DiskFile::sync`] has returned, and names (of new, renamed and removed files) once
-//! [`Disk::sync_dir`] has returned for the directory that holds them.
+//! After a power loss, callers may rely only on what POSIX guarantees: file contents are durable once
+//! [`DiskFile::sync`] returns, and created, renamed or removed entries once [`Disk::sync_dir`] returns for
+//! their directory.
 
 mod real;
 mod sim;
@@ -23,89 +23,90 @@ pub use real::RealDisk;
 pub use sim::{Fault, SimDisk};
 pub use unsynced::UnsyncedDisk;
 
-/// How [`Disk::open`] opens a file.
+/// The mode of [`Disk::open`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpenMode {
-    /// Must be there; only read.
+    /// Opens an existing file read-only.
     Read,
-    /// Must be there; read and written.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// Made if it is not there; read and written.
+    /// Opens a file for reading and writing, creating it if needed.
     Create,
-    /// Made if it is not there, emptied if it is; read and written.
+    /// Opens a file for reading and writing, creating or truncating it.
     Replace,
 }
 
-/// A name in a directory.
+/// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DirEntry {
-    /// The name, without the directory's.
+    /// The file name, without the path.
     pub name: OsString,
     /// Whether it is a directory itself.
     pub is_dir: bool,
 }
 
-/// What is known of a file without opening it.
+/// File metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stat {
     /// Its length in bytes.
     pub len: u64,
-    /// When it was last written, in milliseconds since 1970.
+    /// The modification time, in milliseconds since the Unix epoch.
     pub modified_ms: i64,
     /// Whether it is a directory.
     pub is_dir: bool,
 }
 
-/// Which file a name leads to, and when it was last changed in any way. Unlike the time of the last writing nobody can
-/// set it.
+/// A file's inode and ctime, used to detect changes. Unlike the modification time, the ctime cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
-    /// The file's number in its file system.
+    /// The inode number.
     pub inode: u64,
-    /// When its content or what is known of it was last changed, in nanoseconds since 1970; of a directory, when a name in
-    /// it was.
+    /// The last change of content or metadata (for a directory, of its entries), in nanoseconds since the
+    /// Unix epoch.
     pub changed_ns: i64,
 }
 
-/// Why [`Disk::lock`] did not get the lock.
+/// An error from [`Disk::lock`].
 #[derive(Debug)]
 pub enum LockError {
-    /// Somebody else has it.
+    /// The lock is already held.
     Held {
-        /// The process that has it, where the system tells.
+        /// The process that holds it, if known.
         pid: Option<u32>,
     },
-    /// The lock file could not be made or locked.
+    /// The lock file could not be created or locked.
     Io(io::Error),
 }
 
 /// A lock that lasts until it is dropped.
 pub type LockGuard = Box<dyn Any + Send + Sync>;
 
-/// A file system.
+/// A file system. Calls block and may come from several threads. See the [module documentation](self) for the
+/// durability that an implementation must provide.
 pub trait Disk: Send + Sync + Debug {
-    /// Opens a file; or a directory, to read nothing from it.
+    /// Opens a file. A directory can be opened with [`OpenMode::Read`], but not read.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
-    /// The names in a directory, in no order.
+    /// Lists a directory, in unspecified order.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Length and time of a file; `None` if it is not there.
+    /// Returns a file's metadata, or `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>>;
-    /// By what a file or directory can be known again; `None` if it is not there, or where that is not offered.
+    /// Returns the inode and ctime of a file or directory, or `None` if it does not exist or this is
+    /// unsupported.
     fn stamp(&self, path: &Path) -> io::Result<Option<Stamp>> {
         let _ = path;
         Ok(None)
     }
-    /// Gives a file or directory another name, replacing a file that has it.
+    /// Renames a file or directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file, or a directory that is empty.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Makes a directory whose parent is there.
+    /// Creates a directory. Its parent must exist.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes everything durable that was written anywhere on the file system that holds `dir`.
+    /// Makes all writes to the file system that holds `dir` durable.
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
-    /// Takes an exclusive lock on a file, which is made if it is not there.
+    /// Takes an exclusive lock on a file without blocking, creating the file if needed.
     fn lock(&self, path: &Path) -> Result<LockGuard, LockError>;
 }
 
@@ -113,30 +114,30 @@ pub trait Disk: Send + Sync + Debug {
 pub trait DiskFile: Send + Sync + Debug {
     /// Reads at `position` until `buf` is full or the file ends; returns the bytes read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes all of `bufs`, one behind the other, at `position`. After an error any part may be written.
+    /// Writes all of `bufs` contiguously at `position`. After an error, any part may have been written.
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
-    /// Cuts the file to `len` bytes, or lengthens it with zeros.
+    /// Truncates the file to `len` bytes, or extends it with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
-    /// Takes up `len` bytes of the disk for the file, or fails for want of them.
+    /// Allocates `len` bytes of disk space for the file (`fallocate`). Fails if the disk is full.
     fn allocate(&self, len: u64) -> io::Result<()> {
         let _ = len;
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Says that these bytes behind the file's end are about to be written: a file system that has found room for them at once
-    /// takes them in sooner. The length stays as it is.
+    /// Hints that this range past the end of the file is about to be written, so that it can be preallocated
+    /// for faster writes. Does not change the file's length.
     fn will_write(&self, bytes: Range<u64>) {
         let _ = bytes;
     }
     /// Makes the file's bytes and length durable.
     fn sync(&self) -> io::Result<()>;
-    /// Makes everything durable that was written to the file system this file is on, since this file was opened;
-    /// `None` where that is not offered. One call may do for many files, but it also waits for what others wrote.
+    /// Makes all writes to this file's file system since it was opened durable (`syncfs`), or returns `None`
+    /// if unsupported. One call can replace many fsyncs, but it also waits for other processes' writes.
     fn sync_file_system(&self) -> Option<io::Result<()>> {
         None
     }
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -144,13 +145,13 @@ pub trait DiskFile: Send + Sync + Debug {
     fn as_std(&self) -> Option<&std::fs::File>;
 }
 
-/// Reads a whole file; `None` if it is not there.
+/// Reads a whole file. Returns `None` if it does not exist.
 pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    // Most are small, and there are thousands at start: their length need not be asked for.
+    // Startup reads thousands of small files, so avoid a `stat` for each.
     let mut small = [0; 1024];
     let read = file.read_at(&mut small, 0)?;
     if read < small.len() {
@@ -162,8 +163,7 @@ pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u
     Ok(Some(bytes))
 }
 
-/// Puts `bytes` in a file's place so that after a crash it holds the old or the new bytes, whole: written to
-/// `<name>.tmp`, synced, renamed, directory synced.
+/// Atomically and durably replaces a file: writes `<name>.tmp`, syncs it, renames it and syncs the directory.
 pub(crate) fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_file_unsynced_name(disk, path, bytes)?;
     disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
@@ -179,7 +179,7 @@ pub(crate) fn replace_file_unsynced_name(disk: &dyn Disk, path: &Path, bytes: &[
     disk.rename(&temporary, path)
 }
 
-/// The name under which a file is written before it gets its own.
+/// Returns the `.tmp` path used to replace `path`.
 pub(crate) fn temporary_name(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");

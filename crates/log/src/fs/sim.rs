@@ -1,9 +1,9 @@
-//! A file system in memory that does to its users what a power cut and a dying disk do.
+//! An in-memory file system that simulates power loss and disk failures.
 //!
-//! Every call that changes something is counted. [`SimDisk::fail_at`] makes the call of a given number fail, or
-//! cuts the power in the middle of it; afterwards [`SimDisk::power_on`] shows what survived, chosen by a seed
-//! among what POSIX allows: of each file a prefix of its unsynced writes, the last one possibly torn; of each
-//! directory a prefix of its unsynced name changes. The same seed and the same calls give the same result.
+//! Every mutating call is counted. [`SimDisk::fail_at`] makes a given call fail, or cuts the power during it.
+//! [`SimDisk::power_on`] then uses a seed to pick one of the outcomes that POSIX allows: each file keeps a
+//! prefix of its unsynced writes, the last one possibly torn, and each directory keeps a prefix of its
+//! unsynced entry changes. The same seed and calls give the same result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -16,18 +16,21 @@ use parking_lot::Mutex;
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stat};
 
-/// What happens at the chosen call.
+/// A fault to inject with [`SimDisk::fail_at`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The call fails with this error and changes nothing.
     Error(io::ErrorKind),
-    /// The call fails with this error; of a write, the first half has happened.
+    /// The call fails with this error after partly taking effect: a write stores its first half.
     HalfDone(io::ErrorKind),
     /// The power fails during the call, which may or may not have an effect. Every later call fails.
     PowerCut,
 }
 
-/// The file system; clones share it.
+/// An in-memory [`Disk`] with deterministic fault injection, for tests. Clones share the same files.
+///
+/// To simulate a crash, call [`SimDisk::power_off`] or inject [`Fault::PowerCut`], drop everything that uses
+/// the disk, and call [`SimDisk::power_on`]. Paths must be absolute.
 #[derive(Debug, Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
@@ -43,15 +46,15 @@ struct State {
     syncs: u64,
     faults: BTreeMap<u64, Fault>,
     power: bool,
-    /// Counts power cuts: a handle from before one is dead.
+    /// The number of restarts. Handles from an earlier boot are invalid.
     boot: u64,
     locks: BTreeSet<PathBuf>,
     now_ms: i64,
-    /// Bytes that all files may have together.
+    /// The disk's capacity in bytes, if limited.
     size: Option<u64>,
 }
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Target {
     File(u64),
@@ -74,10 +77,10 @@ struct Node {
     modified_ms: i64,
 }
 
-/// What a file was at its last sync.
+/// A file's content at its last sync.
 #[derive(Debug, Clone)]
 enum Synced {
-    /// So many of its first bytes, which are as they were: it has only grown since.
+    /// A prefix of this length of the current content: the file has only grown since.
     Front(usize),
     Other(Vec<u8>),
 }
@@ -89,7 +92,7 @@ impl Default for Synced {
 }
 
 impl Dir {
-    /// Costs what was changed, not what there is.
+    /// Takes time proportional to the number of changes, not of entries.
     fn sync(&mut self) {
         for (name, target) in self.unsynced.drain(..).flatten() {
             set_name(&mut self.durable, &name, target);
@@ -179,27 +182,28 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Changing calls so far: opens that make or empty a file, writes, truncations, syncs, renames, removals.
+    /// Returns the number of mutating calls so far: opens that create or truncate, writes, truncations,
+    /// syncs, renames and removals.
     pub fn calls(&self) -> u64 {
         self.state.lock().calls
     }
 
-    /// Makes the changing call of this number (the first is 0) do this.
+    /// Injects `fault` into the mutating call with this zero-based number.
     pub fn fail_at(&self, call: u64, fault: Fault) {
         self.state.lock().faults.insert(call, fault);
     }
 
-    /// Forgets the failures that were planned and have not happened.
+    /// Cancels the injected faults that have not fired yet.
     pub fn forgive(&self) {
         self.state.lock().faults.clear();
     }
 
-    /// Sets the time that files get when they are written.
+    /// Sets the modification time for later writes.
     pub fn set_time(&self, now_ms: i64) {
         self.state.lock().now_ms = now_ms;
     }
 
-    /// Gives the disk room for so many bytes more than there are; without a number for any.
+    /// Limits the disk to its current usage plus this many bytes. `None` removes the limit.
     pub fn set_room(&self, room: Option<u64>) {
         let mut state = self.state.lock();
         state.size = room.map(|room| state.used() + room);
@@ -210,13 +214,14 @@ impl SimDisk {
         self.state.lock().power = false;
     }
 
-    /// Changing calls so far that were syncs, of a file, a directory or everything: what a slow disk is slow at.
+    /// Returns the number of syncs so far, of files, directories or the whole file system. Use it to model a
+    /// slow disk.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
 
-    /// Shows the bytes of a file that a power cut would leave if it took all it may; `None` if its name, or that
-    /// of a directory above it, would go.
+    /// Calls the closure with the bytes of a file that are certain to survive a power loss. Returns `None` if
+    /// the file's entry, or that of a parent directory, is not durable.
     pub fn durable<T>(&self, path: &Path, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let state = self.state.lock();
         if !state.is_durable(path.parent()?) {
@@ -228,8 +233,8 @@ impl SimDisk {
         }
     }
 
-    /// Shows every name in a directory, and the bytes of the file that a power cut would leave there; `None` as
-    /// [`SimDisk::durable`] gives it, and for directories.
+    /// Calls the closure with each entry of `dir` and its durable bytes. The bytes are `None` for
+    /// directories, and where [`SimDisk::durable`] returns `None`.
     pub fn durable_files(&self, dir: &Path, mut look: impl FnMut(&OsStr, Option<&[u8]>)) {
         let state = self.state.lock();
         let Some(names) = state.dirs.get(dir) else { return };
@@ -248,8 +253,8 @@ impl SimDisk {
         self.state.lock().power
     }
 
-    /// Brings the disk back as it may be after the power was cut; `seed` chooses what of the unsynced changes is
-    /// there. Open files and locks from before are dead. Planned faults are forgotten.
+    /// Restarts the disk after a power loss. `seed` decides which unsynced changes survive. Open files and
+    /// locks become invalid, and pending faults are cancelled.
     pub fn power_on(&self, seed: u64) {
         let mut state = self.state.lock();
         let mut random = Random::new(seed);
@@ -277,7 +282,7 @@ impl SimDisk {
             }
             *dir = Dir { now: names.clone(), durable: names, unsynced: Vec::new() };
         }
-        // Directories nobody names any more are gone with what is in them.
+        // Drop unreachable directories and their contents.
         let mut reached = BTreeSet::from([PathBuf::from("/")]);
         let mut open = vec![PathBuf::from("/")];
         while let Some(path) = open.pop() {
@@ -324,7 +329,7 @@ impl State {
         if self.power && self.boot == boot { Ok(()) } else { Err(no_power()) }
     }
 
-    /// Counts a changing call; `Ok(Some(..))` is a fault that happens after part of the call.
+    /// Counts a mutating call. `Ok(Some(..))` is a fault that fires after the call has partly taken effect.
     fn count(&mut self) -> io::Result<Option<Fault>> {
         if !self.power {
             return Err(no_power());
@@ -337,7 +342,7 @@ impl State {
         }
     }
 
-    /// Ends a call that a fault may have struck.
+    /// Completes a call, firing its fault if there is one.
     fn finish(&mut self, fault: Option<Fault>) -> io::Result<()> {
         match fault {
             None => Ok(()),
@@ -349,7 +354,7 @@ impl State {
         }
     }
 
-    /// Bytes of all files that have a name.
+    /// Returns the total size of all linked files.
     fn used(&self) -> u64 {
         // Renamed directories are kept under their former names, too.
         let named = self.dirs.iter().filter(|(path, _)| self.target(path) == Some(Target::Dir));
@@ -361,7 +366,7 @@ impl State {
         bytes.sum()
     }
 
-    /// How long this file may become.
+    /// Returns the largest size this file can grow to.
     fn longest(&self, inode: u64) -> usize {
         let Some(size) = self.size else { return usize::MAX };
         let len = self.files.get(&inode).map_or(0, |node| node.now.len());
@@ -372,7 +377,7 @@ impl State {
         self.dirs.get(path.parent()?)?.durable.get(path.file_name()?).copied()
     }
 
-    /// Whether a power cut would leave a directory, and those above it.
+    /// Whether a directory and its ancestors would survive a power loss.
     fn is_durable(&self, dir: &Path) -> bool {
         let is_named = |dir: &Path| dir == Path::new("/") || self.durable_target(dir) == Some(Target::Dir);
         dir.ancestors().all(is_named)
@@ -419,7 +424,7 @@ impl Disk for SimDisk {
         let (parent, name) = split(path)?;
         state.dir(&parent)?;
         let inode = match state.target(path) {
-            // No file has this number; there is nothing to read.
+            // Inode 0 belongs to no file, so reads fail.
             Some(Target::Dir) if mode == OpenMode::Read => 0,
             Some(Target::Dir) => return Err(io::ErrorKind::IsADirectory.into()),
             Some(Target::File(inode)) => {
@@ -488,7 +493,7 @@ impl Disk for SimDisk {
                 let dir = state.dirs.remove(&path).expect("LOG-SIM-1: the path was just listed");
                 let rest = path.strip_prefix(from).expect("LOG-SIM-2: filtered by this prefix");
                 let new = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
-                // The old place keeps a copy: after a power cut the rename may not have happened.
+                // Keep a copy at the old path, because a power loss may undo the rename.
                 state.dirs.insert(path, dir.clone());
                 state.dirs.insert(new, dir);
             }
@@ -594,7 +599,7 @@ impl DiskFile for SimFile {
         if matches!(fault, Some(Fault::HalfDone(_))) {
             bytes.truncate(bytes.len() / 2);
         }
-        // What there is room for is written.
+        // On a full disk, write as much as fits.
         let fits = state.longest(self.inode).saturating_sub(position as usize);
         let is_full = fits < bytes.len();
         bytes.truncate(fits);

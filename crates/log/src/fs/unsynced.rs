@@ -1,4 +1,4 @@
-//! The operating system's file system for data that need not outlive the machine: nothing is made durable.
+//! The real file system without fsyncs, for disposable data.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, RealDisk, Stamp, Stat};
 
-/// [`RealDisk`] whose syncs do nothing. What was written outlives the process, and is lost with the machine: for tests.
+/// A [`RealDisk`] whose syncs do nothing, for tests. Data survives a process crash but not a power loss.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct UnsyncedDisk;
 

@@ -12,7 +12,7 @@ const KIND: FileKind = FileKind::TxnIndex;
 /// Entries read at once.
 const CHUNK: usize = 120;
 
-/// A transaction that was aborted.
+/// An aborted transaction, as stored in the transaction index (Kafka: `AbortedTxn`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTxn {
     /// Its producer.
@@ -55,14 +55,14 @@ impl AbortedTxn {
 pub(crate) struct AbortedIndex {
     /// Entries in the file.
     entries: u32,
-    /// Entries behind them in the file, which are written anew.
+    /// Old entries after those in the file, which recovery overwrites.
     stale: u32,
-    /// Entries behind them, for which the disk had no room.
+    /// Entries that are not written yet because the disk was full.
     pending: Vec<AbortedTxn>,
 }
 
 impl AbortedIndex {
-    /// The index that is in its file, checked; `None` if the file cannot be one.
+    /// Loads and validates the index. Returns `None` if the file is corrupt.
     pub(crate) fn load(place: SegmentFiles<'_>) -> Result<Option<AbortedIndex>, Error> {
         let Some(len) = place.len(KIND)? else { return Ok(Some(AbortedIndex::default())) };
         if len % SIZE != 0 || len / SIZE > i32::MAX as u64 {
@@ -89,13 +89,13 @@ impl AbortedIndex {
     pub(crate) fn push(&mut self, place: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
         self.pending.push(*txn);
         match self.write(place) {
-            // The marker is in the log: the entry waits, as those of the other indexes do.
+            // The marker is already in the log, so keep the entry in memory, as the other indexes do.
             Err(error) if error.is_transient() => Ok(()),
             result => result,
         }
     }
 
-    /// Writes what is pending.
+    /// Writes the pending entries.
     pub(crate) fn write(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());
@@ -112,8 +112,8 @@ impl AbortedIndex {
         Ok(())
     }
 
-    /// Forgets all entries, to be told them again. The file keeps them until [`AbortedIndex::finish`]: if the power
-    /// fails meanwhile, no aborted record comes back for want of an entry that was there.
+    /// Starts rebuilding the index. The old entries stay in the file until [`AbortedIndex::finish`], so that
+    /// a power loss meanwhile cannot make aborted records visible.
     pub(crate) fn restart(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         let len = place.len(KIND)?.unwrap_or(0);
         let stale = u32::try_from(len.div_ceil(SIZE)).unwrap_or(u32::MAX);
@@ -121,7 +121,7 @@ impl AbortedIndex {
         Ok(())
     }
 
-    /// Cuts off what was not told again.
+    /// Truncates the old entries that the rebuild did not overwrite.
     pub(crate) fn finish(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         match std::mem::take(&mut self.stale) {
             0 => Ok(()),
@@ -129,7 +129,7 @@ impl AbortedIndex {
         }
     }
 
-    /// Forgets transactions whose marker is at `offset` or later.
+    /// Removes the transactions whose marker is at or after `offset`.
     pub(crate) fn truncate_to(&mut self, place: SegmentFiles<'_>, offset: Offset) -> Result<(), Error> {
         self.pending.retain(|txn| txn.last_offset < offset);
         let mut keep = 0;
@@ -145,8 +145,8 @@ impl AbortedIndex {
         Ok(())
     }
 
-    /// Collects transactions that have records in `from..to` or a marker in or behind it. Returns whether none
-    /// of the later ones can have any.
+    /// Collects the aborted transactions that overlap `from..to`. Returns true if no later entry can overlap
+    /// it.
     pub(crate) fn collect(
         &self,
         place: SegmentFiles<'_>,
@@ -176,7 +176,7 @@ impl AbortedIndex {
             let page = &mut bytes[..count as usize * SIZE as usize];
             let position = u64::from(at) * SIZE;
             if place.read(KIND, page, position)? < page.len() {
-                return Err(place.corrupt(KIND, position, "the index has become shorter than it was"));
+                return Err(place.corrupt(KIND, position, "the index file was truncated while in use"));
             }
             for (n, entry) in page.chunks_exact(SIZE as usize).enumerate() {
                 let txn = AbortedTxn::decode(entry)

@@ -1,8 +1,8 @@
-//! The index files of a segment: what they have in common.
+//! Code shared by the offset, time and transaction indexes.
 //!
-//! An index is a file of entries of one size, in ascending order, searched by halving. Kafka maps it into memory
-//! at its full size; here new entries wait in a small buffer and the file is read with ordinary reads, a page
-//! at a time, so that an index nobody uses costs nothing. Files are never longer than what they hold.
+//! An index is a sorted file of fixed-size entries, searched by binary search. Kafka preallocates and
+//! memory-maps it. Here new entries are buffered and the file is read a page at a time, so an unused index
+//! costs no memory. Index files are never preallocated.
 
 mod aborted;
 mod offset;
@@ -23,7 +23,7 @@ pub use aborted::AbortedTxn;
 pub(crate) use offset::OffsetEntry;
 pub(crate) use time::TimeEntry;
 
-/// Entries that wait in memory before they are written together.
+/// The number of entries buffered before a write.
 const BUFFERED: usize = 64;
 /// Bytes read at once while searching.
 const PAGE: usize = 4096;
@@ -55,7 +55,7 @@ impl FileKind {
     }
 }
 
-/// Where a segment's files are, and under which keys they are kept open.
+/// The paths of a segment's files, and their keys in the cache of open files.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SegmentFiles<'a> {
     pub(crate) dir: &'a LogDir,
@@ -65,9 +65,9 @@ pub(crate) struct SegmentFiles<'a> {
     pub(crate) base: Offset,
     /// First of four keys.
     pub(crate) key: u64,
-    /// What follows the names of the files: nothing, but while they are not the log's yet.
+    /// The file name suffix: empty, or `.cleaned` or `.swap` during compaction.
     pub(crate) suffix: &'static str,
-    /// The log's files that are still called `.swap`: a bit for each kind.
+    /// One bit per [`FileKind`] for the files of a live segment that are still named `.swap`.
     pub(crate) swapped: u8,
 }
 
@@ -77,7 +77,7 @@ impl SegmentFiles<'_> {
         self.path.join(format!("{:020}.{}{suffix}", self.base, kind.extension()))
     }
 
-    /// The open file; it must be there.
+    /// Returns the open file, which must exist.
     pub(crate) fn file(&self, kind: FileKind) -> Result<Arc<dyn DiskFile>, Error> {
         let opened = self
             .dir
@@ -86,7 +86,7 @@ impl SegmentFiles<'_> {
         opened.map_err(|source| Error::io("open", &self.path_of(kind), source))
     }
 
-    /// Makes the file empty, whatever was there, or new.
+    /// Creates or truncates the file.
     pub(crate) fn create(&self, kind: FileKind) -> Result<Arc<dyn DiskFile>, Error> {
         self.close(kind);
         let made = self
@@ -103,7 +103,7 @@ impl SegmentFiles<'_> {
         self.dir.handles().close(self.key + kind as u64);
     }
 
-    /// Length of the file; `None` if it is not there.
+    /// Returns the file's length, or `None` if it does not exist.
     pub(crate) fn len(&self, kind: FileKind) -> Result<Option<u64>, Error> {
         let path = self.path_of(kind);
         let stat = self.dir.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
@@ -144,7 +144,7 @@ pub(crate) trait Entry: Copy {
 pub(crate) struct Index<E> {
     /// Entries in the file.
     written: u32,
-    /// Entries behind them.
+    /// Buffered entries that follow those in the file.
     pending: Vec<E>,
 }
 
@@ -155,7 +155,7 @@ impl<E> Default for Index<E> {
 }
 
 impl<E: Entry> Index<E> {
-    /// An index that is in its file. `None` if the file is missing or cannot be an index by its length.
+    /// Loads the index. Returns `None` if the file is missing or has an invalid length.
     pub(crate) fn load(place: SegmentFiles<'_>) -> Result<Option<Index<E>>, Error> {
         Ok(match place.len(E::KIND)? {
             Some(len) if len % E::SIZE as u64 == 0 && len <= i32::MAX as u64 => {
@@ -165,7 +165,7 @@ impl<E: Entry> Index<E> {
         })
     }
 
-    /// An index of which is known how many entries its file has.
+    /// Creates an index whose file is known to hold `entries` entries.
     pub(crate) fn in_file(entries: u32) -> Index<E> {
         Index { written: entries, pending: Vec::new() }
     }
@@ -180,13 +180,14 @@ impl<E: Entry> Index<E> {
             return Ok(());
         }
         match self.write(place) {
-            // The entries wait for the next one, so that a full disk never leaves log and index apart.
+            // Keep the entries for the next attempt, so that a full disk never leaves the index inconsistent
+            // with the log.
             Err(error) if error.is_transient() => Ok(()),
             result => result,
         }
     }
 
-    /// Writes what is pending, and gives the buffer back.
+    /// Writes the buffered entries and frees the buffer.
     pub(crate) fn write(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());
@@ -199,7 +200,7 @@ impl<E: Entry> Index<E> {
         Ok(())
     }
 
-    /// Forgets all entries and makes the file empty.
+    /// Removes all entries and truncates the file.
     pub(crate) fn reset(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
         *self = Index::default();
         place.create(E::KIND).map(drop)
@@ -233,7 +234,8 @@ impl<E: Entry> Index<E> {
         }
     }
 
-    /// How many entries at the start satisfy `before`, which must hold for a prefix of them.
+    /// Returns the number of leading entries that satisfy `before`, which must hold for a prefix of the
+    /// index.
     pub(crate) fn partition_point(
         &self,
         place: SegmentFiles<'_>,
@@ -244,7 +246,7 @@ impl<E: Entry> Index<E> {
         }
         let per_page = (PAGE / E::SIZE) as u32;
         let (mut low, mut high) = (0, self.written);
-        // Most searches are for the end: look at the last page before halving.
+        // Most lookups are near the end, so check the last page before the binary search.
         if high > per_page && before(&self.get(place, high - per_page)?) {
             low = high - per_page;
         }
@@ -281,7 +283,7 @@ impl<E: Entry> Index<E> {
     fn read_page(&self, place: SegmentFiles<'_>, at: u32, page: &mut [u8]) -> Result<(), Error> {
         let position = u64::from(at) * E::SIZE as u64;
         if place.read(E::KIND, page, position)? < page.len() {
-            return Err(place.corrupt(E::KIND, position, "the index has become shorter than it was"));
+            return Err(place.corrupt(E::KIND, position, "the index file was truncated while in use"));
         }
         Ok(())
     }

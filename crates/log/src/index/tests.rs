@@ -1,4 +1,4 @@
-//! Indexes of all sizes, written in all ways, against a list.
+//! Index tests that compare various sizes and write patterns with a reference list.
 
 use std::path::Path;
 
@@ -76,7 +76,7 @@ fn a_file_that_cannot_be_an_index_is_none() {
     assert!(Index::<OffsetEntry>::load(place).unwrap().is_some(), "empty");
     place.write(FileKind::OffsetIndex, &[0; 9], 0).unwrap();
     assert!(Index::<OffsetEntry>::load(place).unwrap().is_none(), "9 bytes");
-    // A file that becomes shorter while it is used is an error and no panic.
+    // A file that is truncated while in use causes an error, not a panic.
     place.write(FileKind::OffsetIndex, &[0; 16], 0).unwrap();
     let index = Index::<OffsetEntry>::load(place).unwrap().unwrap();
     place.truncate(FileKind::OffsetIndex, 3).unwrap();
@@ -117,7 +117,7 @@ fn aborted_transactions_are_kept_found_and_cut() {
     assert_eq!(place.len(FileKind::TxnIndex).unwrap(), Some(120 * 34));
     index.push(place, &aborted(120)).unwrap();
     assert_eq!(collect(&index, 2200, 9999).0, [120]);
-    // Damage: a version from the future, an order that cannot be, half an entry.
+    // Corruption: an unknown version, entries out of order, a partial entry.
     for (position, bytes) in [(34, &[0, 1][..]), (34 + 18, &[0; 8]), (121 * 34, &[0; 5])] {
         let mut copy = vec![0; 121 * 34];
         place.read(FileKind::TxnIndex, &mut copy, 0).unwrap();

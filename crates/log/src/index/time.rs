@@ -6,7 +6,7 @@ use ottla_records::ids::TimestampMs;
 
 use super::{Entry, FileKind};
 
-/// No record before `offset` is as late as `timestamp`.
+/// Every record in the batches before the one that ends at `offset` has a timestamp below `timestamp`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: TimestampMs,

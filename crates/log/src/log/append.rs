@@ -1,7 +1,7 @@
-//! Appending: as leader, which gives the offsets, or with the offsets another leader has given.
+//! Appends: as the leader, which assigns offsets, or with offsets that are already assigned (Kafka:
+//! `UnifiedLog.appendAsLeader`, `appendAsFollower`).
 //!
-//! Record bytes are not copied: what is written is each batch's header with the leader's fields, made here, and
-//! the rest of the batch from where it lies.
+//! Record bytes are not copied. A vectored write combines each batch's patched header with its original body.
 
 use std::io::IoSlice;
 
@@ -15,27 +15,27 @@ use crate::error::{AppendError, Error};
 use crate::index::{AbortedTxn, FileKind};
 use crate::producers::{Checked, Incoming, Origin, Transaction, Update};
 
-/// How a leader appends.
+/// The parameters of [`Log::append_as_leader`].
 #[derive(Debug, Clone, Copy)]
 pub struct LeaderAppend {
-    /// Now, in milliseconds since 1970.
+    /// The current time, in milliseconds since the Unix epoch.
     pub now_ms: i64,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Who asks.
+    /// The source of the batches, which decides how they are validated.
     pub origin: Origin,
     /// For transactional batches and markers.
     pub transaction: Transaction,
 }
 
 impl LeaderAppend {
-    /// For a produce request without transactions.
+    /// Returns the parameters for a non-transactional produce request.
     pub fn from_client(now_ms: i64, leader_epoch: LeaderEpoch) -> LeaderAppend {
         LeaderAppend { now_ms, leader_epoch, origin: Origin::Client, transaction: Transaction::default() }
     }
 }
 
-/// What an append has done.
+/// The result of a leader append (Kafka: `LogAppendInfo`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -44,28 +44,29 @@ pub struct Appended {
     pub last_offset: Offset,
     /// The append time on a LogAppendTime topic, and the batch's timestamp if it is a duplicate; else −1.
     pub log_append_time: TimestampMs,
-    /// Whether the batch was in the log already: nothing was written, the offsets are those it got then.
+    /// Whether the batch is a retry by an idempotent producer. If so, nothing was written and the offsets are
+    /// the original ones.
     pub duplicate: bool,
-    /// Whether `flush.messages` asks for a flush before the append is acknowledged.
+    /// Whether `flush.messages` requires a flush before the append is acknowledged.
     pub flush_due: bool,
-    /// Whether a segment was completed, which should be flushed soon.
+    /// Whether a segment was rolled. The caller should flush it soon.
     pub rolled: bool,
 }
 
-/// What an append of replicated batches has done.
+/// The result of appending batches with preassigned offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replicated {
     /// Base offset of the first batch and last offset of the last; `None` if nothing was appended.
     pub offsets: Option<(Offset, Offset)>,
-    /// Bytes appended; what lies behind was cut off, or of a leader that is too new.
+    /// The bytes appended. The rest of the input was a partial batch or had a newer leader epoch.
     pub bytes: usize,
-    /// Whether `flush.messages` asks for a flush.
+    /// Whether `flush.messages` requires a flush.
     pub flush_due: bool,
-    /// Whether a segment was completed, which should be flushed soon.
+    /// Whether a segment was rolled. The caller should flush it soon.
     pub rolled: bool,
 }
 
-/// A batch as the segment has to know it.
+/// The fields of a batch that the indexes and the epoch cache need.
 #[derive(Debug, Clone, Copy)]
 struct Written {
     size: u32,
@@ -77,8 +78,12 @@ struct Written {
 }
 
 impl Log {
-    /// Appends batches that were [validated](ottla_records::validate::produced), all or none, and gives them their
-    /// offsets. Their CRC is not computed again unless the timestamp fields change.
+    /// Assigns offsets to [validated](ottla_records::validate::produced) batches and appends all of them or
+    /// none.
+    ///
+    /// Checks producer epochs, sequence numbers and transaction state, and rolls the segment if needed. The
+    /// CRC is recomputed only if the timestamp fields change. The records are not durable until a flush, and
+    /// the high watermark does not move.
     pub fn append_as_leader(
         &mut self,
         append: &LeaderAppend,
@@ -148,8 +153,9 @@ impl Log {
         })
     }
 
-    /// Appends batches that another leader has numbered, as they come in a fetch response: checked, a cut-off
-    /// batch at the end left out. Batches of an epoch above `leader_epoch` are left out too, with all behind them.
+    /// Verifies and appends the batches of a fetch response, keeping their offsets.
+    ///
+    /// Stops without an error at a partial batch, or at the first batch whose epoch is above `leader_epoch`.
     pub fn append_as_follower(
         &mut self,
         now_ms: i64,
@@ -165,8 +171,8 @@ impl Log {
         })
     }
 
-    /// Appends batches that the raft leader, who writes to this log, has numbered itself. They are trusted but
-    /// for their epoch.
+    /// Appends batches whose offsets the local raft leader has assigned. Checks their epoch and offsets, but
+    /// not their CRC.
     pub fn append_as_raft_leader(
         &mut self,
         now_ms: i64,
@@ -179,7 +185,7 @@ impl Log {
         })
     }
 
-    /// Tells the file system that these bytes of the last segment will be written.
+    /// Hints that this range of the active segment will be written, so that it can be preallocated.
     pub(crate) fn will_write(&self, bytes: std::ops::Range<u64>) {
         if let Ok(file) = self.active().place(&self.dir, &self.path).file(FileKind::Log) {
             file.will_write(bytes);
@@ -246,7 +252,7 @@ impl Log {
         Ok(Replicated { offsets, bytes: at, flush_due: self.flush_messages_due(), rolled })
     }
 
-    /// Writes batches run by run, each run into one segment.
+    /// Writes batches with one write per segment, rolling as needed.
     fn write_numbered(
         &mut self,
         now_ms: i64,
@@ -285,7 +291,7 @@ impl Log {
         Ok(any_rolled)
     }
 
-    /// Writes at the end of the active segment, then takes the batches into everything that knows of them.
+    /// Writes to the end of the active segment, then updates the indexes, leader epochs and producer state.
     fn write(
         &mut self,
         now_ms: i64,
@@ -300,7 +306,7 @@ impl Log {
         let file = place.file(FileKind::Log)?;
         if let Err(error) = file.write_at(bytes, active.size.into()) {
             let failed = dir.changed("write", &place.path_of(FileKind::Log), Err::<(), _>(error));
-            // A full disk leaves part of the bytes behind; without them the log is as it was.
+            // A full disk can leave a partial write. Truncate it to restore the log.
             if matches!(failed, Err(Error::DiskFull { .. })) {
                 place.truncate(FileKind::Log, active.size.into())?;
             }
@@ -313,7 +319,7 @@ impl Log {
             if batch.magic >= 2 {
                 self.epochs.assign(batch.leader_epoch, batch.base_offset);
             } else {
-                // Older formats carry no epoch: what is known cannot be relied on any more.
+                // Magic 0 and 1 carry no leader epoch, so the cached epochs are no longer reliable.
                 self.epochs.clear();
             }
             self.recent.push(batch.base_offset, active.size);
@@ -336,7 +342,7 @@ impl Log {
             };
             self.names_changed += u32::from(active.aborted.is_empty());
             if let Err(error) = active.aborted.push(place, &aborted) {
-                // The marker is in the log and the index does not have it: only recovery brings them together.
+                // The marker is in the log but not in the index. Only recovery can repair that.
                 dir.poison(|| error.to_string());
                 return Err(error);
             }
@@ -346,13 +352,13 @@ impl Log {
     }
 }
 
-/// Why a numbered batch is not appended.
+/// The reason why a batch with preassigned offsets is not appended.
 enum Verdict {
     Corrupt(EntryError),
     WrongEpoch {
         epoch: LeaderEpoch,
         expected: LeaderEpoch,
     },
-    /// It and what follows is left out.
+    /// Skip this batch and all that follow, without an error.
     Stop,
 }

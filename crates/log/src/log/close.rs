@@ -14,7 +14,7 @@ use crate::index::FileKind;
 use crate::segment::Segment;
 
 impl Log {
-    /// Records that are not known to be durable.
+    /// Returns the number of offsets between the recovery point and the log end.
     pub fn unflushed(&self) -> i64 {
         self.end - self.recovery_point
     }
@@ -23,20 +23,20 @@ impl Log {
         self.unflushed() >= self.config.flush_messages
     }
 
-    /// Whether `flush.ms` asks for a flush.
+    /// Whether `flush.ms` requires a flush.
     pub fn flush_due(&self, now_ms: i64) -> bool {
         self.unflushed() > 0 && now_ms.saturating_sub(self.unflushed_since_ms) >= self.config.flush_ms
     }
 
-    /// What has to be made durable to move the recovery point to the log end; `None` if nothing has to.
+    /// Prepares a flush up to the log end. Returns `None` if everything is already durable.
     ///
-    /// Run it without the log's lock, alone or through the directory's [`Flusher`](crate::Flusher), and hand the
-    /// result to [`Log::flushed`].
+    /// Run the work without the log's lock, directly or through the directory's [`Flusher`](crate::Flusher),
+    /// and pass the result to [`Log::flushed`].
     pub fn flush_work(&mut self) -> Result<Option<FlushWork>, Error> {
         self.flush_work_to(self.end, true)
     }
 
-    /// The same for the completed segments only: what should be done in the background after a roll.
+    /// Like [`Log::flush_work`], but only for rolled segments. Run it in the background after a roll.
     pub fn flush_work_of_completed(&mut self) -> Result<Option<FlushWork>, Error> {
         self.flush_work_to(self.active().base, false)
     }
@@ -53,7 +53,8 @@ impl Log {
         let epochs = self.epochs.unwritten();
         let names = self.names_changed != self.names_synced || self.topic_id_unsynced;
         let first = self.segment_at(self.recovery_point);
-        // One that was completed just where everything was durable: of its indexes that is not said.
+        // A segment that was rolled exactly at the recovery point has durable records, but its indexes may
+        // not be.
         let ends_there = self.segments[first].base == self.recovery_point;
         let before = first.checked_sub(1).filter(|before| ends_there && !self.segments[*before].synced);
         if up_to <= self.recovery_point
@@ -68,7 +69,7 @@ impl Log {
         let looked_at = before.unwrap_or(first);
         for (at, segment) in self.segments.iter_mut().enumerate().skip(looked_at) {
             let place = segment.place(&self.dir, &self.path);
-            // What a full disk had no room for.
+            // Write the index entries that a full disk left in memory.
             match at == last {
                 true => segment.aborted.write(place)?,
                 false if segment.synced => {}
@@ -78,8 +79,9 @@ impl Log {
         for (at, segment) in self.segments.iter().enumerate().skip(looked_at) {
             let place = segment.place(&self.dir, &self.path);
             let kinds: &[FileKind] = match at == last {
-                // The other indexes of the active segment are made anew after a crash. But it may be completed next, and
-                // trusted: then aborted records must not come back for want of an entry.
+                // Recovery rebuilds the active segment's offset and time indexes. Sync its transaction index
+                // anyway: the segment may be rolled next and then trusted, and a missing entry would expose
+                // aborted records.
                 true if active && up_to > self.recovery_point => &[FileKind::Log, FileKind::TxnIndex],
                 true => &[],
                 false if segment.synced => &[],
@@ -122,9 +124,10 @@ impl Log {
         }))
     }
 
-    /// Takes in that a flush is done. Returns the recovery point.
+    /// Applies the result of a flush and returns the new recovery point. A flush prepared before a truncation
+    /// is ignored.
     pub fn flushed(&mut self, flushed: &Flushed, now_ms: i64) -> Offset {
-        // What was cut off since then may have been written anew.
+        // The truncated offsets may have been rewritten since, and the new records are not durable.
         if flushed.truncations != self.truncations {
             return self.recovery_point;
         }
@@ -145,23 +148,26 @@ impl Log {
         self.recovery_point
     }
 
-    /// Makes everything durable, on this thread, and returns the recovery point.
+    /// Flushes the whole log on this thread and returns the recovery point.
     pub fn flush(&mut self, now_ms: i64) -> Result<Offset, Error> {
         let Some(work) = self.flush_work()? else { return Ok(self.recovery_point) };
         let flushed = work.run()?;
         Ok(self.flushed(&flushed, now_ms))
     }
 
-    /// Closes the log so that [`Log::open`] can trust its files: indexes complete, a producer snapshot at the end,
-    /// epochs written. They become durable with [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown),
-    /// or with [`Log::flush`] before.
+    /// Closes the log so that [`Log::open`] can skip recovery: completes the indexes, and writes a producer
+    /// snapshot and the leader epoch checkpoint.
+    ///
+    /// Does not sync the segments. They become durable with
+    /// [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown), or with an earlier
+    /// [`Log::flush`].
     pub fn close(mut self) -> Result<(), Error> {
         self.complete_files()?;
         self.prune_boundaries(self.recovery_point)?;
         self.write_epochs()
     }
 
-    /// Writes what the file does not say yet of the epochs.
+    /// Durably writes the leader epoch checkpoint if it is out of date.
     pub(super) fn write_epochs(&mut self) -> Result<(), Error> {
         if let Some(replacement) = self.epochs.replacement() {
             let disk = self.dir.disk();
@@ -172,16 +178,17 @@ impl Log {
         Ok(())
     }
 
-    /// As [`Log::close`], for the end of the process: what needs an fsync is left to
-    /// [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown), which does it for all logs at once. Until
-    /// then the log must not be opened again as one that was closed cleanly.
+    /// Like [`Log::close`], but leaves all fsyncs to
+    /// [`LogDir::mark_clean_shutdown`](crate::LogDir::mark_clean_shutdown), which syncs all logs together.
+    /// Until then the log must not be reopened as clean.
     ///
-    /// Returns what the next start may be told of it ([`LogDir::write_closed_logs`](crate::LogDir::write_closed_logs));
-    /// nothing of a log that had better be looked at.
+    /// Returns a summary for [`LogDir::write_closed_logs`](crate::LogDir::write_closed_logs), or `None` if
+    /// the next startup must load the log from its files.
     pub fn close_at_shutdown(mut self) -> Result<Option<ClosedLog>, Error> {
         self.complete_files()?;
         self.prune_boundaries(self.recovery_point)?;
-        // An election since the last record leaves no trace: thousands of small files, of which nothing would be read.
+        // Drop epochs without records. Saving them would write thousands of small files with entries that
+        // loading discards.
         self.epochs.truncate_end(self.end);
         if self.epochs.is_unwritten_before(self.end) {
             self.epochs.cancel_replacements();
@@ -211,7 +218,7 @@ impl Log {
 
     fn complete_files(&mut self) -> Result<(), Error> {
         self.dir.check()?;
-        // Else the next start does it.
+        // If the disk is still full, the next startup finishes the renames.
         self.finish_names()?;
         let Log { dir, path, segments, .. } = self;
         for segment in segments.iter_mut() {
@@ -225,7 +232,7 @@ impl Log {
 }
 
 impl Drop for Log {
-    /// Closes its files. What is not written yet is left to recovery, as after a crash.
+    /// Closes the files without flushing. Unwritten state is left to recovery, as after a crash.
     fn drop(&mut self) {
         for segment in &self.segments {
             segment.close(segment.place(&self.dir, &self.path));

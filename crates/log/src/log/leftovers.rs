@@ -1,8 +1,9 @@
-//! What an interrupted compaction, deletion or roll has left in a partition's directory.
+//! Cleans up after an interrupted compaction, deletion or roll (Kafka:
+//! `LogLoader.removeTempFilesAndCollectSwapFiles`).
 //!
-//! Compaction writes `.cleaned` files, renames them to `.swap` once they are complete, renames what they replace
-//! to `.deleted`, and gives them their own names. So `.cleaned` is unfinished and goes, `.swap` is finished and
-//! takes its place, `.deleted` goes.
+//! Compaction writes `.cleaned` files, renames them to `.swap` once complete, deletes the old segments, and
+//! then drops the suffix. So at startup `.cleaned` and `.deleted` files are removed, and `.swap` files
+//! replace the old segments.
 
 use std::path::Path;
 
@@ -15,7 +16,7 @@ use crate::error::Error;
 use crate::index::{FileKind, SegmentFiles};
 use crate::segment::Segment;
 
-/// The names in a partition's directory that matter here.
+/// The log's files in a partition directory.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     /// Base offsets of log files, ascending.
@@ -28,7 +29,7 @@ pub(super) struct Names {
     pub(super) boundaries: Vec<Boundary>,
 }
 
-/// The offset a file name begins with: 20 digits before the first dot.
+/// Splits a file name into its 20-digit offset and the text after the first dot.
 fn offset_of(name: &str) -> Option<(Offset, &str)> {
     let (digits, rest) = name.split_once('.')?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -43,7 +44,7 @@ fn list(dir: &LogDir, path: &Path) -> Result<Vec<String>, Error> {
     Ok(files.filter_map(|entry| entry.name.into_string().ok()).collect())
 }
 
-/// Finishes or undoes what was interrupted, and says what files there are then.
+/// Completes or rolls back interrupted operations, and returns the remaining files.
 pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Result<Names, Error> {
     let mut files = list(dir, path)?;
     if files.iter().any(|name| is_leftover(name)) {
@@ -79,7 +80,8 @@ pub(super) fn resolve(dir: &LogDir, path: &Path, report: &mut LoadReport) -> Res
     Ok(names)
 }
 
-/// Kafka's snapshots of the metadata log (`.checkpoint.deleted`) are not the log's business.
+/// Whether a file is left from an interrupted operation. KRaft snapshots (`.checkpoint.deleted`) are managed
+/// by the raft layer.
 fn is_leftover(name: &str) -> bool {
     let is_boundary = || offset_of(name).is_some_and(|(base, rest)| Boundary::parse(base, rest).is_some());
     let deleted = name.ends_with(".deleted") && !name.ends_with(".checkpoint.deleted") && !is_boundary();
@@ -89,21 +91,21 @@ fn is_leftover(name: &str) -> bool {
 fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadReport) -> Result<(), Error> {
     let cleaned = || files.iter().filter(|name| name.ends_with(".cleaned"));
     let first_cleaned = cleaned().filter_map(|name| offset_of(name)).map(|(offset, _)| offset).min();
-    // A segment of which not every file has got that far, or one of several that replace others together: if not all
-    // are there, none counts.
+    // A `.swap` file at or after the first `.cleaned` one belongs to an incomplete set, which is discarded as
+    // a whole.
     let is_unfinished = |name: &&String| {
         offset_of(name).is_none_or(|(offset, _)| first_cleaned.is_some_and(|first| offset >= first))
     };
     let (mut remove, mut swaps): (Vec<&String>, Vec<&String>) =
         files.iter().filter(|name| name.ends_with(".swap")).partition(is_unfinished);
-    // Behind them, what says that they are unfinished: the next start may have to go on here.
+    // Remove the `.cleaned` files last: they mark the set as incomplete if this cleanup is interrupted too.
     remove.extend(cleaned());
     remove.extend(files.iter().filter(|name| name.ends_with(".deleted") && is_leftover(name)));
     for name in remove {
         dir.remove_file(&path.join(name))?;
         report.repairs.push(Repair::RemovedLeftover { file: path.join(name) });
     }
-    // What the finished ones replace: all segments in their range of offsets.
+    // Complete `.swap` segments replace all segments in their offset range.
     let (mut from, mut to) = (Offset::MAX, Offset::MIN);
     for (base, rest) in swaps.iter().filter_map(|name| offset_of(name)) {
         if rest == "log.swap" {
@@ -111,7 +113,7 @@ fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadR
             to = to.max(end_of_swap(dir, path, base)?);
         }
     }
-    // What is known of producers at the start of a segment that stays is as true as before.
+    // The producer snapshot at the first replaced base offset is still valid.
     let is_replaced = |(offset, rest): (Offset, &str)| {
         (from..to).contains(&offset) && (rest != "snapshot" || offset != from)
     };
@@ -121,8 +123,8 @@ fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadR
             report.repairs.push(Repair::RemovedLeftover { file: path.join(name) });
         }
     }
-    // If this is cut short, too, the next start must not take those with their own names for what is replaced: the last
-    // segment first, and its log before its indexes.
+    // Rename the last segment first, and each log file before its indexes. If this is interrupted, the next
+    // startup then does not mistake renamed files for replaced ones.
     swaps.sort_by_key(|name| {
         offset_of(name).map(|(base, rest)| (std::cmp::Reverse(base), rest != "log.swap"))
     });
@@ -135,7 +137,7 @@ fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadR
     Ok(())
 }
 
-/// The offset behind the last record of a segment that still has its `.swap` name.
+/// Returns the end offset of a `.swap` segment.
 fn end_of_swap(dir: &LogDir, path: &Path, base: Offset) -> Result<Offset, Error> {
     let place = SegmentFiles { dir, path, base, key: dir.handles().new_keys(4), suffix: ".swap", swapped: 0 };
     let len = place.len(FileKind::Log)?.unwrap_or(0);

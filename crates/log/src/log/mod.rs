@@ -1,8 +1,4 @@
-//! One partition's log: a row of segments, its producers, its epochs, its offsets.
-//!
-//! A log is used by one thread at a time; whoever shares it puts a lock around it. Appends go straight to the
-//! file; reads return a [`Slice`](crate::Slice) that is used without the lock; flushes are prepared with the lock
-//! and carried out without it ([`Log::flush_work`]).
+//! One partition's log: its segments, producer state, leader epochs and offsets (Kafka: `UnifiedLog`).
 
 mod append;
 mod boundaries;
@@ -46,13 +42,31 @@ use crate::flush::Location;
 use crate::producers::{ProducerEntry, Producers, VerificationGuard};
 use crate::segment::Segment;
 
-/// A partition's log.
+/// The log of one partition (Kafka: `UnifiedLog`).
+///
+/// # Contract
+///
+/// * **Lifecycle.** Start with [`Log::create`] or [`Log::open`], and end with [`Log::close`]. Dropping a log
+///   without closing it is like a crash. Open at most one `Log` per partition directory. [`LogDir`] describes
+///   the surrounding calls.
+/// * **Threads.** There is no internal locking; wrap a shared log in a mutex. Slow work is split out to run
+///   without that lock: reads return a [`Slice`](crate::Slice), flushes a [`FlushWork`](crate::FlushWork),
+///   and compaction a [`Compaction`].
+/// * **Blocking.** Methods that return a `Result` may block on file I/O.
+/// * **Durability.** An append is in the page cache when it returns, and durable once it is below the
+///   [recovery point](Log::recovery_point). After a crash the log holds a prefix of the appended records that
+///   includes all flushed ones.
+/// * **Maintenance.** The log reads no clock and schedules nothing. The caller passes `now_ms`, sets the high
+///   watermark, flushes, writes checkpoints, and calls [`Log::apply_retention`] and
+///   [`Log::expire_producers`].
+/// * **Errors.** A call that fails with a [transient](Error::is_transient) error can be retried. Any other
+///   failed write or fsync takes the whole directory offline.
 #[derive(Debug)]
 pub struct Log {
     dir: LogDir,
     path: PathBuf,
     config: Arc<LogConfig>,
-    /// Ascending, never empty; the last one is written to.
+    /// In offset order and never empty. The last one is the active segment.
     segments: Vec<Segment>,
     producers: Producers,
     /// Offsets of the producer snapshots on disk, ascending.
@@ -65,16 +79,16 @@ pub struct Log {
     end: Offset,
     high_watermark: Offset,
     recovery_point: Offset,
-    /// Where compaction goes on; see [`Log::first_dirty`].
+    /// See [`Log::first_dirty`].
     first_dirty: Offset,
-    /// From here on it is not certain that the high watermark means these records; see [`Log::confirm`].
+    /// The first offset that may not match the leader's log; see [`Log::confirm`].
     unconfirmed: Offset,
     recent: Recent,
-    /// When the oldest record was appended that is not flushed; of no meaning if there is none.
+    /// The append time of the oldest unflushed record. Meaningless if there is none.
     unflushed_since_ms: i64,
-    /// Truncations so far: a flush that was begun before one says nothing about what is there now.
+    /// Counts truncations, to detect flushes and compactions that started before one.
     truncations: u32,
-    /// Counts changes of names in the partition's directory, and those that are durable.
+    /// Counts changes to the partition directory's entries. `names_synced` is the count that is durable.
     names_changed: u32,
     names_synced: u32,
     /// Whether the partition's directory itself may not be durable.
@@ -89,7 +103,7 @@ pub struct Log {
     location: Option<Location>,
 }
 
-/// Where the last few batches begin: most reads are for one of them, and need not look into any file.
+/// The positions of the last few batches. Most fetches are for one of them, and need no index lookup.
 #[derive(Debug, Default)]
 struct Recent {
     batches: [(Offset, u32); Recent::MANY],
@@ -112,7 +126,7 @@ impl Recent {
         self.count = 0;
     }
 
-    /// Position and size of the batch that begins with `offset`, in a segment of `end` bytes.
+    /// Returns the position and size of the batch with base offset `offset`, in a segment of `end` bytes.
     fn find(&self, offset: Offset, end: u32) -> Option<(u32, u32)> {
         let batches = &self.batches[..usize::from(self.count)];
         let at = batches.iter().rposition(|(base, _)| *base == offset)?;
@@ -122,59 +136,60 @@ impl Recent {
 }
 
 impl Log {
-    /// The partition's directory.
+    /// Returns the path of the partition directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The log directory it is in.
+    /// Returns the parent log directory.
     pub fn dir(&self) -> &LogDir {
         &self.dir
     }
 
-    /// Its settings.
+    /// Returns the configuration.
     pub fn config(&self) -> &LogConfig {
         &self.config
     }
 
-    /// Gives it other settings; they apply from the next append or sweep on.
+    /// Replaces the configuration. It applies from the next append or retention run.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
     }
 
-    /// The topic's id, if `partition.metadata` has one.
+    /// Returns the topic id from `partition.metadata`, if any.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.topic_id
     }
 
-    /// Offset of the first record that may be read.
+    /// Returns the log start offset, the first offset that can be read.
     pub fn log_start(&self) -> Offset {
         self.start
     }
 
-    /// Offset of the first record on this disk; with tiered storage it may be above the log start.
+    /// Returns the first offset on local disk. With tiered storage it may be above the log start offset.
     pub fn local_log_start(&self) -> Offset {
         self.start.max(self.segments[0].base)
     }
 
-    /// The offset the next record gets.
+    /// Returns the log end offset, which the next record will get.
     pub fn log_end(&self) -> Offset {
         self.end
     }
 
-    /// The offset below which all in-sync replicas have everything.
+    /// Returns the high watermark: all in-sync replicas have the records below it.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// Sets the high watermark, kept between log start and log end. Returns what it is now.
+    /// Sets the high watermark, clamped to the log's start and end offsets, and returns the new value.
     pub fn set_high_watermark(&mut self, offset: Offset) -> Offset {
         self.high_watermark = offset.clamp(self.start, self.end.max(self.start));
         self.producers.on_high_watermark(self.high_watermark);
         self.high_watermark
     }
 
-    /// The offset below which every transaction is decided and replicated: how far `read_committed` may read.
+    /// Returns the last stable offset (LSO), the limit for `read_committed` consumers. Below it every
+    /// transaction is complete and replicated.
     pub fn last_stable_offset(&self) -> Offset {
         match self.first_unstable_offset() {
             Some(unstable) => unstable.min(self.high_watermark),
@@ -182,12 +197,12 @@ impl Log {
         }
     }
 
-    /// First offset of the oldest transaction that is open, or whose marker is not replicated yet.
+    /// Returns the first offset of the oldest transaction that is open or whose marker is not yet replicated.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.producers.first_unstable_offset().map(|offset| offset.max(self.start))
     }
 
-    /// The offset below which everything is durable; recovery after a crash begins there.
+    /// Returns the recovery point. Records below it are durable, and crash recovery starts at its segment.
     pub fn recovery_point(&self) -> Offset {
         self.recovery_point
     }
@@ -197,12 +212,12 @@ impl Log {
         self.active().base
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of the segments in bytes.
     pub fn size(&self) -> u64 {
         self.segments.iter().map(|segment| u64::from(segment.size)).sum()
     }
 
-    /// Base offset and bytes of each segment, ascending.
+    /// Returns the base offset and size of each segment, in offset order.
     pub fn segments(&self) -> impl ExactSizeIterator<Item = (Offset, u32)> {
         self.segments.iter().map(|segment| (segment.base, segment.size))
     }
@@ -212,19 +227,20 @@ impl Log {
         self.epochs.entries()
     }
 
-    /// The epoch of the last record, or of the leader that was noted last.
+    /// Returns the latest leader epoch, which may have no records yet.
     pub fn latest_epoch(&self) -> Option<LeaderEpoch> {
         self.epochs.latest().map(|entry| entry.epoch)
     }
 
-    /// Notes that `epoch` begins at the log end: called when this replica becomes leader.
+    /// Records that `epoch` starts at the log end offset. Call it when this replica becomes the leader.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         self.epochs.assign(epoch, self.end);
     }
 
-    /// The end of an epoch (Kafka: `endOffsetForEpoch`): the largest epoch known that is not above `epoch`, and
-    /// the offset behind its last record. An epoch older than all that are known ends where the first begins;
-    /// `None` for one that is newer than all, or negative.
+    /// Returns the largest known epoch not above `epoch`, and its end offset (Kafka: `endOffsetForEpoch`).
+    ///
+    /// An epoch older than all known ones ends where the first begins. Returns `None` for an epoch that is
+    /// negative or newer than all known ones.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_of(epoch, self.end)
     }
@@ -234,12 +250,12 @@ impl Log {
         self.epochs.epoch_at(offset)
     }
 
-    /// What is known of a producer.
+    /// Returns a producer's state.
     pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(id)
     }
 
-    /// All producers, in no order.
+    /// Returns the state of all producers, in unspecified order.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.producers.iter()
     }
@@ -260,11 +276,12 @@ impl Log {
         self.producers.first_undecided_offset()
     }
 
-    /// Begins to verify a transactional append (KIP-890): the guard goes with the append once the transaction
-    /// coordinator has confirmed the transaction. `None` if the transaction is open here already.
+    /// Starts verifying a transactional append (KIP-890). Once the transaction coordinator confirms the
+    /// transaction, pass the guard with the append. Returns `None` if the transaction is already open in this
+    /// log.
     ///
-    /// `sequence` is the batch's first; `supports_epoch_bump` says that the producer changes its epoch with each
-    /// transaction (transaction version 2).
+    /// `sequence` is the batch's base sequence. `supports_epoch_bump` means that the producer bumps its epoch
+    /// with each transaction (transaction version 2).
     pub fn begin_verification(
         &mut self,
         now_ms: i64,
@@ -276,12 +293,13 @@ impl Log {
         self.producers.begin_verification(now_ms, producer_id, sequence, epoch, supports_epoch_bump)
     }
 
-    /// Forgets producers that have been silent for `producer.id.expiration.ms`. Returns how many.
+    /// Expires producers that have been idle for `producer.id.expiration.ms` and have no open transaction.
+    /// Returns their number.
     pub fn expire_producers(&mut self, now_ms: i64) -> usize {
         self.producers.expire(now_ms, self.config.producer_id_expiration_ms)
     }
 
-    /// Gives back memory and open files that an idle log does not need. It may be used on as if nothing happened.
+    /// Frees the buffers and file descriptors of an idle log. It remains usable and reopens files on demand.
     pub fn release(&mut self) -> Result<(), Error> {
         self.dir.check()?;
         let Log { dir, path, segments, .. } = self;
@@ -296,9 +314,8 @@ impl Log {
         Ok(())
     }
 
-    /// Renames the partition's directory within the log directory, durably: into `-delete` or `-stray`, or a
-    /// `-future` one to the partition's own name. What its indexes lack in their files they lack afterwards: no byte is
-    /// written.
+    /// Durably renames the partition directory: to a `-delete` or `-stray` name, or from `-future` to the
+    /// live name. Buffered index entries stay in memory, so no data is written.
     pub fn rename(&mut self, to: &PartitionDir) -> Result<(), Error> {
         self.dir.check()?;
         let new = self.dir.partition_path(to);
@@ -312,8 +329,9 @@ impl Log {
         self.dir.sync_dir(self.dir.path())
     }
 
-    /// Ends a log that is to be deleted: its directory gets the name `to`, durably, under which it is to be removed
-    /// later. On a disk without room for that name it is removed at once. Returns whether it is still there.
+    /// Closes a log that is being deleted, and durably renames its directory to `to` for later removal. If
+    /// the disk is too full for the rename, removes the directory immediately. Returns whether it still
+    /// exists.
     pub fn put_aside(mut self, to: &PartitionDir) -> Result<bool, Error> {
         if let Some(location) = &self.location {
             *location.lock() = None;
@@ -334,7 +352,8 @@ impl Log {
         self.segments.last().expect("LOG-13: a log has a segment")
     }
 
-    /// The segment that holds `offset`, or where it would be.
+    /// Returns the index of the segment whose range includes `offset`, or 0 if the offset precedes all
+    /// segments.
     fn segment_at(&self, offset: Offset) -> usize {
         self.segments.partition_point(|segment| segment.base <= offset).saturating_sub(1)
     }

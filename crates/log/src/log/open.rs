@@ -1,4 +1,4 @@
-//! Opening a log: what is on disk, trusted or checked, brought into a state from which it can go on.
+//! Creating and loading a log (Kafka: `LogLoader`).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -17,15 +17,16 @@ use crate::index::{FileKind, Index, SegmentFiles};
 use crate::producers::Producers;
 use crate::segment::{MAX_SIZE, Segment};
 
-/// How a log is opened.
+/// Options for [`Log::open`] and [`Log::create`]. The caller reads the checkpoint files and fills in the
+/// offsets.
 #[derive(Debug, Clone)]
 pub struct OpenOptions {
-    /// Its settings.
+    /// The log's configuration.
     pub config: Arc<LogConfig>,
-    /// Now, in milliseconds since 1970.
+    /// The current time, in milliseconds since the Unix epoch.
     pub now_ms: i64,
-    /// Whether the directory's last user stopped cleanly: then the files are trusted. Otherwise everything from the
-    /// segment of the recovery point on is read and checked.
+    /// Whether the directory was shut down cleanly, so that its files can be trusted. Otherwise recovery
+    /// verifies all segments from the one that holds the recovery point.
     pub clean: bool,
     /// From the `recovery-point-offset-checkpoint`; 0 if it does not name the partition.
     pub recovery_point: Offset,
@@ -36,24 +37,24 @@ pub struct OpenOptions {
 }
 
 impl OpenOptions {
-    /// For a log of which no checkpoint says anything.
+    /// Returns options for a log with no checkpointed offsets.
     pub fn new(config: Arc<LogConfig>, now_ms: i64, clean: bool) -> OpenOptions {
         OpenOptions { config, now_ms, clean, recovery_point: 0, log_start: 0, high_watermark: 0 }
     }
 }
 
-/// What opening a log has found and done.
+/// The checks and repairs made while opening a log.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct LoadReport {
-    /// What was not in order, in the order in which it was met. Each is worth a line in the server's log.
+    /// The repairs, in the order they were made. The caller should log each one.
     pub repairs: Vec<Repair>,
-    /// Segments that were read and checked.
+    /// The number of segments that were read and verified.
     pub segments_checked: usize,
-    /// Bytes that were read for it.
+    /// The number of bytes verified.
     pub bytes_checked: u64,
 }
 
-/// Something that was not in order, and what was done about it.
+/// A problem found while opening a log, and its repair. `Display` gives a log message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Repair {
@@ -62,9 +63,9 @@ pub enum Repair {
         /// The file.
         file: PathBuf,
     },
-    /// A file of a finished compaction got its name.
+    /// A `.swap` file of a completed compaction was given its final name.
     FinishedSwap {
-        /// Its name now.
+        /// The final path.
         file: PathBuf,
     },
     /// An index without its log file was removed.
@@ -72,25 +73,25 @@ pub enum Repair {
         /// The file.
         file: PathBuf,
     },
-    /// The indexes of a segment were made anew.
+    /// A segment's indexes were rebuilt.
     RebuiltIndexes {
         /// The log file.
         file: PathBuf,
-        /// What was wrong with them.
+        /// The reason for the rebuild.
         reason: &'static str,
     },
-    /// A log file was cut off at its first unsound batch.
+    /// A segment was truncated at its first invalid batch.
     CutOff {
         /// The log file.
         file: PathBuf,
-        /// Its length now.
+        /// The new length of the file.
         position: u64,
-        /// Bytes that were cut off.
+        /// The number of bytes removed.
         bytes: u64,
-        /// What is wrong with the batch.
+        /// The reason why the batch is invalid.
         reason: String,
     },
-    /// A segment behind a cut-off one, or one that overlaps the segment before, was removed from the log.
+    /// A segment was deleted because it follows a truncated segment or does not continue the previous one.
     RemovedSegment {
         /// The log file.
         file: PathBuf,
@@ -100,9 +101,9 @@ pub enum Repair {
     LostTail {
         /// The log file.
         file: PathBuf,
-        /// Where it ends.
+        /// The segment's actual end offset.
         end: Offset,
-        /// Where it ended when it was rolled.
+        /// Its end offset when it was rolled.
         expected: Offset,
     },
     /// There is a gap before a segment that may be a lost tail; see [`Log::unverified_gap`].
@@ -112,11 +113,11 @@ pub enum Repair {
         /// The first missing offset.
         from: Offset,
     },
-    /// A producer snapshot was removed: it is damaged, or of records that are not there.
+    /// A corrupt producer snapshot was removed.
     RemovedSnapshot {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The reason why it is invalid.
         reason: String,
     },
     /// `partition.metadata` was torn by the crash; the topic id is to be set again.
@@ -124,11 +125,12 @@ pub enum Repair {
         /// The file.
         file: PathBuf,
     },
-    /// The log ends before its log start: its files have been removed by someone. It goes on empty at the log start.
+    /// The log end offset was below the log start offset, probably because files were deleted externally. The
+    /// log restarts empty at the log start offset.
     StartedAnew {
         /// The log start.
         log_start: Offset,
-        /// Where the log ended.
+        /// The previous log end offset.
         log_end: Offset,
     },
 }
@@ -145,10 +147,10 @@ impl fmt::Display for Repair {
                 write!(f, "rebuilt the indexes of {}: {reason}", file.display())
             }
             Repair::CutOff { file, position, bytes, reason } => {
-                write!(f, "cut {bytes} bytes off {} at position {position}: {reason}", file.display())
+                write!(f, "truncated {bytes} bytes from {} at position {position}: {reason}", file.display())
             }
             Repair::RemovedSegment { file } => {
-                write!(f, "removed segment {}, which does not follow the one before", file.display())
+                write!(f, "deleted segment {}, which does not continue the previous segment", file.display())
             }
             Repair::LostTail { file, end, expected } => write!(
                 f,
@@ -163,7 +165,11 @@ impl fmt::Display for Repair {
             Repair::RemovedSnapshot { file, reason } => {
                 write!(f, "removed producer snapshot {}: {reason}", file.display())
             }
-            Repair::LostTopicId { file } => write!(f, "{} is torn and is written again", file.display()),
+            Repair::LostTopicId { file } => write!(
+                f,
+                "{} was left incomplete by a crash; the topic id will be written again",
+                file.display()
+            ),
             Repair::StartedAnew { log_start, log_end } => write!(
                 f,
                 "deleted all segments because the log end offset {log_end} is smaller than the log start offset {log_start}; files may have been deleted from the file system"
@@ -173,7 +179,8 @@ impl fmt::Display for Repair {
 }
 
 impl Log {
-    /// Makes a partition's directory (or takes one that is empty) and opens the log in it.
+    /// Creates a partition directory, or reuses an empty one, and opens a log in it. The directory becomes
+    /// durable with the first flush.
     pub fn create(
         dir: &LogDir,
         partition: &PartitionDir,
@@ -194,10 +201,12 @@ impl Log {
         Ok(log)
     }
 
-    /// Opens the log in a partition's directory, which must be there.
+    /// Opens the log in an existing partition directory. Unless `options.clean` is set, runs recovery, which
+    /// reads every segment from the recovery point on.
     ///
-    /// Fails with [`Error::Corrupt`] where Kafka's repairs do not reach: a damaged checkpoint file, or damage below
-    /// the recovery point, where everything was durable once.
+    /// # Errors
+    /// [`Error::Corrupt`] for damage that Kafka does not repair either: a corrupt checkpoint file, or
+    /// corruption below the recovery point, where the data was already durable.
     pub fn open(
         dir: &LogDir,
         partition: &PartitionDir,
@@ -206,7 +215,8 @@ impl Log {
         if !dir.is_patient() {
             return Log::open_in(dir, partition, options);
         }
-        // Nobody makes room on a disk whose node does not start: what can wait in memory does.
+        // First try without blocking on a full disk: a node that cannot start cannot free space. Index
+        // entries can stay in memory.
         match Log::open_in(&dir.impatient(), partition, options) {
             Err(error) if error.is_transient() => Log::open_in(dir, partition, options),
             opened => {
@@ -259,10 +269,10 @@ impl Log {
         Ok((log, report))
     }
 
-    /// Opens a log without looking into its directory, of which is known that nothing was made or removed there since
-    /// the log was closed. `None` if it has to be looked at: nothing is known of it, or something was done to it.
+    /// Opens a log from its summary in `closed`, without listing its directory.
     ///
-    /// Only for directories whose last user stopped cleanly, and did this.
+    /// Returns `None` if the shutdown was unclean, there is no summary, or the directory has changed since.
+    /// Fall back to [`Log::open`] then.
     pub fn open_closed(
         dir: &LogDir,
         partition: &PartitionDir,
@@ -293,7 +303,7 @@ impl Log {
             (segment.offsets, segment.times) = (Index::in_file(offsets), Index::in_file(times));
             log.segments.push(segment);
         }
-        // Nobody looks into the files of a log that never had a record. Others must be as long as they were.
+        // Skip the file checks for a log without records. Otherwise the file lengths must match the summary.
         let has_records = log.segments.iter().any(|segment| segment.size > 0);
         for segment in log.segments.iter().filter(|_| has_records) {
             if !segment.has_known_lengths(segment.place(dir, &log.path))? {
@@ -305,7 +315,7 @@ impl Log {
         Ok(Some(log))
     }
 
-    /// A log of which nothing is known yet.
+    /// Returns a log with no segments loaded.
     fn empty(
         dir: &LogDir,
         path: PathBuf,
@@ -358,7 +368,8 @@ impl Log {
         if options.clean { self.prune_boundaries(self.recovery_point) } else { Ok(()) }
     }
 
-    /// The segments are there and end at `known_end`: finds out the rest.
+    /// Initializes the offsets, leader epochs and producer state, once the segments are loaded and end at
+    /// `known_end`.
     fn settle(
         &mut self,
         known_end: Option<Offset>,
@@ -390,7 +401,7 @@ impl Log {
         self.load_producers(recovered, options, report)
     }
 
-    /// Where the log ends if the last segment is as it should be; repairs it otherwise.
+    /// Returns the log end offset, recovering the last segment if its index is inconsistent.
     fn end_of_last(
         &mut self,
         options: &OpenOptions,
@@ -438,7 +449,8 @@ impl Log {
         self.producers = match recovered {
             Some(producers) if producers.end_offset == end => producers,
             _ if self.snapshots.is_empty() && options.clean => {
-                // Left by a Kafka that kept no producer state, or new: there is nothing to find.
+                // The log is new, or was written by a Kafka version without producer state, so there is
+                // nothing to replay.
                 Producers::none_at(end)
             }
             _ => self.producers_from_snapshot(end, options.now_ms, report)?,

@@ -43,10 +43,11 @@ fn encode(id: &Uuid) -> String {
 }
 
 impl Log {
-    /// Writes `partition.metadata`, for a log that has none: a topic keeps its id for ever. Durable with the first
-    /// flush, together with the first records that are.
+    /// Writes `partition.metadata` for a log that has no topic id. It becomes durable with the next flush.
+    /// Setting the same id again does nothing.
     ///
-    /// Panics if the log has another id: the caller compares first and refuses.
+    /// # Panics
+    /// If the log has a different id. A topic's id never changes, so the caller must compare first.
     pub fn set_topic_id(&mut self, id: Uuid) -> Result<(), Error> {
         if self.topic_id == Some(id) {
             return Ok(());

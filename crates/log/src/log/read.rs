@@ -8,25 +8,25 @@ use crate::index::{AbortedTxn, FileKind};
 use crate::segment::Located;
 use crate::slice::Slice;
 
-/// How far a read may go.
+/// The upper bound of a read (Kafka: `FetchIsolation`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadUpTo {
-    /// To the log end: followers, and a log's own owner.
+    /// The log end offset, for followers and unreplicated logs.
     LogEnd,
-    /// To the high watermark: consumers.
+    /// The high watermark, for `read_uncommitted` consumers.
     HighWatermark,
-    /// To the last stable offset: consumers of committed records.
+    /// The last stable offset, for `read_committed` consumers.
     LastStableOffset,
 }
 
-/// What a read returns.
+/// The result of [`Log::read`] (Kafka: `FetchDataInfo`).
 #[derive(Debug, Clone)]
 pub struct Fetched {
-    /// Batches, of which the first may begin before the offset and the last may be cut off.
+    /// The batches. The first may start before the requested offset, and the last may be partial.
     pub slice: Slice,
     /// Transactions aborted in the range that was read; only for [`ReadUpTo::LastStableOffset`].
     pub aborted: Vec<AbortedTxn>,
-    /// Whether the first batch alone is larger than what was asked for, and has been cut off.
+    /// Whether the first batch exceeds `max_bytes`, so that the slice holds only part of it.
     pub first_incomplete: bool,
 }
 
@@ -37,11 +37,13 @@ impl Fetched {
 }
 
 impl Log {
-    /// Reads from the batch on that holds `offset`, at most `max_bytes`; with `min_one`, at least one whole batch if
-    /// there is one. What is returned lies in one segment.
+    /// Reads at most `max_bytes` from one segment, starting at the batch that contains `offset`. With
+    /// `min_one`, returns at least one complete batch if there is one.
     ///
-    /// Fails with [`Error::OffsetOutOfRange`] below the log start and beyond the log end. Between the bound of
-    /// `up_to` and the log end there is nothing to read, which is no error.
+    /// An offset between the `up_to` bound and the log end gives an empty result. CRCs are not verified.
+    ///
+    /// # Errors
+    /// [`Error::OffsetOutOfRange`] if `offset` is below the log start offset or above the log end offset.
     pub fn read(
         &self,
         offset: Offset,
@@ -64,7 +66,7 @@ impl Log {
         let located = loop {
             match self.locate(at, offset)? {
                 Some(located) => break located,
-                // All batches of this segment from the offset on are gone; the next one goes on.
+                // Compaction removed the rest of this segment, so continue with the next.
                 None if at + 1 < self.segments.len() => at += 1,
                 None => return Ok(Fetched::nothing()),
             }
@@ -89,7 +91,7 @@ impl Log {
         Ok(Fetched { slice, aborted, first_incomplete: wanted < located.size })
     }
 
-    /// The transactions that were aborted and have records or their marker in `from..to`.
+    /// Returns the aborted transactions that overlap `from..to`.
     pub fn aborted_transactions(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTxn>, Error> {
         let mut aborted = Vec::new();
         self.collect_aborted(self.segment_at(from), from, to, &mut aborted)?;
@@ -113,7 +115,7 @@ impl Log {
         Ok(())
     }
 
-    /// The first batch of a segment that reaches to `offset`.
+    /// Finds the segment's first batch whose last offset is at least `offset`.
     fn locate(&self, segment: usize, offset: Offset) -> Result<Option<Located>, Error> {
         let found = &self.segments[segment];
         if segment + 1 == self.segments.len()
@@ -124,7 +126,7 @@ impl Log {
         found.locate(found.place(&self.dir, &self.path), offset)
     }
 
-    /// Where in a segment the first batch begins that reads below `bound` must not return.
+    /// Returns the position in the segment at which a read limited to `bound` must stop.
     fn position_of_bound(&self, segment: usize, bound: Offset) -> Result<u32, Error> {
         let size = self.segments[segment].size;
         let next_base = self.segments.get(segment + 1).map_or(self.end, |next| next.base);

@@ -1,4 +1,5 @@
-//! Reading segments again after a crash: batches checked, indexes made anew, epochs and producers found again.
+//! Crash recovery: verifies batches and rebuilds indexes, leader epochs and producer state (Kafka:
+//! `LogLoader.recoverLog`).
 
 use ottla_records::ids::Offset;
 use ottla_records::mutant;
@@ -13,8 +14,9 @@ use crate::segment::{MAX_SIZE, Segment};
 use crate::walk::Batches;
 
 impl Log {
-    /// Loads the indexes of segments that are trusted and recovers the others. Returns the producers at the log
-    /// end, if they came out of that. `transaction_indexes` are the segments that have one.
+    /// Loads the indexes of trusted segments and recovers the others. Returns the producer state at the log
+    /// end if recovery computed it. `transaction_indexes` lists the base offsets that have a `.txnindex`
+    /// file.
     pub(super) fn check_segments(
         &mut self,
         transaction_indexes: &[Offset],
@@ -46,7 +48,8 @@ impl Log {
         if options.clean || self.segments.is_empty() {
             return Ok(producers);
         }
-        // Snapshots behind the first doubtful record may be of records that were truncated before the crash.
+        // Snapshots after the first unverified offset may describe records that were truncated before the
+        // crash.
         let doubtful = self.segments[at].base;
         self.remove_snapshots(|offset| offset > doubtful)?;
         while at < self.segments.len() {
@@ -120,15 +123,16 @@ impl Log {
             return Ok(());
         }
         self.delete_segments(doomed, now_ms)?;
-        // They must not come back behind what is appended from here on: a next power cut would bring records of an older
-        // epoch behind newer ones.
+        // Make the deletion durable. Otherwise another power loss could restore records of an older epoch
+        // after newer ones.
         self.dir.sync_dir(&self.path)
     }
 
-    /// Reads a whole segment, cuts it off at the first unsound batch, and makes its indexes anew. `before` are the
-    /// producers at its start, if they are known. Returns the producers at its end.
+    /// Reads a whole segment, truncates it at the first invalid batch, and rebuilds its indexes. `before` is
+    /// the producer state at its start, if known. Returns the producer state at its end.
     ///
-    /// Only the last segment of a trusted log may be cut: fails with [`Error::Corrupt`] for any other.
+    /// A trusted segment other than the last is never truncated: an invalid batch there is
+    /// [`Error::Corrupt`].
     pub(super) fn recover_segment(
         &mut self,
         at: usize,
@@ -196,7 +200,8 @@ impl Log {
             report.repairs.push(Repair::CutOff { file, position: position.into(), bytes, reason });
         }
         match segment.finish(place) {
-            // What the disk has no room for waits in memory: a log can be read, and deleted from, without its indexes.
+            // On a full disk the index entries stay in memory. The log can still be read, and its segments
+            // deleted.
             Err(Error::DiskFull { .. }) => {}
             finished => finished?,
         }
@@ -207,7 +212,8 @@ impl Log {
         self.segments[self.segment_at(options.recovery_point)].base
     }
 
-    /// The producers at `offset`, from the newest snapshot at or before it and the batches behind that.
+    /// Returns the producer state at `offset`, from the latest snapshot at or before it and the batches that
+    /// follow.
     pub(super) fn producers_at(&mut self, offset: Offset, now_ms: i64) -> Result<Producers, Error> {
         self.producers_from_snapshot(offset, now_ms, &mut LoadReport::default())
     }
@@ -240,7 +246,7 @@ impl Log {
         Ok(producers)
     }
 
-    /// Brings producers forward to `offset`.
+    /// Replays batches into `producers` up to `offset`.
     fn replay_until(&self, producers: &mut Producers, offset: Offset) -> Result<(), Error> {
         let from =
             producers.end_offset.max(self.start).max(self.segments.first().map_or(0, |first| first.base));
@@ -273,7 +279,8 @@ impl Log {
     }
 }
 
-/// Takes a batch of the log into the producers; and, when its segment is recovered, into the transaction index.
+/// Applies a stored batch to the producer state, and to the transaction index if its segment is being
+/// recovered.
 fn replay(
     producers: &mut Producers,
     incoming: &Incoming<'_>,
@@ -285,7 +292,7 @@ fn replay(
     let checked =
         producers.check(Origin::Replication, Transaction::default(), std::slice::from_ref(incoming));
     let Ok(Checked::New(update)) = checked else {
-        unreachable!("LOG-23: nothing of what is in a log is refused or a duplicate when it is read again");
+        unreachable!("LOG-23: a replayed batch is never rejected or a duplicate");
     };
     for (completed, last_stable_offset) in producers.apply(update).aborted {
         if let Some((place, segment)) = &mut recovered {

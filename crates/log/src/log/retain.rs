@@ -1,4 +1,4 @@
-//! Deleting from the start of a log: on request, by size, by age.
+//! Retention: deletes the oldest segments by log start offset, size or age.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::index::FileKind;
 use crate::segment::Segment;
 
-/// What a sweep has deleted.
+/// The number of segments that a retention run deleted, by reason.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Deleted {
     /// Segments below the log start.
@@ -21,16 +21,19 @@ pub struct Deleted {
 }
 
 impl Deleted {
-    /// All segments.
+    /// Returns the total number of deleted segments.
     pub fn segments(&self) -> usize {
         self.below_start + self.by_size + self.by_time
     }
 }
 
 impl Log {
-    /// Raises the log start: records before `offset` are not read any more, and their segments go with the next
-    /// sweep. Returns whether the log start has moved. Fails with [`Error::OffsetOutOfRange`] above the high
-    /// watermark.
+    /// Advances the log start offset (`DeleteRecords`), and returns whether it moved. Earlier records become
+    /// unreadable, and the next retention run deletes their segments. The caller must checkpoint the new
+    /// offset to make it durable.
+    ///
+    /// # Errors
+    /// [`Error::OffsetOutOfRange`] if `offset` is above the high watermark.
     pub fn delete_records_before(&mut self, offset: Offset) -> Result<bool, Error> {
         self.dir.check()?;
         if offset > self.high_watermark {
@@ -43,8 +46,8 @@ impl Log {
         Ok(true)
     }
 
-    /// As [`Log::delete_records_before`] for a follower, whose leader's log start has moved: it may be above the
-    /// high watermark known here, which then moves along, up to the log end.
+    /// Advances a follower's log start offset to the leader's, at most to the log end, and returns whether it
+    /// moved. Unlike [`Log::delete_records_before`], it raises the high watermark if needed.
     pub fn follow_log_start(&mut self, offset: Offset) -> bool {
         let offset = offset.min(self.end);
         let moved = offset > self.start;
@@ -62,10 +65,10 @@ impl Log {
         self.producers.on_log_start(offset);
     }
 
-    /// Deletes segments that retention does not keep: below the log start, beyond `retention.bytes`, older than
-    /// `retention.ms`; the last two only where `cleanup.policy` says delete. Never above the high watermark.
+    /// Deletes segments below the log start offset and, if `cleanup.policy` includes `delete`, those beyond
+    /// `retention.bytes` or `retention.ms`. Never deletes records at or above the high watermark.
     ///
-    /// Files get the suffix `.deleted` now and are removed later by [`LogDir::remove_doomed`].
+    /// Files are renamed to `.deleted` now and removed later by [`LogDir::remove_doomed`].
     ///
     /// [`LogDir::remove_doomed`]: crate::LogDir::remove_doomed
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
@@ -84,7 +87,8 @@ impl Log {
         Ok(Deleted { below_start, by_size, by_time })
     }
 
-    /// The largest timestamp and the bytes of each segment that is completed and committed, ascending.
+    /// Returns the largest timestamp and size of each rolled segment below the high watermark, in offset
+    /// order.
     pub fn completed(&mut self) -> Result<Vec<(i64, u32)>, Error> {
         let ends: Vec<Offset> = self.segments[1..].iter().map(|next| next.base).collect();
         let Log { dir, path, segments, high_watermark, .. } = self;
@@ -94,13 +98,14 @@ impl Log {
             .collect()
     }
 
-    /// Deletes the first `count` segments as retention would, whatever their age. Returns how many went.
+    /// Deletes up to `count` of the oldest rolled segments below the high watermark, regardless of age.
+    /// Returns the number deleted.
     pub fn delete_oldest(&mut self, count: usize, now_ms: i64) -> Result<usize, Error> {
         self.dir.check()?;
         self.delete_first(count.min(self.segments.len() - 1), now_ms)
     }
 
-    /// How many segments from the first on are not needed to have `retention.bytes`.
+    /// Returns how many of the oldest segments can be deleted while keeping `retention.bytes`.
     fn beyond_size(&self) -> usize {
         let Ok(keep) = u64::try_from(self.config.retention_bytes) else { return 0 };
         let Some(mut surplus) = self.size().checked_sub(keep) else { return 0 };
@@ -114,7 +119,7 @@ impl Log {
         self.segments.iter().take_while(fits).count()
     }
 
-    /// How many segments from the first on are older than `retention.ms`.
+    /// Returns how many of the oldest segments are past `retention.ms`.
     fn expired(&mut self, now_ms: i64) -> Result<usize, Error> {
         let retention_ms = self.config.retention_ms;
         if retention_ms < 0 {
@@ -132,7 +137,8 @@ impl Log {
         Ok(count)
     }
 
-    /// Deletes the first `count` segments, but none that the high watermark has not passed and no empty active one.
+    /// Deletes the first `count` segments, stopping at one that extends past the high watermark or at an
+    /// empty active segment.
     fn delete_first(&mut self, count: usize, now_ms: i64) -> Result<usize, Error> {
         let passed = |at: usize| {
             let end = self.segments.get(at + 1).map_or(self.end, |next| next.base);
@@ -144,7 +150,7 @@ impl Log {
             return Ok(0);
         }
         if count == self.segments.len() {
-            // Not completed first: what is deleted to make room must not need any.
+            // Do not complete the old segment's indexes: a deletion must not need free space.
             self.begin_segment(self.end, now_ms)?;
         }
         let start = self.segments[count].base;
@@ -157,10 +163,11 @@ impl Log {
         Ok(count)
     }
 
-    /// Renames the files of segments that are not in the log any more, and has them removed later; at once where there is
-    /// no room for another name. Their producer snapshots go at once.
+    /// Renames the files of segments removed from the log to `.deleted` and schedules their removal. If the
+    /// disk is too full for the rename, removes them immediately. Producer snapshots are always removed
+    /// immediately.
     ///
-    /// What the log loses at its end goes from the back: if that is cut short, what is left has no hole.
+    /// Segments at the end of the log are deleted in reverse order, so that an interruption leaves no hole.
     pub(super) fn delete_segments(&mut self, mut doomed: Vec<Segment>, now_ms: i64) -> Result<(), Error> {
         let Some(first) = doomed.first() else { return Ok(()) };
         let bases: Vec<Offset> = doomed.iter().map(|segment| segment.base).collect();
@@ -178,7 +185,7 @@ impl Log {
                 match self.dir.disk().rename(&path, &deleted) {
                     Ok(()) => self.dir.doom(deleted, due_ms),
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                    // The segment is not in the log any more, but would come back with the next start.
+                    // The segment has left the log, but its files would be loaded again at the next startup.
                     Err(error) => match self.dir.changed("rename", &path, Err(error)) {
                         Err(Error::DiskFull { .. }) => self.remove_for_good(&path)?,
                         renamed => renamed?,
@@ -191,7 +198,7 @@ impl Log {
         self.remove_snapshots(|offset| bases.binary_search(&offset).is_ok())
     }
 
-    /// Removes a file at once for which a full disk has no other name. Who reads it holds it open.
+    /// Removes a file that could not be renamed on a full disk. Readers that have it open are unaffected.
     fn remove_for_good(&self, path: &Path) -> Result<(), Error> {
         let removed = self.dir.remove_file(path);
         removed.inspect_err(|error| self.dir.poison(|| error.to_string()))

@@ -1,4 +1,4 @@
-//! Beginning a new segment.
+//! Rolling segments and writing producer snapshots.
 
 use ottla_records::ids::{Offset, TimestampMs};
 
@@ -22,7 +22,7 @@ impl Log {
         active.should_roll(place, config, now_ms, bytes, max_timestamp, last_offset)
     }
 
-    /// Rolls if the batches to come belong into a new segment. Returns whether it did.
+    /// Rolls if the incoming batches need a new segment. Returns whether it rolled.
     pub(super) fn roll_if_needed(
         &mut self,
         now_ms: i64,
@@ -38,7 +38,7 @@ impl Log {
         Ok(roll)
     }
 
-    /// Completes the active segment and begins a new one, unless the active one is empty. Returns whether it did.
+    /// Rolls a new segment unless the active one is empty. Returns whether it rolled.
     pub fn roll(&mut self, now_ms: i64) -> Result<bool, Error> {
         self.dir.check()?;
         if self.active().size == 0 {
@@ -47,12 +47,13 @@ impl Log {
         self.roll_at(now_ms, self.end).map(|()| true)
     }
 
-    /// Begins a segment at `offset` or the log end, whichever is larger. Offsets between are left out, as compaction
-    /// on the leader leaves them out.
+    /// Rolls a new segment at `offset` or the log end, whichever is larger. A gap arises when the leader's
+    /// log is compacted.
     pub(super) fn roll_at(&mut self, now_ms: i64, offset: Offset) -> Result<(), Error> {
         let base = offset.max(self.end);
         if self.active().size == 0 {
-            // Its base is too low for what comes, or its indexes have no room for a single entry.
+            // The empty segment's base offset is too low for the next batch, or its indexes cannot hold one
+            // entry.
             return self.replace_empty_segment(now_ms, base);
         }
         let Log { dir, path, segments, .. } = self;
@@ -62,7 +63,7 @@ impl Log {
         self.begin_segment(base, now_ms)
     }
 
-    /// Begins a segment at `base`, whatever becomes of those before.
+    /// Starts a segment at `base` without completing the previous one.
     pub(super) fn begin_segment(&mut self, base: Offset, now_ms: i64) -> Result<(), Error> {
         let segment = self.new_segment(base, now_ms)?;
         self.segments.push(segment);
@@ -78,7 +79,7 @@ impl Log {
         if let Some(previous) = self.segments.len().checked_sub(2) {
             self.record_boundary(previous, base)?;
         }
-        // Before the old one is taken out: the log must keep a segment if this fails.
+        // Create the new segment first, so that the log still has one if this fails.
         let segment = self.new_segment(base, now_ms)?;
         let old = self.segments.pop().expect("LOG-19: a log has a segment");
         self.segments.push(segment);
@@ -95,8 +96,8 @@ impl Log {
         )
     }
 
-    /// Writes a producer snapshot at the offset up to which the producers are known, unless there is one. It
-    /// becomes durable with the next flush.
+    /// Writes a snapshot of the current producer state, unless one exists. It becomes durable with the next
+    /// flush.
     pub(super) fn write_snapshot(&mut self) -> Result<(), Error> {
         let offset = self.producers.end_offset;
         if offset <= self.producers.snapshot_offset {
@@ -107,7 +108,7 @@ impl Log {
         let file = self.dir.open_file(&path, OpenMode::Replace)?;
         let written = file.write_at(&mut [std::io::IoSlice::new(&bytes)], 0);
         if let Err(error) = self.dir.changed("write", &path, written) {
-            // Half of one would be taken for a damaged one.
+            // A partial file would be reported as corrupt.
             self.dir.remove_file(&path)?;
             return Err(error);
         }
@@ -120,7 +121,8 @@ impl Log {
         Ok(())
     }
 
-    /// The same where the disk has room. Without the snapshot whoever needs the producers reads more of the log.
+    /// Writes a snapshot, ignoring transient errors. Without it, rebuilding the producer state replays more
+    /// of the log.
     pub(super) fn write_snapshot_if_room(&mut self) -> Result<(), Error> {
         match self.write_snapshot() {
             Err(error) if error.is_transient() => Ok(()),
@@ -128,7 +130,7 @@ impl Log {
         }
     }
 
-    /// Removes snapshots that are of no use: all but those at the start of a segment and the newest.
+    /// Removes all snapshots except the latest and those at a segment's base offset.
     pub(super) fn prune_snapshots(&mut self) -> Result<(), Error> {
         let bases: Vec<Offset> = self.segments.iter().map(|segment| segment.base).collect();
         let newest = self.snapshots.last().copied();

@@ -1,14 +1,23 @@
-//! A log that was copied takes the place of the one it was copied from.
+//! Promotes a future replica to replace the current log.
 
 use super::Log;
 
 impl Log {
-    /// Takes over what `before` knows and its records do not say: where the log begins, how far it is committed, epochs
-    /// without a record, producers whose records were deleted. Both must end at the same offset.
+    /// Takes over the state of `before` that copying its records does not carry: the log start offset, the
+    /// high watermark, epochs without records, producers whose records were deleted, and the configuration.
     ///
-    /// What is still being flushed of `before` says nothing of this one.
+    /// Flushes still pending for `before` are ignored by this log. `before` loses its producer state and must
+    /// not be appended to again.
+    ///
+    /// # Panics
+    /// If the two logs have different end offsets.
     pub fn succeed(&mut self, before: &mut Log) {
-        assert_eq!(self.end, before.end, "LOG-29: {} is no copy yet", self.path.display());
+        assert_eq!(
+            self.end,
+            before.end,
+            "LOG-29: the future replica {} has not caught up",
+            self.path.display()
+        );
         self.follow_log_start(before.start);
         let latest = self.latest_epoch();
         for entry in

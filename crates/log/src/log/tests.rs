@@ -1,4 +1,4 @@
-//! The log as its users see it: on the simulated disk, so that nothing depends on the machine.
+//! Tests of the `Log` API. They run on the simulated disk, so they do not depend on the machine.
 
 mod closed;
 mod compact;
@@ -67,7 +67,7 @@ impl Bench {
         Log::create(&self.dir(), &partition(), None, &self.options(true)).unwrap()
     }
 
-    /// Opens the partition again; everything that used it before must be gone.
+    /// Reopens the partition. All earlier handles must have been dropped.
     fn open(&self, clean: bool, recovery_point: Offset) -> (Log, LoadReport) {
         let options = OpenOptions { recovery_point, high_watermark: i64::MAX, ..self.options(clean) };
         Log::open(&self.dir(), &partition(), &options).unwrap()
@@ -356,7 +356,7 @@ fn offsets_are_found_by_time() {
     assert_eq!(at(&mut log, NOW + 1905), None);
     log.delete_records_before(38).unwrap();
     assert_eq!(at(&mut log, 0), Some((38, NOW + 703)));
-    // An older batch behind does not hide the latest.
+    // A later batch with an older timestamp does not hide the largest one.
     append(&mut log, &batch(2, NOW)).unwrap();
     let latest = log.max_timestamp(&mut Decompressor::new()).unwrap().unwrap();
     assert_eq!((latest.offset, latest.timestamp, latest.leader_epoch), (99, NOW + 1904, Some(0)));

@@ -1,4 +1,4 @@
-//! Finding offsets by time.
+//! Offset lookup by timestamp, for `ListOffsets`.
 
 use ottla_records::Decompressor;
 use ottla_records::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
@@ -8,24 +8,23 @@ use crate::error::Error;
 use crate::index::FileKind;
 use crate::walk::Batches;
 
-/// What is held of a decompressed batch while its records are looked at.
+/// The most decompressed bytes held during a lookup. Larger batches are streamed.
 const HELD_BYTES: usize = 16 << 20;
 
-/// A record by its time and place.
+/// The result of a lookup by timestamp (Kafka: `TimestampAndOffset`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampOffset {
-    /// Its timestamp.
+    /// The record's timestamp.
     pub timestamp: TimestampMs,
-    /// Its offset.
+    /// The record's offset.
     pub offset: Offset,
-    /// Epoch of the leader that took it in; `None` in older formats.
+    /// The leader epoch of its batch, or `None` for magic 0 and 1.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Log {
-    /// The first record at or above the log start whose timestamp is `timestamp` or later.
-    ///
-    /// "First" is by offset, as in Kafka. Reads the disk.
+    /// Returns the lowest-offset record at or above the log start offset whose timestamp is at least
+    /// `timestamp`, as in Kafka. Blocks on disk reads.
     pub fn offset_for_timestamp(
         &mut self,
         timestamp: TimestampMs,
@@ -43,7 +42,7 @@ impl Log {
             let found = self.find_record(at, position, decompressor, |record| {
                 record.timestamp >= timestamp && record.offset >= from
             })?;
-            // The records that are late enough may all lie below the log start.
+            // The matching records of this segment may all be below the log start offset.
             if found.is_some() {
                 return Ok(found);
             }
@@ -51,7 +50,7 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record with the largest timestamp of all; `None` if no record has a timestamp.
+    /// Returns the first record with the log's largest timestamp, or `None` if no record has one.
     pub fn max_timestamp(
         &mut self,
         decompressor: &mut Decompressor,
@@ -70,7 +69,7 @@ impl Log {
         self.find_record(at, position, decompressor, |record| record.timestamp == timestamp)
     }
 
-    /// The first record that is wanted, in a segment from the batch at `position` on.
+    /// Returns the first record that satisfies `wanted`, scanning a segment from `position`.
     fn find_record(
         &self,
         segment: usize,
@@ -88,7 +87,7 @@ impl Log {
             };
             let entry = entry.map_err(corrupt)?;
             let leader_epoch = Some(entry.leader_epoch()).filter(|epoch| *epoch != NO_LEADER_EPOCH);
-            // The whole batch is asked first: its records need not be looked at if none can be late enough.
+            // Test the batch header first, to skip batches in which no record can match.
             let last = TimestampOffset {
                 timestamp: entry.max_timestamp(),
                 offset: entry.last_offset(),

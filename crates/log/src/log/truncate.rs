@@ -1,4 +1,4 @@
-//! Cutting a log off at its end, or starting it anew.
+//! Log truncation (Kafka: `UnifiedLog.truncateTo`, `truncateFullyAndStartAt`).
 
 use ottla_records::ids::Offset;
 use ottla_records::mutant;
@@ -8,13 +8,16 @@ use crate::error::Error;
 use crate::producers::Producers;
 
 impl Log {
-    /// Removes the records at `offset` and behind it. Returns whether anything changed.
+    /// Removes the records at and after `offset`. Returns whether any were removed.
     ///
-    /// A batch that holds `offset` goes as a whole. If the log begins behind `offset` it is emptied and goes on
-    /// at `offset`.
+    /// A batch that contains `offset` is removed entirely. If the log starts after `offset`, it is emptied
+    /// and restarts at `offset`.
     ///
-    /// The recovery point moves back. Its checkpoint must be written before the next append: it would vouch for
-    /// records that are not durable.
+    /// The recovery point moves back. The caller must checkpoint it before the next append, or the old
+    /// checkpoint would cover records that are not durable.
+    ///
+    /// # Panics
+    /// If `offset` is negative.
     pub fn truncate_to(&mut self, offset: Offset, now_ms: i64) -> Result<bool, Error> {
         assert!(offset >= 0, "LOG-20: cannot truncate {} to {offset}", self.path.display());
         self.dir.check()?;
@@ -33,7 +36,7 @@ impl Log {
         let doomed = self.segments.split_off(keep);
         if !doomed.is_empty() {
             self.delete_segments(doomed, now_ms)?;
-            // They must not come back behind what is appended from here on.
+            // Make the deletion durable, so that the segments cannot reappear after newly appended records.
             self.dir.sync_dir(&self.path)?;
         }
         let Log { dir, path, segments, .. } = self;
@@ -42,8 +45,8 @@ impl Log {
         let base = active.base;
         self.end = offset;
         self.start = self.start.min(offset);
-        // The cut itself must become durable with the next flush, even if what follows goes to another segment:
-        // records that come back after a power cut would overlap with it.
+        // The next flush must sync the truncation even if later appends go to another segment. Otherwise a
+        // power loss could restore records that overlap them.
         self.recovery_point = self.recovery_point.min(base.max(self.start));
         self.high_watermark = self.high_watermark.min(offset);
         self.first_dirty = self.first_dirty.min(base);
@@ -56,8 +59,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Removes all records; the log goes on at `offset`. The recovery point's checkpoint is to be written as after
-    /// [`Log::truncate_to`].
+    /// Removes all records and restarts the log at `offset`. The caller must checkpoint the recovery point,
+    /// as after [`Log::truncate_to`].
     pub fn truncate_fully(&mut self, offset: Offset, now_ms: i64) -> Result<(), Error> {
         self.dir.check()?;
         self.truncations += 1;
@@ -67,21 +70,21 @@ impl Log {
         let removed = self
             .delete_segments(doomed, now_ms)
             .and_then(|()| self.dir.sync_dir(&self.path))
-            // Else a power cut would bring back epochs of records that are gone.
+            // Otherwise a power loss could restore the epochs of deleted records.
             .and_then(|()| match self.write_epochs() {
-                // What has just been deleted makes the room.
+                // Free space by removing the segments that were just deleted.
                 Err(Error::DiskFull { .. }) => {
                     self.dir.remove_doomed(i64::MAX)?;
                     self.write_epochs()
                 }
                 written => written,
             });
-        // Even if that fails there must be a segment.
+        // The log needs a segment even if that failed.
         let segment = self.new_segment(offset, now_ms);
         match (removed, segment) {
             (Ok(()), Ok(segment)) => self.segments.push(segment),
             (Err(error), _) | (_, Err(error)) => {
-                // Files of the old segments may be there or not: only a new start can tell.
+                // The old segments' files may or may not exist. Only recovery at startup can resolve that.
                 self.dir.poison(|| error.to_string());
                 let key = self.dir.handles().new_keys(4);
                 let (dir, path) = (&self.dir, &*self.path);
@@ -101,13 +104,13 @@ impl Log {
         Ok(())
     }
 
-    /// Brings the producers to the state of the log end, which has moved back.
+    /// Rebuilds the producer state at the new log end after a truncation.
     fn rebuild_producers(&mut self, now_ms: i64) -> Result<(), Error> {
         let end = self.end;
         self.remove_snapshots(|offset| offset > end)?;
         self.producers.forget_verifications();
         if self.producers.is_empty() && self.producers.end_offset >= end {
-            // Without producers there were none before either.
+            // With no producers now, there are none to restore.
             self.producers.end_offset = end;
             self.producers.snapshot_offset = self.snapshots.last().copied().unwrap_or(0);
             return Ok(());

@@ -1,7 +1,7 @@
-//! What idempotent and transactional producers may append (Kafka: `ProducerAppendInfo`, and
+//! Validation of idempotent and transactional appends (Kafka: `ProducerAppendInfo`,
 //! `UnifiedLog.analyzeAndValidateProducerState`).
 //!
-//! Nothing is changed while batches are checked: the outcome is an [`Update`], applied once they are written.
+//! Validation changes no state. It returns an [`Update`], which is applied once the batches are written.
 
 use ottla_records::ids::{NO_PRODUCER_EPOCH, Offset, ProducerId, Sequence, TimestampMs};
 use ottla_records::mutant;
@@ -13,19 +13,19 @@ use super::entry::{AppendedBatch, ProducerEntry};
 use super::verify::VerificationGuard;
 use crate::error::AppendError;
 
-/// Who appends.
+/// The source of an append (Kafka: `AppendOrigin`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     /// A client, through a produce request: everything is checked.
     Client,
     /// A group or transaction coordinator: sequences are not checked.
     Coordinator,
-    /// The leader, through replication, or this log itself, when it is read again: nothing is refused, the leader
-    /// has decided.
+    /// Replication from the leader, or replay during recovery. Nothing is rejected, because the leader
+    /// already accepted it.
     Replication,
 }
 
-/// A batch on its way into the log, with the fields the leader has set.
+/// A batch being appended, with the fields that the leader assigned.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Incoming<'a> {
     pub(crate) batch: Batch<'a>,
@@ -39,10 +39,11 @@ impl Incoming<'_> {
     }
 }
 
-/// What the transaction coordinator has said about the producer, and the version of its protocol.
+/// The transaction parameters of an append. The default disables verification.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Transaction {
-    /// The guard that was made when the coordinator was asked (KIP-890); `None` if it was not.
+    /// The guard from [`Log::begin_verification`](crate::Log::begin_verification) (KIP-890), or `None` if
+    /// there was no verification.
     pub guard: Option<VerificationGuard>,
     /// `transaction.version` of the append, for markers; 0 and 1 let a marker have the producer's current epoch,
     /// from 2 on it must have a higher one.
@@ -62,21 +63,21 @@ pub(crate) struct CompletedTxn {
     pub(crate) aborted: bool,
 }
 
-/// What checked batches change once they are written.
+/// The producer state changes to apply once the validated batches are written.
 #[derive(Debug, Default)]
 pub(crate) struct Update {
     pub(super) entries: SmallVec<[(ProducerId, ProducerEntry); 1]>,
     pub(super) started: SmallVec<[(Offset, ProducerId); 1]>,
     pub(crate) completed: SmallVec<[CompletedTxn; 1]>,
-    /// Transactional batches, as (producer, whether it was a marker, its epoch): they end verifications.
+    /// The producer id, marker flag and epoch of each transactional batch, for ending verifications.
     pub(super) verified: SmallVec<[(ProducerId, bool, i16); 1]>,
 }
 
-/// The outcome of checking.
+/// The result of validation.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "the large one is the usual one, and lives for one append")]
 pub(crate) enum Checked {
-    /// A client sends a batch again that is in the log already.
+    /// A client retried a batch that is already in the log.
     Duplicate(AppendedBatch),
     /// To be applied once the batches are written.
     New(Update),
@@ -128,7 +129,7 @@ impl Producers {
         Ok(Checked::New(update))
     }
 
-    /// A transactional batch needs an open transaction, or a guard that says the coordinator knows about it.
+    /// Requires a transactional batch to have an open transaction, or a guard verified with the coordinator.
     fn check_verified(
         &self,
         transaction: Transaction,
@@ -155,7 +156,7 @@ impl Producers {
         Ok(())
     }
 
-    /// Returns whether the batch begins a transaction.
+    /// Validates and applies a data batch. Returns whether it starts a transaction.
     fn data(
         &self,
         entry: &mut ProducerEntry,
@@ -170,8 +171,8 @@ impl Producers {
         if origin == Origin::Client {
             let first = batch.base_sequence;
             let lowest = self.verifications.lowest_sequence(batch.producer_id);
-            // A producer of transaction version 2 begins at 0 where nothing is known of it; and while its
-            // first batch is being verified, none may overtake it.
+            // With transaction version 2, an unknown producer must start at sequence 0. No batch may overtake
+            // the first one while it is being verified.
             let too_high = lowest.is_some_and(|(lowest, starts_at_zero)| {
                 first > lowest || (starts_at_zero && !known && first != 0)
             });
@@ -209,8 +210,8 @@ impl Producers {
     }
 }
 
-/// Whether a batch may follow what is known. Where nothing is known (all records of the producer may have been
-/// deleted) any sequence may come; a new epoch begins at 0.
+/// Whether a batch's sequence is next in order. An unknown producer may use any sequence, because its records
+/// may have been deleted. A new epoch starts at 0.
 fn follows(entry: &ProducerEntry, epoch: i16, first: Sequence) -> bool {
     if entry.epoch == NO_PRODUCER_EPOCH || mutant::is("sequences-unchecked") {
         return true;
@@ -239,7 +240,7 @@ fn marker(
     };
     if origin != Origin::Replication {
         let stale = if version >= 2 {
-            // A marker written again after its answer was lost comes with the current epoch.
+            // A marker that is retried after a lost response carries the current epoch.
             let repeated = batch.producer_epoch == entry.epoch
                 && (entry.open_transaction().is_none() || batch.producer_epoch == i16::MAX);
             batch.producer_epoch <= entry.epoch && !repeated

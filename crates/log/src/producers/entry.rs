@@ -1,13 +1,15 @@
-//! What a log remembers of one producer: its epoch, its last five batches, its open transaction.
+//! The state of one producer: its epoch, last five batches and open transaction (Kafka:
+//! `ProducerStateEntry`).
 
 use ottla_records::ids::{
     NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, Offset, ProducerEpoch, Sequence, TimestampMs, sub_sequence,
 };
 
-/// Batches remembered per producer: how many a client may have in flight (Kafka: `NUM_BATCHES_TO_RETAIN`).
+/// The number of batches kept per producer to detect duplicates, which bounds a client's in-flight requests
+/// (Kafka: `NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_REMEMBERED: usize = 5;
 
-/// A batch that was appended.
+/// The metadata of a producer's recent batch (Kafka: `BatchMetadata`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AppendedBatch {
     /// Sequence of its last record.
@@ -48,7 +50,7 @@ pub struct ProducerEntry {
 }
 
 impl ProducerEntry {
-    /// A producer nothing is known of.
+    /// Returns the state of an unknown producer.
     pub fn unknown() -> ProducerEntry {
         ProducerEntry {
             epoch: NO_PRODUCER_EPOCH,
@@ -60,7 +62,7 @@ impl ProducerEntry {
         }
     }
 
-    /// The batches remembered, oldest first.
+    /// Returns the recent batches, oldest first.
     pub fn batches(&self) -> &[AppendedBatch] {
         &self.batches[..usize::from(self.count)]
     }
@@ -88,7 +90,7 @@ impl ProducerEntry {
         self.batches().iter().find(|batch| batch.last_sequence == last && batch.first_sequence() == first)
     }
 
-    /// A new epoch makes the batches of the old one forgotten.
+    /// Sets the epoch. A change clears the recent batches.
     pub(super) fn set_epoch(&mut self, epoch: ProducerEpoch) {
         if self.epoch != epoch {
             self.epoch = epoch;

@@ -1,4 +1,4 @@
-//! What a log knows of its idempotent and transactional producers (Kafka: `ProducerStateManager`).
+//! The state of a log's idempotent and transactional producers (Kafka: `ProducerStateManager`).
 
 mod check;
 mod entry;
@@ -20,7 +20,7 @@ pub use entry::{AppendedBatch, BATCHES_REMEMBERED, ProducerEntry};
 pub use verify::VerificationGuard;
 use verify::Verifications;
 
-/// The producers of one log, as they are at an offset.
+/// The producer state of one log as of `end_offset`.
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
     entries: HashMap<ProducerId, ProducerEntry, FixedState>,
@@ -30,19 +30,19 @@ pub(crate) struct Producers {
     /// last stable offset until the high watermark has passed the marker.
     unreplicated: BTreeMap<Offset, Offset>,
     verifications: Verifications,
-    /// The offset up to which batches have been taken in.
+    /// The offset up to which batches have been applied.
     pub(crate) end_offset: Offset,
-    /// Offset of the newest snapshot, or what stands for one.
+    /// The offset of the latest snapshot. No snapshot is written at or below it.
     pub(crate) snapshot_offset: Offset,
 }
 
 impl Producers {
-    /// Nobody, at an offset.
+    /// Returns an empty state at `end_offset`.
     pub(crate) fn none_at(end_offset: Offset) -> Producers {
         Producers { end_offset, ..Producers::default() }
     }
 
-    /// Takes in what was checked and is now written.
+    /// Applies an update after its batches are written.
     pub(crate) fn apply(&mut self, update: Update) -> UpdateDone {
         let mut done = UpdateDone::default();
         for (id, entry) in update.entries {
@@ -71,7 +71,7 @@ impl Producers {
         next.map_or(completed.last_offset + 1, |(first, _)| *first)
     }
 
-    /// The first offset that a reader of committed records must not pass.
+    /// Returns the first offset that a `read_committed` consumer must not read.
     pub(crate) fn first_unstable_offset(&self) -> Option<Offset> {
         let undecided = self.ongoing.keys().next();
         let unreplicated = self.unreplicated.keys().next();
@@ -83,7 +83,7 @@ impl Producers {
         self.ongoing.keys().next().copied()
     }
 
-    /// Timestamp of the last batch of the oldest open transaction: what shows a transaction left hanging.
+    /// Returns the last timestamp of the oldest open transaction, for detecting hanging transactions.
     pub(crate) fn oldest_transaction_timestamp(&self) -> Option<TimestampMs> {
         let (_, id) = self.ongoing.first_key_value()?;
         self.entries.get(id).map(|entry| entry.last_timestamp)
@@ -100,12 +100,12 @@ impl Producers {
         self.end_offset = self.end_offset.max(log_start);
     }
 
-    /// Forgets everything.
+    /// Resets to an empty state at `end_offset`.
     pub(crate) fn clear(&mut self, end_offset: Offset) {
         *self = Producers::none_at(end_offset);
     }
 
-    /// Takes in a snapshot, without producers that have expired.
+    /// Loads a snapshot, skipping expired producers.
     pub(crate) fn load(
         &mut self,
         offset: Offset,
@@ -124,7 +124,7 @@ impl Producers {
         }
     }
 
-    /// Forgets producers without an open transaction that have been silent for this long.
+    /// Expires producers that have been idle for `after_ms` and have no open transaction.
     pub(crate) fn expire(&mut self, now_ms: TimestampMs, after_ms: i64) -> usize {
         let before = self.entries.len();
         self.entries.retain(|_, entry| !is_expired(entry, now_ms, after_ms));
@@ -172,7 +172,7 @@ impl Producers {
     }
 }
 
-/// What an applied update leaves to do.
+/// The follow-up work of an applied update.
 #[derive(Debug, Default)]
 pub(crate) struct UpdateDone {
     /// Aborted transactions, each with the last stable offset at that moment: for the transaction index.

@@ -1,4 +1,4 @@
-//! `%020d.snapshot`: the producers as they are just before an offset.
+//! `%020d.snapshot`: the producer state before an offset.
 //!
 //! `i16 version = 1, u32 CRC-32C of all that follows, i32 count`, then rows of 46 bytes: producer id i64, epoch i16,
 //! last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first offset of
@@ -21,7 +21,7 @@ const ENTRY: usize = 46;
 const NO_BATCH: AppendedBatch =
     AppendedBatch { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: 0 };
 
-/// The bytes of a snapshot.
+/// Encodes a snapshot.
 pub(crate) fn encode<'a>(entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>) -> Vec<u8> {
     let mut entries: Vec<_> = entries.collect();
     entries.sort_unstable_by_key(|(id, _)| *id);
@@ -49,9 +49,9 @@ pub(crate) fn encode<'a>(entries: impl Iterator<Item = (ProducerId, &'a Producer
     out
 }
 
-/// Reads a snapshot; the error says what is wrong with it.
+/// Decodes a snapshot. The error describes the corruption.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, String> {
-    let head: &[u8; HEAD] = bytes.first_chunk().ok_or("snapshot is cut off")?;
+    let head: &[u8; HEAD] = bytes.first_chunk().ok_or("snapshot is truncated")?;
     let version = i16::from_be_bytes([head[0], head[1]]);
     if version != VERSION {
         return Err(format!("snapshot has an unknown version {version}"));

@@ -1,4 +1,4 @@
-//! Producers by themselves: what the log's own tests do not reach.
+//! Producer state cases that the log's own tests do not cover.
 
 use ottla_records::Batch;
 use ottla_records::builder::{BatchBuilder, NewRecord};
@@ -8,7 +8,7 @@ use super::*;
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// Batches by their base offset, checked and applied one behind the other as replication does.
+/// Validates and applies batches in order, as replication does.
 fn take(producers: &mut Producers, batches: &[(Offset, Vec<u8>)]) -> UpdateDone {
     let incoming: Vec<Incoming<'_>> = batches
         .iter()
@@ -108,7 +108,7 @@ fn snapshots_bring_producers_and_transactions_back() {
     assert_eq!((loaded.end_offset, loaded.snapshot_offset), (6, 6));
     assert_eq!(loaded.get(1).unwrap().batches(), producers.get(1).unwrap().batches());
     assert_eq!(loaded.first_unstable_offset(), Some(2));
-    // Who has been silent is forgotten, but not with an open transaction.
+    // Idle producers expire, unless they have an open transaction.
     loaded.load(6, entries, NOW + 1001, 1000);
     assert!(loaded.get(1).is_none() && loaded.get(2).is_some());
     assert_eq!(loaded.expire(NOW + 100_000, 1000), 0);
@@ -123,7 +123,7 @@ fn snapshots_bring_producers_and_transactions_back() {
 fn control_batches_without_a_marker_are_nothing() {
     let mut producers = Producers::default();
     take(&mut producers, &[(0, data(1, 0, 0, true))]);
-    // What compaction leaves of a marker whose transaction is gone.
+    // The empty batch that compaction leaves of an obsolete marker.
     let header = *Batch::parse(&marker(1, 0, false)).unwrap().header();
     take(&mut producers, &[(2, ottla_records::builder::empty_batch(&header))]);
     assert_eq!(producers.first_undecided_offset(), Some(0));

@@ -1,22 +1,24 @@
-//! Verification of transactional appends (KIP-890): between asking the transaction coordinator whether a
-//! partition is part of a transaction and the first append of that transaction.
+//! Verification of transactional appends (KIP-890). It lasts from the request to the transaction coordinator,
+//! which checks that the partition is in the transaction, until the transaction's first append.
 //!
-//! Each verification has a guard of its own: an answer that comes late, after a marker has ended the
-//! transaction, does not let anything into the next one.
+//! Each verification has its own guard, so a response that arrives after a marker has ended the transaction
+//! cannot admit records into the next one.
 
 use ottla_records::ids::{ProducerEpoch, ProducerId, Sequence, TimestampMs};
 
-/// Identifies one verification. Comes back with the append.
+/// Identifies one verification (Kafka: `VerificationGuard`). Pass it with the append in
+/// [`Transaction::guard`](crate::Transaction::guard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct VerificationGuard(u64);
 
 impl VerificationGuard {
-    /// The guard as a number, for those that only carry it.
+    /// Returns the guard as an opaque number.
     pub fn number(self) -> u64 {
         self.0
     }
 
-    /// The guard that gave this [`number`](VerificationGuard::number). A number of nobody's is one that matches nothing.
+    /// Restores a guard from its [`number`](VerificationGuard::number). An unknown number matches no
+    /// verification.
     pub fn from_number(number: u64) -> VerificationGuard {
         VerificationGuard(number)
     }
@@ -32,7 +34,7 @@ struct Verification {
     supports_epoch_bump: bool,
 }
 
-/// The verifications under way: few, and short-lived.
+/// The verifications in progress. They are few and short-lived, so a list is enough.
 #[derive(Debug, Default)]
 pub(super) struct Verifications {
     list: Vec<Verification>,
@@ -40,7 +42,7 @@ pub(super) struct Verifications {
 }
 
 impl Verifications {
-    /// The guard of the producer's verification, begun if there is none.
+    /// Returns the guard of the producer's verification, starting one if needed.
     pub(super) fn begin(
         &mut self,
         now_ms: TimestampMs,
@@ -50,7 +52,7 @@ impl Verifications {
         supports_epoch_bump: bool,
     ) -> VerificationGuard {
         if let Some(known) = self.list.iter_mut().find(|known| known.producer_id == producer_id) {
-            // A batch may overtake an earlier one on its way here; the lowest sequence must be the first.
+            // Batches can arrive out of order, and the lowest sequence must be appended first.
             if epoch == known.epoch && sequence < known.lowest_sequence {
                 known.lowest_sequence = sequence;
             } else if epoch > known.epoch {
@@ -85,8 +87,9 @@ impl Verifications {
         self.find(producer_id).map(|known| (known.lowest_sequence, known.supports_epoch_bump))
     }
 
-    /// A transactional batch was written: the verification has done its work. A marker of the epoch that is
-    /// being verified belongs to the transaction before, if the producer changes its epoch with each.
+    /// Ends a verification after a transactional batch is written. If the producer bumps its epoch with each
+    /// transaction, a marker with the epoch being verified belongs to the previous transaction and does not
+    /// end it.
     pub(super) fn end(&mut self, producer_id: ProducerId, marker: bool, epoch: ProducerEpoch) {
         self.list.retain(|known| {
             known.producer_id != producer_id || (known.supports_epoch_bump && marker && epoch == known.epoch)

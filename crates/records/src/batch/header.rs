@@ -1,4 +1,4 @@
-//! The 61 bytes in front of a batch's records, and the 17 that every format has in common.
+//! The 61-byte batch header, and the 17-byte frame that all formats share.
 
 use crate::attributes::{Attributes, Compression, TimestampType};
 use crate::ids::{
@@ -6,9 +6,9 @@ use crate::ids::{
     add_sequence,
 };
 
-/// Bytes in front of the records of a magic 2 batch.
+/// The size of a magic 2 batch header.
 pub const HEADER_SIZE: usize = 61;
-/// Bytes in front of what the length field counts: base offset and length.
+/// The size of the base offset and length fields, which the length does not count.
 pub const LOG_OVERHEAD: usize = 12;
 /// Bytes that have the same meaning in every format: base offset, length, (leader epoch or CRC), magic.
 pub const FRAME_SIZE: usize = 17;
@@ -24,15 +24,15 @@ pub(super) const MAX_TIMESTAMP_AT: usize = 35;
 /// The smallest length field any format has: a magic 0 message without key and value.
 const SMALLEST_LENGTH: i32 = 14;
 
-/// Why bytes are not a (whole, sound) batch.
+/// An error parsing or verifying a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does: a torn tail, or a batch cut at a fetch's size limit.
-    #[error("batch is cut off: {needed} bytes needed, {available} there")]
+    #[error("batch is truncated: {needed} bytes needed, {available} available")]
     Torn {
-        /// Bytes the batch needs, as far as is known: header first, then the whole batch.
+        /// The bytes needed: the header size if the header is incomplete, otherwise the batch size.
         needed: usize,
-        /// Bytes that are there.
+        /// The bytes available.
         available: usize,
     },
     /// The length field is smaller than a batch of this magic can be.
@@ -40,16 +40,16 @@ pub enum BatchError {
     BadLength {
         /// The length field.
         length: i32,
-        /// The least it can be.
+        /// The minimum valid length.
         minimum: i32,
     },
-    /// Not a magic that is known here.
+    /// The magic byte is unknown, or not supported by this parser.
     #[error("invalid magic {magic}")]
     BadMagic {
         /// The magic byte.
         magic: i8,
     },
-    /// The stored checksum is not that of the bytes.
+    /// The stored CRC does not match the data.
     #[error("batch is corrupt (stored crc = {stored}, computed crc = {computed})")]
     BadCrc {
         /// The checksum in the header.
@@ -59,7 +59,7 @@ pub enum BatchError {
     },
     /// A negative count or offset delta, more records than offsets, or offsets outside `0..i64::MAX`.
     #[error(
-        "batch header contradicts itself: base offset {base_offset}, last offset delta {last_offset_delta}, records count {count}"
+        "inconsistent batch header: base offset {base_offset}, last offset delta {last_offset_delta}, records count {count}"
     )]
     BadOffsets {
         /// Base offset.
@@ -72,24 +72,25 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// Whether more bytes could make the batch whole; everything else is corruption.
+    /// Whether the batch is only incomplete, so that more bytes could fix it. All other errors mean
+    /// corruption.
     pub fn is_torn(&self) -> bool {
         matches!(self, BatchError::Torn { .. })
     }
 }
 
-/// What the first 17 bytes of a batch or a legacy message say: enough to step over it.
+/// The first 17 bytes of a batch or legacy message, which are enough to skip it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Frame {
     /// Base offset of a magic 2 batch; offset of a magic 0 or 1 message (of its last record if it is a wrapper).
     pub base_offset: Offset,
-    /// Bytes from its first to its last, both included. At least 26.
+    /// The total size in bytes, at least 26.
     pub size: usize,
     /// 0, 1 or 2.
     pub magic: i8,
 }
 
-/// Reads the frame of whatever format starts at `bytes`; the bytes behind the frame need not be there.
+/// Parses the frame of a batch or message of any format. Needs only the first [`FRAME_SIZE`] bytes.
 #[inline]
 pub fn peek(bytes: &[u8]) -> Result<Frame, BatchError> {
     let Some(frame) = bytes.first_chunk::<FRAME_SIZE>() else {
@@ -111,9 +112,9 @@ pub fn peek(bytes: &[u8]) -> Result<Frame, BatchError> {
 pub struct BatchHeader {
     /// Offset of the first record the batch was built with.
     pub base_offset: Offset,
-    /// Bytes behind the length field; at least 49.
+    /// The number of bytes after the length field, at least 49.
     pub length: i32,
-    /// Epoch of the leader that took the batch in; −1 before that.
+    /// The epoch of the leader that appended the batch, or −1 before that.
     pub partition_leader_epoch: LeaderEpoch,
     /// CRC-32C of all bytes from the attributes on.
     pub crc: u32,
@@ -121,7 +122,7 @@ pub struct BatchHeader {
     pub attributes: Attributes,
     /// Offset of the last record, counted from the base offset; kept by compaction.
     pub last_offset_delta: i32,
-    /// What the records' timestamps are counted from (the delete horizon if that bit is set).
+    /// The base of the records' timestamp deltas. It is the delete horizon if that attribute is set.
     pub base_timestamp: TimestampMs,
     /// Largest timestamp of the records, or the append time.
     pub max_timestamp: TimestampMs,
@@ -131,16 +132,16 @@ pub struct BatchHeader {
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record; −1 for a batch of a producer that is not idempotent.
     pub base_sequence: Sequence,
-    /// Records the batch holds; after compaction fewer than offsets, possibly 0.
+    /// The number of records. After compaction it can be less than the offset range, even 0.
     pub count: i32,
 }
 
 impl BatchHeader {
-    /// Parses the first 61 bytes; what follows them need not be there. Checks length field and magic only.
+    /// Parses the first 61 bytes; the body need not be present. Checks only the length field and the magic.
     #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(header) = bytes.first_chunk::<HEADER_SIZE>() else {
-            // A foreign magic or a bad length shows before the header is whole.
+            // Report a wrong magic or length even if the header is incomplete.
             let frame = peek(bytes)?;
             require_magic(frame.magic)?;
             return Err(BatchError::Torn { needed: HEADER_SIZE, available: bytes.len() });
@@ -167,7 +168,7 @@ impl BatchHeader {
         Ok(parsed)
     }
 
-    /// The 61 bytes, with the `crc` field as it stands.
+    /// Encodes the header. The `crc` field is written as is, not recomputed.
     pub fn encode(&self) -> [u8; HEADER_SIZE] {
         let mut out = [0; HEADER_SIZE];
         out[0..8].copy_from_slice(&self.base_offset.to_be_bytes());
@@ -226,7 +227,7 @@ impl BatchHeader {
         self.attributes.compression()
     }
 
-    /// Whose clock the timestamps come from.
+    /// Returns the timestamp type.
     #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         self.attributes.timestamp_type()

@@ -1,5 +1,5 @@
-//! One magic 2 batch, seen through its first 61 bytes: parsed, verified, walked over, and given the few
-//! fields that belong to the leader.
+//! A zero-copy view of a magic 2 record batch: parsing, verification, and patching the fields that the leader
+//! assigns.
 //!
 //! | at | field | | at | field |
 //! |---|---|---|---|---|
@@ -11,7 +11,8 @@
 //! | 21 | attributes i16 | | 57 | records count i32 |
 //! | 23 | last offset delta i32 | | 61 | the records, compressed as one blob or plain |
 //!
-//! Base offset and leader epoch lie in front of what the CRC covers, so that a leader can set them for free.
+//! The CRC does not cover the base offset or the leader epoch, so a leader can set them without recomputing
+//! it.
 
 mod header;
 mod walk;
@@ -27,7 +28,11 @@ use crate::attributes::TimestampType;
 use crate::crc;
 use crate::ids::{LeaderEpoch, Offset, TimestampMs};
 
-/// A borrowed view of one whole batch. The header's fields and methods are reached directly (`Deref`).
+/// A borrowed view of one complete batch (Kafka: `DefaultRecordBatch`). It dereferences to its
+/// [`BatchHeader`].
+///
+/// [`Batch::parse`] checks only the framing. Call [`Batch::verify`] before trusting bytes from a disk or the
+/// network, and read the records with [`Decompressor::records`](crate::Decompressor::records).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Batch<'a> {
     bytes: &'a [u8],
@@ -44,7 +49,8 @@ impl Deref for Batch<'_> {
 }
 
 impl<'a> Batch<'a> {
-    /// The batch at the start of `bytes`, which may go on behind it. Checks length and magic, not the CRC.
+    /// Parses the batch at the start of `bytes`, ignoring anything after it. Checks the length and magic, but
+    /// not the CRC.
     #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<Batch<'a>, BatchError> {
         let header = BatchHeader::parse(bytes)?;
@@ -67,13 +73,13 @@ impl<'a> Batch<'a> {
         self.bytes
     }
 
-    /// The bytes behind the header: records, compressed or plain.
+    /// Returns the bytes after the header: the records, possibly compressed.
     #[inline]
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_SIZE..]
     }
 
-    /// Checks CRC, then count and offsets. What the records hold is not looked at.
+    /// Checks the CRC, then the record count and offsets. Does not parse the records.
     #[inline]
     pub fn verify(&self) -> Result<(), BatchError> {
         let computed = self.compute_crc();
@@ -89,11 +95,12 @@ impl<'a> Batch<'a> {
         crc::crc32c(&self.bytes[ATTRIBUTES_AT..])
     }
 
-    /// A copy of the header with the leader's fields set. Written in front of [`Batch::body`], which stays as
-    /// it came, it makes the batch as the log keeps it.
+    /// Returns a copy of the header with the leader's fields set. Followed by the unchanged [`Batch::body`],
+    /// it forms the batch as stored in the log. The CRC is recomputed only if the timestamp type or max
+    /// timestamp changes.
     ///
-    /// The CRC is computed again only if timestamp type or max timestamp change. Panics if `fields.base_offset`
-    /// leaves no room for the batch's offsets below `i64::MAX`: offsets are the log's own and cannot get there.
+    /// # Panics
+    /// If the batch's last offset would reach `i64::MAX`. The log assigns offsets and never gets that far.
     #[inline]
     pub fn patched_header(&self, fields: &LeaderFields) -> [u8; HEADER_SIZE] {
         let mut header = [0; HEADER_SIZE];
@@ -103,20 +110,20 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The fields of a batch that belong to the partition's leader.
+/// The batch header fields that the partition leader assigns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderFields {
-    /// Offset the log gives to the first record.
+    /// The offset of the first record.
     pub base_offset: Offset,
     /// The leader's epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Timestamp type and max timestamp: the append time on a LogAppendTime topic, what validation found on a
-    /// CreateTime one. `None` leaves both as the producer wrote them.
+    /// The timestamp type and max timestamp: the append time on a LogAppendTime topic, or the largest
+    /// validated timestamp on a CreateTime topic. `None` keeps the producer's values.
     pub timestamp: Option<(TimestampType, TimestampMs)>,
 }
 
 impl LeaderFields {
-    /// Sets the fields in a batch that is owned, such as one just built. The error is [`Batch::parse`]'s.
+    /// Sets the fields in place. Fails like [`Batch::parse`], and panics like [`Batch::patched_header`].
     pub fn patch_in_place(&self, batch: &mut [u8]) -> Result<(), BatchError> {
         let parsed = *Batch::parse(batch)?.header();
         let (header, body) = batch.split_at_mut(HEADER_SIZE);
@@ -129,7 +136,7 @@ impl LeaderFields {
     fn write(&self, old: &BatchHeader, header: &mut [u8; HEADER_SIZE], body: &[u8]) {
         assert!(
             self.base_offset < i64::MAX - i64::from(old.last_offset_delta.max(0)),
-            "RECORDS-1: base offset {} leaves no room for {} more",
+            "RECORDS-1: base offset {} plus last offset delta {} overflows",
             self.base_offset,
             old.last_offset_delta
         );

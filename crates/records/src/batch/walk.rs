@@ -1,19 +1,22 @@
-//! Walking over batches that lie back to back, as in a segment file or a fetch response.
+//! Iteration over consecutive batches, as in a segment file or a fetch response.
 
 use super::{Batch, BatchError};
 
-/// Where and why a walk over batches ended early.
+/// The position and cause of an error from [`BatchIter`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("at position {position}: {error}")]
 pub struct BatchIterError {
-    /// Start of the offending batch, counted from the start of the run.
+    /// The position of the invalid batch in the input.
     pub position: usize,
-    /// What is wrong with it.
+    /// The cause.
     #[source]
     pub error: BatchError,
 }
 
-/// Walks over magic 2 batches that lie back to back; ends at the end of the bytes or after the first error.
+/// An iterator over consecutive magic 2 batches. It ends with the input or after the first error.
+///
+/// A fetch response may end in a partial batch: check [`BatchError::is_torn`] to distinguish that from
+/// corruption.
 #[derive(Debug, Clone)]
 pub struct BatchIter<'a> {
     bytes: &'a [u8],
@@ -23,17 +26,17 @@ pub struct BatchIter<'a> {
 }
 
 impl<'a> BatchIter<'a> {
-    /// Checks lengths and magic only.
+    /// Creates an iterator that checks only lengths and magic.
     pub fn new(bytes: &'a [u8]) -> BatchIter<'a> {
         BatchIter { bytes, position: 0, verify: false, failed: false }
     }
 
-    /// Checks every batch with [`Batch::verify`] before it is handed out.
+    /// Creates an iterator that also checks each batch with [`Batch::verify`].
     pub fn verified(bytes: &'a [u8]) -> BatchIter<'a> {
         BatchIter { verify: true, ..BatchIter::new(bytes) }
     }
 
-    /// Bytes walked over so far: the end of the last sound batch.
+    /// Returns the end position of the last valid batch.
     #[inline]
     pub fn position(&self) -> usize {
         self.position

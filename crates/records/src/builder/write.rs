@@ -1,15 +1,15 @@
-//! How a record is written into its batch.
+//! Record encoding.
 
 use super::NewRecord;
 
-/// Where a record is written, field by field: exactly its own bytes.
+/// A writer over a slice of exactly one record's size.
 pub(super) struct Out<'a> {
     pub(super) bytes: &'a mut [u8],
     pub(super) at: usize,
 }
 
 impl Out<'_> {
-    /// A record whose fields have `size` bytes.
+    /// Writes a record whose fields take `size` bytes.
     #[inline]
     pub(super) fn record(
         &mut self,
@@ -44,7 +44,7 @@ impl Out<'_> {
         self.at += 1;
     }
 
-    /// Bytes behind their length, which is −1 for null.
+    /// Writes length-prefixed bytes, with length −1 for null.
     #[inline]
     fn nullable(&mut self, bytes: Option<&[u8]>) {
         let Some(bytes) = bytes else { return self.number(-1) };
@@ -54,15 +54,15 @@ impl Out<'_> {
     }
 }
 
-/// All that a record has in front of its value, if it has no key, no headers, and its numbers are short: put together in a
-/// register, it is written at once.
+/// The encoded fields before the value, for a record with short varints and no key or headers. They are
+/// assembled in a register and written with one store.
 pub(super) struct Front {
     pub(super) bytes: u128,
     pub(super) len: u32,
 }
 
 impl Front {
-    /// The room that it is written to, whatever its length.
+    /// The number of bytes stored, regardless of the prefix's length.
     pub(super) const MOST: usize = size_of::<u128>();
 
     #[inline]
@@ -90,7 +90,7 @@ impl Front {
         Some(front)
     }
 
-    /// A number below 2^21.
+    /// Appends a varint below 2^21.
     #[inline]
     fn put(&mut self, number: u64) {
         let (bytes, len) = match number {

@@ -1,4 +1,4 @@
-//! What is left of a batch, record by record and bit by bit.
+//! Tests of the batches that filtering produces.
 
 use super::*;
 use crate::builder::NewRecord;
@@ -89,7 +89,7 @@ fn the_first_tombstone_that_stays_sets_the_horizon_for_good() {
     let (_, fewer) = sift(&dated, later, |record| record.offset != 100);
     assert_eq!(Batch::parse(&fewer).unwrap().delete_horizon(), Some(90_000));
     assert_eq!(records(&fewer), records(&bytes)[1..]);
-    // The tombstone itself goes: no horizon is needed.
+    // The tombstone itself is removed, so no horizon is needed.
     let (_, without) = sift(&bytes, HORIZON, |record| record.value.is_some());
     assert_eq!(Batch::parse(&without).unwrap().delete_horizon(), None);
 }

@@ -1,4 +1,4 @@
-//! What stands in for a codec that this build leaves out (the crate's features).
+//! A stub for codecs whose crate feature is disabled.
 
 use std::io::{self, Read, Write};
 
@@ -26,7 +26,7 @@ pub(super) struct Writer;
 
 impl Writer {
     pub(super) fn compress(&mut self, _: Option<i32>, _: &[u8], _: &mut Vec<u8>) {
-        panic!("RECORDS-22: a codec that is not built in does not compress");
+        panic!("RECORDS-22: cannot compress with a codec whose crate feature is disabled");
     }
 }
 

@@ -39,12 +39,13 @@ impl Reader {
     /// Reads one member and returns what follows it.
     fn member<'i>(&mut self, input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], DecompressError> {
         let mut input =
-            skip_header(input).ok_or_else(|| output.corrupt("not a gzip header, or one that is cut off"))?;
+            skip_header(input).ok_or_else(|| output.corrupt("invalid or truncated gzip header"))?;
         let inflate = self.inflate.get_or_insert_with(|| Decompress::new(false));
         inflate.reset(false);
         let start = output.used;
         let possible = input.len().saturating_mul(MOST_PER_BYTE);
-        // The last four bytes usually are the size; as a hint it costs nothing to be wrong.
+        // The last four bytes are usually the decompressed size. It is only a hint, so a wrong value is
+        // harmless.
         let hint = input.last_chunk::<4>().map_or(0, |size| u32::from_le_bytes(*size) as usize);
         let mut wanted = hint.clamp(64, possible.max(64));
         let mut probe = [0];
@@ -64,12 +65,14 @@ impl Reader {
             output.used += produced;
             match status {
                 Status::StreamEnd => break,
-                _ if consumed == 0 && produced == 0 => return Err(output.corrupt("deflate data is cut off")),
+                _ if consumed == 0 && produced == 0 => {
+                    return Err(output.corrupt("deflate data is truncated"));
+                }
                 _ => wanted = (output.used - start).max(4096),
             }
         }
         let (trailer, rest) =
-            input.split_first_chunk::<8>().ok_or_else(|| output.corrupt("trailer is cut off"))?;
+            input.split_first_chunk::<8>().ok_or_else(|| output.corrupt("trailer is truncated"))?;
         let member = &output.buffer[start..output.used];
         let (crc, size) = trailer.split_at(4);
         if crc != crc32fast::hash(member).to_le_bytes() {
@@ -109,7 +112,7 @@ fn skip_header(input: &[u8]) -> Option<&[u8]> {
     Some(rest)
 }
 
-/// What the members become, piece by piece.
+/// Returns a streaming decoder for all members.
 pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
     Box::new(MultiGzDecoder::new(input))
 }

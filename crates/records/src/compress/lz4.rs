@@ -1,7 +1,7 @@
 //! The LZ4 frame format, over the block functions of lz4_flex, which write straight into our buffers.
 //!
-//! Read: frames of every flag combination, linked blocks included, several frames in a row, skippable ones
-//! left out. Written: what Kafka writes, independent 64 KiB blocks without content size or checksums.
+//! Reads frames with any flags, including linked blocks and concatenated frames, and ignores skippable
+//! frames. Writes what Kafka writes: independent 64 KiB blocks without content size or checksums.
 
 use std::io::{self, Read, Write};
 
@@ -54,11 +54,11 @@ fn decompress(mut input: &[u8], output: &mut Output<'_>) -> Result<(), Decompres
     let mut frames = 0;
     while !input.is_empty() || frames == 0 {
         frames += 1;
-        let (magic, rest) = read_u32(input).ok_or_else(|| output.corrupt("frame is cut off"))?;
+        let (magic, rest) = read_u32(input).ok_or_else(|| output.corrupt("frame is truncated"))?;
         input = if magic & !0xf == SKIPPABLE_MAGIC {
             read_u32(rest)
                 .and_then(|(size, rest)| rest.get(size as usize..))
-                .ok_or_else(|| output.corrupt("skippable frame is cut off"))?
+                .ok_or_else(|| output.corrupt("skippable frame is truncated"))?
         } else if magic == MAGIC {
             frame(rest, output)?
         } else {
@@ -68,10 +68,10 @@ fn decompress(mut input: &[u8], output: &mut Output<'_>) -> Result<(), Decompres
     Ok(())
 }
 
-/// Reads one frame behind its magic and returns what follows it.
+/// Decodes one frame, starting after its magic number, and returns the remaining input.
 fn frame<'i>(input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], DecompressError> {
     let (header, body) = frame_header(input, output.is_magic_0).map_err(|fault| output.corrupt(fault))?;
-    // A first walk over the block sizes tells how large the frame can become, so that the output grows once.
+    // Bound the decompressed size from the block sizes first, so that the output grows only once.
     let (mut rest, mut possible) = (body, 0usize);
     while let Some((block, behind)) = next_block(rest, &header).map_err(|fault| output.corrupt(fault))? {
         possible = possible.saturating_add(block.most(&header));
@@ -115,7 +115,8 @@ fn frame<'i>(input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], Decom
         return Err(output.corrupt("content size mismatch"));
     }
     if header.content_checksum {
-        let (stored, behind) = read_u32(rest).ok_or_else(|| output.corrupt("content checksum is cut off"))?;
+        let (stored, behind) =
+            read_u32(rest).ok_or_else(|| output.corrupt("content checksum is truncated"))?;
         if stored != xxh32(content) {
             return Err(output.corrupt("content checksum mismatch"));
         }
@@ -125,7 +126,7 @@ fn frame<'i>(input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], Decom
 }
 
 fn frame_header(input: &[u8], ignores_checksum: bool) -> Result<(FrameHeader, &[u8]), &'static str> {
-    const CUT_OFF: &str = "frame header is cut off";
+    const CUT_OFF: &str = "frame header is truncated";
     let [flg, bd, rest @ ..] = input else { return Err(CUT_OFF) };
     if flg & 0xc2 != FLG_VERSION || bd & 0x8f != 0 {
         return Err("unknown frame version or reserved bits");
@@ -165,7 +166,7 @@ struct Block<'i> {
 }
 
 impl Block<'_> {
-    /// The most bytes this block can become.
+    /// Returns an upper bound on the decompressed size.
     fn most(&self, header: &FrameHeader) -> usize {
         if self.compressed {
             header.block_max.min(self.bytes.len().saturating_mul(MOST_PER_BYTE).saturating_add(64))
@@ -180,7 +181,7 @@ fn next_block<'i>(
     input: &'i [u8],
     header: &FrameHeader,
 ) -> Result<Option<(Block<'i>, &'i [u8])>, &'static str> {
-    const CUT_OFF: &str = "block is cut off";
+    const CUT_OFF: &str = "block is truncated";
     let (size, rest) = read_u32(input).ok_or(CUT_OFF)?;
     let compressed = size & UNCOMPRESSED == 0;
     let size = (size & !UNCOMPRESSED) as usize;
@@ -214,7 +215,7 @@ impl Writer {
     }
 }
 
-/// The frames in `input`, piece by piece.
+/// Returns a streaming decoder for all frames.
 pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
     Box::new(Frames(FrameDecoder::new(input)))
 }
@@ -227,7 +228,7 @@ pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, out: impl Wri
     Ok(())
 }
 
-/// Frames, one after the other.
+/// A decoder for concatenated frames.
 struct Frames<'a>(FrameDecoder<&'a [u8]>);
 
 impl Read for Frames<'_> {

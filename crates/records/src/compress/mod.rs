@@ -1,11 +1,10 @@
-//! The four codecs of Kafka, both ways, with contexts and buffers that are used again.
+//! Compression and decompression with Kafka's four codecs, reusing contexts and buffers.
 //!
-//! Decompression never makes more than the caller's cap, and never reserves more than the compressed bytes
-//! can possibly become: a header that promises gigabytes is refused or ignored, not believed. Every format
-//! is read whole: bytes behind its end are an error, and concatenated frames or members are read one after
-//! the other.
+//! Decompression never exceeds the caller's cap, and never allocates more than the input could expand to, so
+//! a header that claims gigabytes is rejected or ignored. The whole input must be valid: trailing bytes are
+//! an error, and concatenated frames or members are decoded in order.
 
-// A build with few codecs leaves some of what they share unused.
+// A build with few codecs leaves some shared helpers unused.
 #![cfg_attr(not(feature = "lz4"), allow(dead_code))]
 
 #[cfg(not(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd")))]
@@ -34,32 +33,34 @@ use absent as zstd;
 use crate::record::RecordIter;
 use crate::{Batch, Compression};
 
-/// Why bytes could not be decompressed.
+/// A decompression error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// They are (or claim to be) more than the cap allows.
+    /// The decompressed size, actual or declared, exceeds the cap.
     #[error("decompressed data exceeds the limit of {cap} bytes")]
     TooLarge {
         /// The caller's cap in bytes.
         cap: usize,
     },
-    /// They are not what the codec writes.
+    /// The data is not valid for the codec.
     #[error("corrupt {codec} data: {fault}")]
     Corrupt {
         /// The codec.
         codec: Compression,
-        /// What is wrong.
+        /// A description of the problem.
         fault: &'static str,
     },
-    /// The compression id of the batch is none that Kafka defines.
+    /// The compression id is not defined by Kafka, or its codec is not compiled in.
     #[error("unknown compression type id {id}")]
     UnknownCodec {
-        /// The id, 5 to 7.
+        /// The compression id.
         id: u8,
     },
 }
 
-/// Decompresses into a buffer of its own; keep one per thread.
+/// Decompresses into a reusable internal buffer. Keep one per thread.
+///
+/// Results borrow that buffer until the next call. It keeps its largest size until [`Decompressor::shrink`].
 #[derive(Default)]
 pub struct Decompressor {
     output: Vec<u8>,
@@ -76,12 +77,12 @@ impl std::fmt::Debug for Decompressor {
 }
 
 impl Decompressor {
-    /// Allocates nothing before it is used; contexts are made on first use of their codec.
+    /// Creates a decompressor. Buffers and codec contexts are allocated on first use.
     pub fn new() -> Decompressor {
         Decompressor::default()
     }
 
-    /// Decompresses `input`, at most `cap` bytes of output. With [`Compression::None`] the input comes back.
+    /// Decompresses `input` to at most `cap` bytes. With [`Compression::None`], returns the input.
     pub fn decompress<'s>(
         &'s mut self,
         codec: Compression,
@@ -91,8 +92,8 @@ impl Decompressor {
         self.run(codec, input, cap, false)
     }
 
-    /// As [`Decompressor::decompress`], for the value of a magic 0 wrapper: old clients wrote a wrong header
-    /// checksum into its LZ4 frames (KAFKA-3160), which is therefore not looked at.
+    /// Like [`Decompressor::decompress`], for the value of a magic 0 wrapper. Ignores the LZ4 header
+    /// checksum, which old clients computed incorrectly (KAFKA-3160).
     pub(crate) fn decompress_magic_0<'s>(
         &'s mut self,
         codec: Compression,
@@ -122,7 +123,8 @@ impl Decompressor {
         Ok(&self.output[..used])
     }
 
-    /// The records of a batch, decompressed first if need be, to at most `cap` bytes.
+    /// Returns an iterator over a batch's records, decompressing to at most `cap` bytes if needed. Does not
+    /// check the CRC.
     pub fn records<'s>(
         &'s mut self,
         batch: &Batch<'s>,
@@ -143,7 +145,7 @@ impl Decompressor {
         self.decompress(codec, batch.body(), cap)
     }
 
-    /// Gives the output buffer back to the allocator if it has grown beyond `keep` bytes.
+    /// Frees the output buffer if it has grown beyond `keep` bytes.
     pub fn shrink(&mut self, keep: usize) {
         if self.output.capacity() > keep {
             self.output = Vec::new();
@@ -151,10 +153,10 @@ impl Decompressor {
     }
 }
 
-/// Where a decoder writes: a buffer that keeps its initialised length between uses.
+/// A decoder's output buffer. It keeps its initialized length between uses.
 struct Output<'a> {
     codec: Compression,
-    /// Of the value of a magic 0 wrapper.
+    /// Whether the input is the value of a magic 0 wrapper.
     is_magic_0: bool,
     buffer: &'a mut Vec<u8>,
     used: usize,
@@ -162,7 +164,7 @@ struct Output<'a> {
 }
 
 impl Output<'_> {
-    /// At least `wanted` bytes to write to, or as many as the cap leaves if that is less.
+    /// Returns `wanted` writable bytes, or fewer if the cap is reached.
     fn room(&mut self, wanted: usize) -> &mut [u8] {
         let wanted = wanted.min(self.cap - self.used);
         let needed = self.used + wanted;
@@ -179,14 +181,14 @@ impl Output<'_> {
         &mut self.buffer[self.used..needed]
     }
 
-    /// What was written so far, and exactly `wanted` (or what the cap leaves) bytes to write to.
+    /// Returns the output so far, and `wanted` writable bytes (fewer if the cap is reached).
     fn split(&mut self, wanted: usize) -> (&[u8], &mut [u8]) {
         let wanted = self.room(wanted).len();
         let (written, free) = self.buffer.split_at_mut(self.used);
         (written, &mut free[..wanted])
     }
 
-    /// Refuses when `more` bytes do not fit under the cap.
+    /// Fails if `more` bytes would exceed the cap.
     fn require(&self, more: usize) -> Result<(), DecompressError> {
         if more > self.cap - self.used { Err(self.too_large()) } else { Ok(()) }
     }
@@ -204,8 +206,10 @@ impl Output<'_> {
     }
 }
 
-/// Compresses; keep one per thread. Output is what the Java clients write: gzip with their header, snappy in
-/// xerial framing, independent 64 KiB lz4 blocks, one zstd frame.
+/// Compresses with reusable codec contexts. Keep one per thread.
+///
+/// The formats match the Java client's: gzip with the same header, snappy in xerial framing, independent 64
+/// KiB lz4 blocks, and a single zstd frame.
 #[derive(Default)]
 pub struct Compressor {
     gzip: gzip::Writer,
@@ -221,7 +225,7 @@ impl std::fmt::Debug for Compressor {
 }
 
 impl Compressor {
-    /// Contexts are made on first use of their codec.
+    /// Creates a compressor. Codec contexts are allocated on first use.
     pub fn new() -> Compressor {
         Compressor::default()
     }
@@ -233,7 +237,7 @@ impl Compressor {
     /// compressed with the fast method, which is what Kafka does at its default level.
     ///
     /// # Panics
-    /// When the codec is left out of this build ([`Compression::is_built_in`]).
+    /// If the codec is not compiled in ([`Compression::is_built_in`]).
     pub fn compress(&mut self, codec: Compression, level: Option<i32>, input: &[u8], out: &mut Vec<u8>) {
         match codec {
             Compression::None => out.extend_from_slice(input),

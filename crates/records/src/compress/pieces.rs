@@ -1,14 +1,15 @@
-//! Bodies that are too large to hold at once, read and written piece by piece: a codec's own window is all that is kept.
+//! Streaming compression and decompression, for bodies too large to hold in memory. Only the codec's window
+//! is buffered.
 
 use std::io::{self, Read, Write};
 
 use super::{DecompressError, gzip, lz4, snappy, zstd};
 use crate::Compression;
 
-/// The most that a Snappy block may become: it has no pieces of its own.
+/// The limit on a decompressed Snappy block, which cannot be streamed.
 pub(super) const SNAPPY_BLOCK_MAX: usize = 128 << 20;
 
-/// What the compressed `input` becomes.
+/// Returns a streaming decoder for `input`.
 pub(crate) fn reader(codec: Compression, input: &[u8]) -> Box<dyn Read + '_> {
     match codec {
         Compression::None => Box::new(input),
@@ -19,7 +20,7 @@ pub(crate) fn reader(codec: Compression, input: &[u8]) -> Box<dyn Read + '_> {
     }
 }
 
-/// Compresses all that `from` gives, to at most `most` bytes behind what `out` holds already.
+/// Compresses all of `from` and appends it to `out`. Fails if the result exceeds `most` bytes.
 pub(crate) fn recompress(
     codec: Compression,
     level: Option<i32>,
@@ -38,16 +39,16 @@ pub(crate) fn recompress(
     Ok(())
 }
 
-/// What went wrong while `codec` was read.
+/// Converts a streaming decoder's error.
 pub(crate) fn fault(codec: Compression, error: &io::Error) -> DecompressError {
     match error.kind() {
         io::ErrorKind::Unsupported => DecompressError::UnknownCodec { id: codec.id() },
         io::ErrorKind::FileTooLarge => DecompressError::TooLarge { cap: SNAPPY_BLOCK_MAX },
-        _ => DecompressError::Corrupt { codec, fault: "it cannot be read to its end" },
+        _ => DecompressError::Corrupt { codec, fault: "invalid or truncated stream" },
     }
 }
 
-/// Takes no more than a batch may have.
+/// A writer with a size limit.
 struct Bounded<'a> {
     out: &'a mut Vec<u8>,
     most: usize,

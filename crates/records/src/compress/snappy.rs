@@ -1,7 +1,7 @@
 //! Snappy, raw and in the stream framing of xerial's snappy-java, which Kafka's Java clients write.
 //!
 //! The framing: magic, i32 version, i32 lowest compatible version, then chunks of i32 length and a raw
-//! snappy block each. Streams may be concatenated: a header may stand where a chunk is expected.
+//! snappy block each. Streams may be concatenated: a header may appear where a chunk is expected.
 
 use std::io::{self, Read, Write};
 
@@ -11,13 +11,14 @@ use super::pieces::SNAPPY_BLOCK_MAX;
 use super::{DecompressError, Output};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
-/// Its version, and the lowest that can read it.
+/// The framing version and the lowest compatible version.
 const VERSIONS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
+/// The size of the framing header.
 const HEADER_SIZE: usize = 16;
-/// What one chunk holds: the default of snappy-java.
+/// The uncompressed chunk size, equal to the default of snappy-java.
 const BLOCK_SIZE: usize = 32 * 1024;
 
-/// A copy of 64 bytes takes three, so no snappy block can become more than this.
+/// Returns an upper bound on a block's decompressed size: at best, three bytes encode a copy of 64.
 fn most_from(block: usize) -> usize {
     block.saturating_mul(22)
 }
@@ -99,7 +100,7 @@ fn chunks(input: &[u8]) -> impl Iterator<Item = Result<&[u8], &'static str>> {
 
 fn cut_off(rest: &mut &[u8]) -> &'static str {
     *rest = &[];
-    "stream framing is cut off"
+    "stream framing is truncated"
 }
 
 pub(super) struct Writer(Encoder);
@@ -131,7 +132,7 @@ fn compress_block(encoder: &mut Encoder, block: &[u8], out: &mut Vec<u8>) {
     out.truncate(length_at + 4 + written);
 }
 
-/// As [`Writer::compress`], of what is read block by block.
+/// Like [`Writer::compress`], but reads the input block by block.
 pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, mut out: impl Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     out.write_all(&VERSIONS)?;
@@ -145,7 +146,7 @@ pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, mut out: impl
     Ok(())
 }
 
-/// What a stream becomes, a block at a time.
+/// Returns a streaming decoder that holds one block at a time.
 pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
     Box::new(Pieces::new(input))
 }

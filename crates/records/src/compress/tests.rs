@@ -90,7 +90,7 @@ fn cut_off_data_is_refused_at_every_length() {
         for len in 0..packed.len() {
             let mut decompressor = Decompressor::new();
             let result = decompressor.decompress(codec, &packed[..len], 1 << 20);
-            // A framed snappy stream has no end mark: it may end behind any chunk, also behind its header.
+            // A framed snappy stream has no end marker, so it may end after the header or any chunk.
             if codec == Compression::Snappy && len == 16 {
                 assert_eq!(result, Ok(&[][..]));
             } else {

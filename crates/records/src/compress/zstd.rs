@@ -1,7 +1,8 @@
 //! Zstandard with contexts that are used again, whole frames at a time.
 //!
-//! Decompressing straight into the output needs no window buffer, so a frame that declares a window of
-//! gigabytes costs nothing. How much a frame can become is read off its block headers, not its claims.
+//! Decompressing directly into the output needs no window buffer, so a frame that declares a window of
+//! gigabytes costs nothing. The output size is bounded from the block headers, not from the declared content
+//! size.
 
 use std::io::{self, Read, Write};
 
@@ -40,10 +41,10 @@ impl Reader {
     }
 }
 
-/// The most bytes the frames in `input` can become: the exact sizes of plain and repeated blocks, and the
-/// largest size of compressed ones (RFC 8878, 3.1.1).
+/// Returns an upper bound on the decompressed size: the exact size of raw and RLE blocks, and the maximum
+/// size of compressed ones (RFC 8878, 3.1.1).
 fn most_from(mut input: &[u8]) -> Result<usize, &'static str> {
-    const CUT_OFF: &str = "frame is cut off";
+    const CUT_OFF: &str = "frame is truncated";
     if input.is_empty() {
         return Err(CUT_OFF);
     }
@@ -111,7 +112,7 @@ fn frame_header(input: &[u8]) -> Option<(u64, bool, &[u8])> {
     Some((window.min(BLOCK_MAX), descriptor & 4 != 0, rest))
 }
 
-/// The frames in `input`, piece by piece; their window is kept, up to what Kafka's clients take themselves (128 MiB).
+/// Returns a streaming decoder. It buffers the frame's window, up to the 128 MiB that Kafka's clients accept.
 pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
     let decoder = stream::read::Decoder::with_buffer(input);
     Box::new(decoder.expect("RECORDS-14: a decoder without a dictionary can be made"))

@@ -69,7 +69,7 @@ pub struct Voter {
     pub id: i32,
     /// Directory id of its metadata log.
     pub directory_id: Uuid,
-    /// Where it can be reached, one per listener.
+    /// The voter's endpoints, one per listener.
     pub endpoints: Vec<Endpoint>,
     /// Lowest `kraft.version` it supports.
     pub min_kraft_version: i16,
@@ -147,7 +147,8 @@ impl Reader<'_> {
         Ok(value as usize)
     }
 
-    /// A length or count that is not null and fits what is left when each element takes `smallest` bytes.
+    /// Reads a non-null length or count, and checks that this many elements of `smallest` bytes fit in the
+    /// remaining input.
     pub(super) fn count(&mut self, smallest: usize) -> Result<usize, ControlError> {
         let count = self.uvarint()?.checked_sub(1).ok_or(ControlError::CutOff)?;
         if count.saturating_mul(smallest) > self.bytes.len() - self.at {

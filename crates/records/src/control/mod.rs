@@ -1,4 +1,4 @@
-//! Control records: what brokers and controllers write about the log itself, invisible to applications.
+//! Control records: transaction markers and KRaft records, which applications never see.
 //!
 //! A control batch has attribute bit 5; the key of its records is an i16 version (0) and an i16 type. The
 //! value of a transaction marker is an i16 version and an i32 coordinator epoch. The values of KRaft's own
@@ -16,7 +16,7 @@ use crate::builder::{BatchBuilder, NewRecord};
 use crate::ids::{LeaderEpoch, NO_SEQUENCE, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use crate::record::Record;
 
-/// What a control record is about, as its key says.
+/// The type of a control record, stored in its key (Kafka: `ControlRecordType`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ControlType {
     /// The producer's transaction was aborted.
@@ -33,7 +33,7 @@ pub enum ControlType {
     KRaftVersion,
     /// The raft voters from here on.
     KRaftVoters,
-    /// A type of a later Kafka, to be skipped.
+    /// A type from a newer Kafka version, which readers skip.
     Unknown(i16),
 }
 
@@ -72,7 +72,7 @@ impl ControlType {
         [0, 0, high, low]
     }
 
-    /// The type a record's key names. Newer key versions are read as version 0, as Kafka does.
+    /// Parses the type from a record's key. Newer key versions are read as version 0, as in Kafka.
     pub fn parse(key: &[u8]) -> Result<ControlType, ControlError> {
         match key {
             [version_high, version_low, high, low, ..] => {
@@ -86,14 +86,14 @@ impl ControlType {
     }
 }
 
-/// Why a record is not a control record.
+/// An error parsing a control record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
     /// Key or value is null.
     #[error("control record without key or value")]
     Missing,
     /// Key or value ends too early, or a length in it is negative or too large.
-    #[error("control record is cut off or malformed")]
+    #[error("control record is truncated or malformed")]
     CutOff,
     /// A negative version.
     #[error("invalid version {version} in control record")]
@@ -134,7 +134,7 @@ pub enum ControlRecord {
 }
 
 impl ControlRecord {
-    /// The type its key names.
+    /// Returns the record's type.
     pub fn control_type(&self) -> ControlType {
         match self {
             ControlRecord::EndTransaction { commit: false, .. } => ControlType::Abort,
@@ -195,7 +195,10 @@ impl ControlRecord {
         Ok(parsed)
     }
 
-    /// The bytes of the record's value. Panics on [`ControlRecord::Unknown`], which cannot be written.
+    /// Encodes the record's value.
+    ///
+    /// # Panics
+    /// On [`ControlRecord::Unknown`], which cannot be encoded.
     pub fn value(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -255,7 +258,7 @@ pub fn control_batch(
     builder.build()
 }
 
-/// The batch of one transaction marker.
+/// Builds a batch with one transaction marker.
 pub fn end_transaction_batch(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,

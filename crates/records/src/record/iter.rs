@@ -1,13 +1,14 @@
-//! Walking over the records of a batch.
+//! Iteration over the records of a batch.
 
 use super::{Record, RecordError, RecordFault, read_record};
 use crate::batch::BatchHeader;
 use crate::ids::{NO_SEQUENCE, Offset, Sequence, TimestampMs, add_sequence};
 use crate::{Batch, Compression, TimestampType};
 
-/// Iterates over the records of one batch; ends after the batch's count or the first unsound record.
+/// An iterator over the records of one batch. It ends after the batch's record count or the first invalid
+/// record.
 ///
-/// As in Kafka, the last record comes out only if nothing lies behind it.
+/// As in Kafka, trailing bytes make the last record an error.
 #[derive(Debug, Clone)]
 pub struct RecordIter<'a> {
     body: &'a [u8],
@@ -31,7 +32,8 @@ impl<'a> Iterator for RecordIter<'a> {
     }
 }
 
-/// A [`RecordIter`] that does not hold the bytes it walks over: for whoever keeps them beside it. The default has no records.
+/// A [`RecordIter`] that does not borrow the body, so that both can be stored in one struct. The default has
+/// no records.
 #[derive(Debug, Clone, Default)]
 pub struct RecordCursor {
     at: usize,
@@ -45,7 +47,7 @@ pub struct RecordCursor {
 }
 
 impl RecordCursor {
-    /// In front of the first record of the batch that `header` belongs to.
+    /// Creates a cursor before the first record of the batch.
     #[inline]
     pub fn new(header: &BatchHeader) -> RecordCursor {
         let append_time =
@@ -62,13 +64,13 @@ impl RecordCursor {
         }
     }
 
-    /// How many records are to come, if all of them are sound.
+    /// Returns the number of remaining records, assuming that all are valid.
     #[inline]
     pub fn left(&self) -> usize {
         if self.failed { 0 } else { usize::try_from(self.count - self.index).unwrap_or(0) }
     }
 
-    /// The next record in `body`, which is the batch's plain or decompressed one, the same each time.
+    /// Returns the next record. Every call must pass the same `body`, the batch's decompressed body.
     #[inline(always)]
     pub fn next<'a>(&mut self, body: &'a [u8]) -> Option<Result<Record<'a>, RecordError>> {
         if self.failed {

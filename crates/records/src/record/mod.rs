@@ -10,8 +10,8 @@
 //! varint  number of headers; each: varint key length, key, varint value length (negative: null), value
 //! ```
 //!
-//! A record that is handed out is sound to its last byte, headers included. Headers keep their order, and
-//! headers with equal keys stay apart.
+//! Every returned record is fully validated, including its headers. Headers keep their order, and duplicate
+//! keys are preserved.
 
 mod iter;
 mod passing;
@@ -24,11 +24,11 @@ pub use iter::{RecordCursor, RecordIter};
 pub(crate) use passing::{Passing, Unread};
 pub(crate) use skim::{Skimmed, skim_record};
 
-/// What is wrong with a record.
+/// The reason why a record is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// A number, key, value or header runs over the end of the record, or a number is malformed.
-    #[error("record structure runs over its end")]
+    #[error("a record field extends past the end of the record")]
     Overrun,
     /// The record's own length is negative or larger than what is left of the batch.
     #[error("invalid record size {size}: {left} bytes are left in the batch")]
@@ -38,7 +38,7 @@ pub enum RecordFault {
         /// Bytes left.
         left: usize,
     },
-    /// The fields of the record end before its length says.
+    /// The record's fields are shorter than its declared length.
     #[error("invalid record size {size}: its fields take {read} bytes")]
     Slack {
         /// The record's length field.
@@ -58,27 +58,27 @@ pub enum RecordFault {
         /// The key length.
         size: i32,
     },
-    /// The batch says it has a negative number of records.
+    /// The batch's record count is negative.
     #[error("invalid record count {count}")]
     BadCount {
         /// The batch's count.
         count: i32,
     },
-    /// The batch goes on behind the last record it counts.
-    #[error("incorrect declared batch size: {left} bytes remain behind the last record")]
+    /// There are extra bytes after the batch's last record.
+    #[error("incorrect declared batch size: {left} bytes remain after the last record")]
     TrailingBytes {
         /// Bytes left.
         left: usize,
     },
 }
 
-/// A record that is not sound, and which one it is.
+/// An invalid record and its index in the batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("record {index}: {fault}")]
 pub struct RecordError {
     /// Index of the record in its batch, from 0.
     pub index: i32,
-    /// What is wrong with it.
+    /// The cause.
     #[source]
     pub fault: RecordFault,
 }
@@ -121,12 +121,12 @@ pub struct Header<'a> {
 }
 
 impl<'a> Headers<'a> {
-    /// How many there are.
+    /// Returns the number of headers.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is none.
+    /// Whether there are no headers.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -172,7 +172,7 @@ impl<'a> Iterator for HeaderIter<'a> {
 
 impl ExactSizeIterator for HeaderIter<'_> {}
 
-/// A record as it lies in the batch: deltas instead of absolute numbers.
+/// A record as encoded, with deltas instead of absolute values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RawRecord<'a> {
     pub(crate) attributes: i8,
@@ -183,7 +183,7 @@ pub(crate) struct RawRecord<'a> {
     pub(crate) headers: Headers<'a>,
 }
 
-/// Reads the record at `*at` and moves `*at` behind it; the whole record is checked.
+/// Reads and validates the record at `*at`, and advances `*at` past it.
 #[inline(always)]
 pub(crate) fn read_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, RecordFault> {
     match skim::Short::find(body, *at) {
@@ -195,7 +195,7 @@ pub(crate) fn read_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecor
     }
 }
 
-/// As [`read_record`], without a short way for short records.
+/// The general case of [`read_record`], without the fast path for short records.
 fn read_any_record<'a>(body: &'a [u8], at: &mut usize) -> Result<RawRecord<'a>, RecordFault> {
     let size = varint::read_i32(body, at).map_err(|_| RecordFault::Overrun)?;
     let left = body.len() - *at;

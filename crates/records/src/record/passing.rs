@@ -1,4 +1,4 @@
-//! Walking over records that pass by piece by piece: only what a check needs of them is kept.
+//! Streams the records of a large compressed batch, keeping only the fields that validation needs.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -7,17 +7,17 @@ use super::{RecordError, RecordFault, skim_record};
 use crate::compress::{DecompressError, pieces};
 use crate::{Batch, Compression, varint};
 
-/// What is looked at together; a record that is longer is passed over in pieces.
+/// The buffer size. A longer record is skipped in pieces.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The records of a batch that passes by.
+/// A streaming reader of a batch's records.
 pub(crate) struct Passing<'a> {
     codec: Compression,
     reader: BufReader<Box<dyn Read + 'a>>,
     index: i32,
 }
 
-/// Why a record cannot be told.
+/// An invalid record or a decompression error.
 pub(crate) enum Unread {
     Record(RecordError),
     Body(DecompressError),
@@ -47,7 +47,7 @@ impl<'a> Passing<'a> {
         Ok(skimmed)
     }
 
-    /// Passes over the next record, unless it has more than `max` bytes: then it says how many.
+    /// Skips the next record. If it is larger than `max` bytes, returns its size instead.
     pub(crate) fn skim_within(&mut self, max: usize) -> Result<Option<usize>, Unread> {
         let mut boundless = u64::MAX;
         let size = self.number(&mut boundless).and_then(|size| {
@@ -62,7 +62,7 @@ impl<'a> Passing<'a> {
         Ok(Some(size).filter(|size| *size > max))
     }
 
-    /// That nothing follows the last record.
+    /// Checks that nothing follows the last record.
     pub(crate) fn end(mut self) -> Result<(), Unread> {
         let left = self.buffered().map(<[u8]>::len);
         self.index = (self.index - 1).max(0);
@@ -86,7 +86,7 @@ impl<'a> Passing<'a> {
 
     fn next(&mut self) -> Result<Skimmed, Fault> {
         let mut size = 0;
-        // Nearly every record lies in one piece.
+        // Fast path: nearly every record is entirely in the buffer.
         if let Ok(skimmed) = skim_record(self.buffered()?, &mut size) {
             self.reader.consume(size);
             return Ok(skimmed);
@@ -129,7 +129,7 @@ impl<'a> Passing<'a> {
         varint::read_i64(&bytes, &mut 0).map_err(|_| RecordFault::Overrun.into())
     }
 
-    /// Passes over a key or a value; whether there is one.
+    /// Skips a key or value. Returns whether it was non-null.
     fn pass(&mut self, left: &mut u64) -> Result<bool, Fault> {
         let Ok(length) = u64::try_from(self.number(left)?) else { return Ok(false) };
         *left = left.checked_sub(length).ok_or(RecordFault::Overrun)?;

@@ -1,9 +1,9 @@
-//! Records with short numbers, which nearly all are, and records whose contents nobody wants: what the check of every produced
-//! batch does.
+//! The fast path for records with short varints, which nearly all have, and for reading records without their
+//! contents. Validation of every produced batch uses it.
 
 use super::{Headers, RawRecord, RecordFault, read_any_record};
 
-/// What a check of a batch needs to know of a record.
+/// The fields of a record that validation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Skimmed {
     pub(crate) timestamp_delta: i64,
@@ -11,7 +11,7 @@ pub(crate) struct Skimmed {
     pub(crate) has_key: bool,
 }
 
-/// As [`read_record`](super::read_record), for callers that want no contents.
+/// Like [`read_record`](super::read_record), but without the key, value and headers.
 #[inline]
 pub(crate) fn skim_record(body: &[u8], at: &mut usize) -> Result<Skimmed, RecordFault> {
     if let Some(short) = Short::find(body, *at) {
@@ -26,8 +26,8 @@ pub(crate) fn skim_record(body: &[u8], at: &mut usize) -> Result<Skimmed, Record
     })
 }
 
-/// Where the parts of a record lie whose numbers have up to three bytes, and which has no headers. It is checked to the last
-/// byte with a handful of well predicted branches.
+/// The layout of a record with no headers and varints of at most three bytes. It is fully validated with a
+/// few predictable branches.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Short {
     attributes: u8,
@@ -38,12 +38,12 @@ pub(super) struct Short {
     key_at: usize,
     value: u32,
     value_at: usize,
-    /// Behind the record.
+    /// The position after the record.
     pub(super) end: usize,
 }
 
 impl Short {
-    /// The record at `at`; anything else, sound or not, is `None`.
+    /// Parses the record at `at`. Returns `None` if it is invalid or needs the general path.
     #[inline(always)]
     pub(super) fn find(body: &[u8], at: usize) -> Option<Short> {
         // Four numbers of up to three bytes, and the attributes.
@@ -79,7 +79,7 @@ impl Short {
         }
     }
 
-    /// The record with its contents, from the bytes in which it was found.
+    /// Returns the full record. `body` must be the slice passed to `find`.
     #[inline]
     pub(super) fn read(self, body: &[u8]) -> RawRecord<'_> {
         let part = |zigzag: u32, at: usize| (zigzag & 1 == 0).then(|| &body[at..at + length_of(zigzag)]);
@@ -95,8 +95,8 @@ impl Short {
     }
 }
 
-/// A still zig-zag number of one to three bytes. The mask spares a bounds check: `N` is a power of two and
-/// the caller stays inside the window.
+/// Reads a varint of one to three bytes, without zig-zag decoding. The mask avoids a bounds check: `N` is a
+/// power of two and the caller stays inside the window.
 #[inline]
 fn short_number<const N: usize>(window: &[u8; N], pos: &mut usize) -> Option<u32> {
     let byte = |pos: usize| u32::from(window[pos & (N - 1)]);
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
     use crate::varint::{write_i32, write_i64};
 
-    /// A record made of numbers that need not fit each other.
+    /// Encodes a record from fields that may be inconsistent.
     fn record(slack: i32, numbers: [i64; 4], contents: usize, headers: i32) -> Vec<u8> {
         let mut body = vec![0];
         write_i64(&mut body, numbers[0]);

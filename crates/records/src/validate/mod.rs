@@ -1,16 +1,17 @@
-//! What a leader asks of a batch that a producer sends (Kafka: `ProduceRequest.validateRecords`,
+//! The leader's validation of a produced batch (Kafka: `ProduceRequest.validateRecords`,
 //! `UnifiedLog.analyzeAndValidateRecords`, `LogValidator`).
 //!
-//! Always checked, from the header alone: exactly one batch of magic 2 and exactly its length, size limit,
-//! CRC, base offset 0, count above 0 and as many records as offsets, no control batch, a known compression, a
-//! sequence when there is a producer id. Attribute bits without a meaning for clients are kept as they came.
+//! Every batch is checked for: exactly one magic 2 batch with no trailing bytes, the size limit, the CRC,
+//! base offset 0, a positive count that matches the offset range, no control flag, a known codec, and a
+//! sequence if there is a producer id. Attribute bits that mean nothing for clients are preserved.
 //!
-//! The records of a plain batch are walked over once without allocating: structure to the last byte, offsets
-//! consecutive from 0, keys where the topic is compacted, timestamps in the topic's window. Those of a
-//! compressed batch are looked at only if something asks for it: a compacted topic, a window into the past,
-//! a max timestamp in the header that is beyond the window, or [`Rules::inspect_compressed`]. Otherwise the
-//! CRC vouches that they are what the producer sent, and the header's max timestamp is believed. How much they
-//! become is no reason to refuse them.
+//! The records of an uncompressed batch are checked in one pass without allocating: structure, consecutive
+//! offsets from 0, keys on a compacted topic, and timestamps within the topic's window.
+//!
+//! The records of a compressed batch are checked only if the topic is compacted, the window has a lower
+//! bound, the header's max timestamp is past the window, or [`Rules::inspect_compressed`] is set. Otherwise
+//! the CRC is relied on and the header's max timestamp is trusted. A batch is not rejected for exceeding
+//! [`Rules::max_decompressed_bytes`].
 
 mod rejected;
 
@@ -22,7 +23,7 @@ use crate::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
 use crate::record::{Passing, RecordError, RecordFault, Skimmed, Unread, skim_record};
 use crate::{Compression, TimestampType};
 
-/// What the topic asks for.
+/// The topic settings that validation applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
     /// `max.message.bytes`: largest batch, header included.
@@ -35,11 +36,11 @@ pub struct Rules {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`: how far in the future a CreateTime timestamp may lie.
     pub timestamp_after_max_ms: i64,
-    /// Whether compressed records are looked at although no other rule needs it. Needed before
+    /// Whether to check compressed records even if no other rule requires it. Set it before using
     /// [`recompress`](crate::builder::recompress).
     pub inspect_compressed: bool,
-    /// Most bytes of a compressed batch that are held at once. Where a rule asks for its records, what becomes more is
-    /// read piece by piece; where nothing does but [`Rules::inspect_compressed`], it is taken on its CRC's word.
+    /// The most decompressed bytes held in memory. A larger batch is streamed if a rule requires its records.
+    /// If only [`Rules::inspect_compressed`] does, it is accepted on its CRC alone.
     pub max_decompressed_bytes: usize,
 }
 
@@ -58,7 +59,8 @@ impl Default for Rules {
     }
 }
 
-/// A batch that may be appended.
+/// A validated batch, ready to append. Normally obtained from [`produced`]; the log trusts one that is built
+/// directly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted<'a> {
     /// The batch, as the producer sent it.
@@ -68,17 +70,20 @@ pub struct Accepted<'a> {
 }
 
 impl Accepted<'_> {
-    /// What the leader writes into the batch's header.
+    /// Returns the header fields that the leader assigns.
     #[inline]
     pub fn leader_fields(&self, base_offset: Offset, leader_epoch: LeaderEpoch) -> LeaderFields {
         LeaderFields { base_offset, leader_epoch, timestamp: Some(self.timestamp) }
     }
 }
 
-/// Checks what a produce request carries for one partition.
+/// Validates one partition's records in a produce request.
 ///
 /// Allocates only to decompress (into `decompressor`, at most [`Rules::max_decompressed_bytes`]) and to list
-/// offending records.
+/// invalid records. Sequence numbers and transaction state are checked later, by the log.
+///
+/// # Errors
+/// [`Rejected::kind`] gives the Kafka error code, and [`Rejected::message_in`] the message for the client.
 pub fn produced<'a>(
     bytes: &'a [u8],
     rules: &Rules,
@@ -99,8 +104,8 @@ pub fn produced<'a>(
     let codec = check_header(batch.header())?;
 
     let window = Window::new(rules, now_ms);
-    // Append times are the leader's to give. A topic of create times takes such a batch all the same, and its records
-    // with the times that they have.
+    // Only the leader may set LogAppendTime. A CreateTime topic still accepts such a batch, with the records'
+    // own timestamps.
     let is_stamped = rules.timestamp_type == TimestampType::CreateTime && batch.max_timestamp != NO_TIMESTAMP;
     if batch.timestamp_type() == TimestampType::LogAppendTime && !is_stamped {
         let total = batch.count as usize;
@@ -122,7 +127,7 @@ pub fn produced<'a>(
             Err(DecompressError::TooLarge { .. }) if asks_for_records => {
                 max_timestamp = check_passing(&batch, codec, rules.require_keys, &window)?;
             }
-            // Too much to look into for nothing but suspicion: the CRC vouches for it, as it does in the log.
+            // No rule requires the records and the batch is large, so rely on the CRC, as the log does.
             Err(DecompressError::TooLarge { .. }) => {}
             Err(error) => return Err(Rejected::Decompress(error)),
         }
@@ -134,10 +139,10 @@ pub fn produced<'a>(
     Ok(Accepted { batch, timestamp })
 }
 
-/// Whether the records of a batch, decompressed to at most `cap` bytes, are sound and their offsets lie in
-/// the batch in ascending order: true of every batch in a log, compacted ones included.
+/// Checks that a batch's records are well formed, with ascending offsets within the batch's range. This holds
+/// for every batch in a log, including compacted ones.
 ///
-/// The batch's header is checked too; its CRC is not.
+/// Decompresses to at most `cap` bytes. Also checks the header, but not the CRC.
 pub fn sound_records(batch: &Batch<'_>, decompressor: &mut Decompressor, cap: usize) -> Result<(), Rejected> {
     batch.check_offsets().map_err(Rejected::Corrupt)?;
     let body = decompressor.body(batch, cap).map_err(Rejected::Decompress)?;
@@ -194,7 +199,7 @@ fn check_header(header: &BatchHeader) -> Result<Compression, Rejected> {
     header.compression().ok_or(Rejected::UnknownCodec { id: header.attributes.compression_id() })
 }
 
-/// Timestamps the topic takes, both ends included; −1 (none) is always taken.
+/// The inclusive range of timestamps that the topic accepts. −1 (no timestamp) is always accepted.
 struct Window {
     first: TimestampMs,
     last: TimestampMs,
@@ -214,8 +219,8 @@ impl Window {
     }
 }
 
-/// Walks over the records once; returns their largest timestamp. Offending ones are listed by a second walk,
-/// which sound input never sees.
+/// Checks the records in one pass and returns their largest timestamp. A second pass lists the invalid ones,
+/// if there may be any.
 fn check_records(
     header: &BatchHeader,
     body: &[u8],
@@ -231,7 +236,7 @@ fn check_records(
             skim_record(body, &mut at).map_err(|fault| Rejected::Structure(RecordError { index, fault }))?;
         let timestamp = header.base_timestamp.wrapping_add(record.timestamp_delta);
         max_timestamp = max_timestamp.max(timestamp);
-        // Gathered without branching: nearly every batch is sound.
+        // Accumulate without branching, because nearly every batch is valid.
         deltas_differ |= record.offset_delta ^ index;
         suspicious |=
             (timestamp < window.first) | (timestamp > window.last) | (require_keys & !record.has_key);
@@ -246,11 +251,11 @@ fn check_records(
     Ok(max_timestamp)
 }
 
-/// The size of the first record of a compressed batch that has more than `max` bytes (`max.decompressed.message.bytes`). The records are
-/// read piece by piece, and no further than up to that one.
+/// Returns the size of the first record of a compressed batch that exceeds `max` bytes
+/// (`max.decompressed.message.bytes`). Streams the records and stops at that one.
 ///
 /// # Errors
-/// They cannot be read.
+/// If the records cannot be decompressed or parsed.
 pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, Rejected> {
     let Some(codec) = batch.compression().filter(|codec| *codec != Compression::None) else {
         return Ok(None);
@@ -260,7 +265,7 @@ pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, 
     Ok(found.transpose()?)
 }
 
-/// As [`check_records`], for records that are too many to hold at once.
+/// Like [`check_records`], but streams a batch that is too large to hold in memory.
 #[cold]
 fn check_passing(
     batch: &Batch<'_>,
@@ -294,7 +299,7 @@ fn no_trailing(count: i32, body: &[u8], at: usize) -> Result<(), Rejected> {
     }
 }
 
-/// Names the records that the topic does not take; the largest timestamp if it takes all.
+/// Fails with the list of records that the topic rejects, or returns the largest timestamp if there are none.
 #[cold]
 fn list_offenders(
     header: &BatchHeader,

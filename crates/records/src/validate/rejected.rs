@@ -1,4 +1,4 @@
-//! The reasons for which a leader refuses a batch, with Kafka's texts.
+//! The reasons why a leader rejects a batch, with Kafka's messages.
 
 use crate::batch::BatchError;
 use crate::compress::DecompressError;
@@ -8,7 +8,7 @@ use crate::record::RecordError;
 /// Most records that [`Rejected::Records`] lists.
 pub const LISTED_MAX: usize = 1000;
 
-/// The kinds of refusal for which Kafka has an error of its own.
+/// The Kafka error code of a rejection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RejectionKind {
     /// `CORRUPT_MESSAGE`
@@ -21,18 +21,19 @@ pub enum RejectionKind {
     TooLarge,
 }
 
-/// Why a batch is refused. The texts leave out the topic partition, which the caller knows.
+/// The reason why a batch was rejected. `Display` omits the topic partition; [`Rejected::message_in`]
+/// includes it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Rejected {
     /// No bytes at all.
     #[error("Record batch has no batches at all")]
     Empty,
-    /// More than one batch, or bytes behind the batch.
+    /// There is more than one batch, or there are trailing bytes.
     #[error(
-        "Produce requests are only allowed to contain exactly one record batch per partition, with {left} bytes behind it"
+        "Produce requests are only allowed to contain exactly one record batch per partition, with {left} bytes after it"
     )]
     Trailing {
-        /// Bytes behind the batch.
+        /// The number of bytes after the batch.
         left: usize,
     },
     /// A message of magic 0 or 1.
@@ -41,7 +42,7 @@ pub enum Rejected {
         /// Its magic.
         magic: i8,
     },
-    /// Cut off, wrong length field, wrong magic or wrong CRC.
+    /// The batch is truncated, or has an invalid length, magic or CRC.
     #[error("Record is corrupt: {0}")]
     Corrupt(BatchError),
     /// Larger than the topic allows.
@@ -52,10 +53,10 @@ pub enum Rejected {
         /// The limit.
         max: usize,
     },
-    /// Offsets are the leader's to give.
+    /// The base offset is not 0. Only the leader assigns offsets.
     #[error("The baseOffset of the record batch should be 0, but it is {base_offset}")]
     BaseOffset {
-        /// What it is.
+        /// The batch's base offset.
         base_offset: Offset,
     },
     /// A negative last offset delta.
@@ -72,7 +73,7 @@ pub enum Rejected {
         /// The count.
         count: i32,
     },
-    /// Not as many records as offsets.
+    /// The record count does not match the offset range.
     #[error("Inconsistent batch offset range [{base_offset}, {last_offset}] and count of records {count}")]
     CountMismatch {
         /// First offset.
@@ -82,7 +83,7 @@ pub enum Rejected {
         /// The count.
         count: i32,
     },
-    /// The control bit.
+    /// The batch is a control batch.
     #[error("Clients are not allowed to write control records")]
     Control,
     /// A producer id without a sequence.
@@ -93,7 +94,8 @@ pub enum Rejected {
         /// The producer id.
         producer_id: i64,
     },
-    /// Attribute bits that are not defined, or that only compaction sets. Kafka takes them, and so does a leader here.
+    /// Undefined attribute bits, or bits that only compaction sets. Never returned: Kafka accepts them, and
+    /// so does this crate.
     #[error("Record batch has attribute bits set that clients may not set: {bits:#06x}")]
     Attributes {
         /// Those bits.
@@ -108,10 +110,10 @@ pub enum Rejected {
     /// The records cannot be decompressed, or become too large.
     #[error("Failed to decompress record stream: {0}")]
     Decompress(DecompressError),
-    /// A record is not sound.
+    /// A record is malformed.
     #[error("Invalid record in batch: {0}")]
     Structure(RecordError),
-    /// The offset of a record is not the one after that of the record before.
+    /// The records' offsets are not in sequence.
     #[error("Inner record {index} has offset delta {offset_delta}")]
     OffsetDelta {
         /// Index of the record.
@@ -119,36 +121,36 @@ pub enum Rejected {
         /// Its offset delta.
         offset_delta: i32,
     },
-    /// Sound records that the topic does not take.
+    /// Well-formed records that violate the topic's rules.
     #[error("{}", records_text(*.total, .records))]
     Records {
         /// First and last timestamp that is allowed.
         window: (TimestampMs, TimestampMs),
-        /// How many there are.
+        /// The total number of rejected records.
         total: usize,
-        /// The first of them in order, at most [`LISTED_MAX`]: a small compressed batch must not become a
-        /// large answer.
+        /// The first [`LISTED_MAX`] of them at most, so that a small compressed batch cannot cause a large
+        /// response.
         records: Vec<RejectedRecord>,
     },
 }
 
-/// One record that the topic does not take.
+/// A record that the topic rejects (Kafka: `RecordError`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RejectedRecord {
     /// Index of the record in the batch.
     pub index: i32,
-    /// Why.
+    /// The reason.
     pub reason: RecordReason,
 }
 
-/// Why a topic does not take a record.
+/// The reason why a record was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordReason {
     /// A null key on a compacted topic.
     MissingKey,
     /// This timestamp is outside the window.
     Timestamp(TimestampMs),
-    /// The batch claims LogAppendTime on a topic that gives append times itself, or has no time at all.
+    /// The producer set LogAppendTime, on a LogAppendTime topic or without a timestamp.
     LogAppendTime,
 }
 
@@ -210,7 +212,7 @@ impl Rejected {
         }
     }
 
-    /// Which of Kafka's errors says it.
+    /// Returns the Kafka error code for this rejection.
     pub fn kind(&self) -> RejectionKind {
         match self {
             Rejected::Corrupt(_) => RejectionKind::Corrupt,

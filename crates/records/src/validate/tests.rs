@@ -1,4 +1,4 @@
-//! Tests of what a leader asks of a produced batch.
+//! Tests of produce validation.
 
 use super::*;
 use crate::batch::HEADER_SIZE;
@@ -23,7 +23,7 @@ fn check<'a>(bytes: &'a [u8], rules: &Rules) -> Result<Accepted<'a>, Rejected> {
     produced(bytes, rules, NOW, &mut Decompressor::new())
 }
 
-/// Changes header fields (not the length) and makes the CRC right again.
+/// Changes header fields other than the length, and recomputes the CRC.
 fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = *Batch::parse(bytes).unwrap().header();
     change(&mut header);
@@ -282,7 +282,7 @@ fn compressed_batches_that_claim_the_future_are_looked_into() {
 
 #[test]
 fn what_becomes_large_is_looked_at_piece_by_piece() {
-    // More than is held at once, records that lie across the pieces, and short ones in between.
+    // More data than the memory limit, with records that span buffers and short ones in between.
     let value = vec![0; 700_000];
     let records: Vec<NewRecord<'_>> = (0..40)
         .map(|n| {
@@ -323,7 +323,7 @@ fn what_becomes_large_is_looked_at_piece_by_piece() {
         let header = *Batch::parse(&good).unwrap().header();
         let cut = sealed(header, &good[HEADER_SIZE..good.len() - 9]);
         assert!(check(&cut, &window).is_err(), "{codec}");
-        // Where nothing but suspicion asks for it the CRC vouches for what is large.
+        // If only `inspect_compressed` requires the records, a large batch is accepted on its CRC.
         let suspicious = Rules { timestamp_before_max_ms: i64::MAX, ..window };
         assert_eq!(check(&lying, &suspicious).unwrap().timestamp.1, NOW - 100, "{codec}");
     }
@@ -379,7 +379,7 @@ fn records_of_compressed_batches_are_as_long_as_the_topic_allows() {
     let records =
         [&value[..100], &value[..], &value[..50]].map(|value| NewRecord::new(NOW, None, Some(value)));
     let check = |codec, max| oversized_record(&Batch::parse(&batch_of(codec, &records)).unwrap(), max);
-    // Attributes, times, offsets, lengths and the number of headers come to the value.
+    // A record's size includes its attributes, deltas, lengths and header count as well as the value.
     let size = value.len() + 8;
     for codec in &Compression::ALL[1..] {
         assert_eq!(check(*codec, size), Ok(None), "{codec}");

@@ -1,10 +1,11 @@
-//! Bytes that change under a log: no reader is handed a wrong record, misses one in silence, or goes on for ever.
+//! Corrupted files: a reader never returns a wrong record, silently skips one, or loops forever.
 
 use std::os::unix::fs::FileExt;
 
 use super::*;
 
-/// Of three records each: the later ones are known by heart, the first ones are looked for in the file.
+/// Three records each. The positions of the later batches are cached; the earlier ones are looked up in the
+/// file.
 const BATCHES: usize = 12;
 
 #[test]
@@ -35,7 +36,7 @@ fn a_damaged_batch_is_an_error_with_its_file_and_position() {
                     panic!("{case}: no error")
                 };
                 assert_eq!(path, segment, "{case}");
-                // Who begins at a batch that says it lies further back finds out behind it.
+                // A reader that starts at a batch whose base offset was lowered detects it at the next batch.
                 let may_be_behind = from >= base && at == 0 && position as usize == start + size;
                 assert!(position as usize == start || may_be_behind, "{case}: {position}");
                 for (offset, record) in (from..).zip(read) {

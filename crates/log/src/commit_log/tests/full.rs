@@ -1,4 +1,4 @@
-//! A disk without room: the log is read, is deleted from, and is closed all the same.
+//! Reading, deleting and closing on a full disk.
 
 use std::io::ErrorKind;
 
@@ -19,14 +19,15 @@ fn append(log: &CommitLog) -> Result<Offset, CommitLogError> {
     log.append_record(&NewRecord::new(n, None, Some(value(n).as_bytes())))
 }
 
-/// 200 records on the disk, which is full then, and as many in memory as it takes. Returns their end.
+/// Writes 200 records, fills the disk, then buffers as many records as the log accepts. Returns the log end
+/// offset.
 fn filled(options: &CommitLogOptions) -> (SimDisk, CommitLog, Offset) {
     let disk = disk();
     let log = open(&disk, &options.clone().buffer_bytes(1_000)).unwrap();
     (0..200).for_each(|_| _ = append(&log).unwrap());
     log.flush().unwrap();
     disk.set_room(Some(0));
-    // Until the log has been refused once it takes more than deleting makes room for, the later its thread writes.
+    // Until the first failed write, a lagging writer thread lets the log accept more than a deletion frees.
     append(&log).unwrap();
     assert!(log.flush().unwrap_err().is_disk_full());
     while append(&log).is_ok() {}
@@ -64,7 +65,7 @@ fn deleting_makes_room() {
     for (segment_bytes, before) in [(5_000, Some(190)), (5_000, None), (1 << 20, Some(200)), (1 << 20, None)]
     {
         let (disk, log, end) = filled(&CommitLogOptions::default().segment_bytes(segment_bytes));
-        // Also what has never reached the disk.
+        // Includes records that never reached the disk.
         let before = before.unwrap_or(end - 1);
         log.delete_before(before).unwrap();
         assert_eq!(append(&log).unwrap(), end);
@@ -96,7 +97,7 @@ fn a_segment_whose_first_write_is_refused_lets_old_ones_go() {
     let disk = disk();
     let options = CommitLogOptions::default().segment_bytes(5_000).retain_bytes(8_000).buffer_bytes(0);
     let log = open(&disk, &options).unwrap();
-    // One record fills a segment. The fourth has room for what a roll writes, and none for itself.
+    // One record fills a segment. For the fourth, there is space for the roll but not for the record.
     for _ in 0..3 {
         log.append([7; 3_000]).unwrap();
     }

@@ -1,4 +1,5 @@
-//! Disks that are full or break, a power cut at any call, and many writers: nobody is promised what is not kept.
+//! Fault injection (full disk, I/O errors, power loss at every call) and concurrent writers: acknowledged
+//! records are never lost.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -44,7 +45,7 @@ fn a_full_disk_refuses_records_and_keeps_those_it_took() {
         // Some are smaller than the buffer, some larger.
         let refused = (0..400).filter(|n| !append(&mut taken, n * 37 % 1500)).count();
         assert!(refused > 300, "{refused} at {room}");
-        // What is left may just fit.
+        // The remaining records may just fit.
         match log.flush() {
             Ok(end) => assert_eq!(end, taken.len() as i64),
             Err(error) => {
@@ -98,7 +99,7 @@ fn after_a_power_cut_at_any_call_all_that_was_flushed_is_there_and_nothing_out_o
         let log = open(&disk, &options).unwrap();
         let left = values(&log, 0);
         assert!(left.len() >= flushed, "seed {seed}: {flushed} were flushed, {} are left", left.len());
-        // What was refused may have reached the disk all the same, once.
+        // A rejected record may still have reached the disk, at most once.
         let both = left.len().min(appended.len());
         assert_eq!(left[..both], appended[..both], "seed {seed}");
         assert!(left.len() <= appended.len() + 1, "seed {seed}");

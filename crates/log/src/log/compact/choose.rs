@@ -1,4 +1,4 @@
-//! Which part of a log may be compacted, and whether it is worth it.
+//! Selects the cleanable range of a log and decides whether to compact it (Kafka: `LogCleanerManager`).
 
 use ottla_records::ids::Offset;
 use ottla_records::mutant;
@@ -9,19 +9,19 @@ use super::{
 };
 use crate::error::Error;
 
-/// How much of a log is not compacted.
+/// The clean and dirty sizes of a log (Kafka: `LogToClean`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Dirtiness {
-    /// Bytes of segments that are compacted.
+    /// The size of the segments that are already compacted.
     pub clean_bytes: u64,
-    /// Bytes of those that are not and may be.
+    /// The size of the dirty segments that are eligible for compaction.
     pub dirty_bytes: u64,
-    /// By how much the oldest record that is not compacted has passed `max.compaction.lag.ms`.
+    /// How far the oldest dirty record is past `max.compaction.lag.ms`, or 0.
     pub overdue_ms: i64,
 }
 
 impl Dirtiness {
-    /// The share of what is not compacted, 0 to 1.
+    /// Returns the dirty ratio, from 0 to 1.
     pub fn ratio(&self) -> f64 {
         match self.clean_bytes + self.dirty_bytes {
             0 => 0.0,
@@ -36,30 +36,32 @@ impl Dirtiness {
 }
 
 impl Log {
-    /// The offset below which the log was compacted; from there on all records are as they came.
+    /// Returns the first dirty offset. Records from there on have never been compacted.
     pub fn first_dirty(&self) -> Offset {
-        // What was deleted or cut off since it was noted is of no meaning.
+        // Ignore a value that retention or truncation has put out of range.
         if (self.start..=self.end).contains(&self.first_dirty) { self.first_dirty } else { self.start }
     }
 
-    /// Tells a log that was opened what the `cleaner-offset-checkpoint` says of it. What it says of records that are not
-    /// there does not count for those that take their place later.
+    /// Sets the first dirty offset from `cleaner-offset-checkpoint`, after opening the log. A value past the
+    /// log end is discarded, so that it cannot apply to records appended later.
     pub fn set_first_dirty(&mut self, offset: Offset) {
         self.first_dirty = if offset <= self.end { offset } else { self.start };
     }
 
-    /// Tells a log that it agrees with the one of its partition's leader up to its end.
+    /// Declares that the log matches the partition leader's up to its end, which makes all of it eligible for
+    /// compaction.
     ///
-    /// After an unclean stop that is not certain: a power cut may bring back what was cut off behind the recovery point, and
-    /// the checkpoint of the high watermark knows nothing of it. Until then these records are not compacted: older ones would
-    /// go for them that are all there is once they are cut off again.
+    /// After an unclean shutdown that is not certain: a power loss can restore truncated records above the
+    /// recovery point, and the high watermark checkpoint does not reflect that. Until this call those records
+    /// are not compacted. Otherwise they could supersede older values and then be truncated again, losing the
+    /// key.
     pub fn confirm(&mut self) {
         self.unconfirmed = Offset::MAX;
         // A failure takes the directory offline, which the next call reports.
         let _ = self.accept_gaps();
     }
 
-    /// How much there is to compact.
+    /// Returns the clean and dirty sizes, for deciding whether to compact.
     pub fn dirtiness(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<Dirtiness, Error> {
         let dirty = self.segment_at(self.first_dirty());
         let end = self.first_uncleanable(dirty, rules, now_ms)?;
@@ -71,7 +73,7 @@ impl Log {
         })
     }
 
-    /// By how much the first batches of some segments have passed `max.compaction.lag.ms`; 0 if none has.
+    /// Returns how far the first batches of segments `from..to` are past `max.compaction.lag.ms`, or 0.
     fn overdue_ms(
         &mut self,
         from: usize,
@@ -93,8 +95,8 @@ impl Log {
         Ok(overdue)
     }
 
-    /// The first segment from `dirty` on that must be left alone: it is written to, holds what is not replicated or a
-    /// transaction that is not decided, or records that are too young.
+    /// Returns the index of the first uncleanable segment from `dirty` on: the active one, or one with
+    /// unreplicated or unconfirmed records, an open transaction, or records within `min.compaction.lag.ms`.
     fn first_uncleanable(
         &mut self,
         dirty: usize,
@@ -118,9 +120,9 @@ impl Log {
         Ok(end)
     }
 
-    /// Completes the segment that is written to where compaction waits for it and no append may come: records in it
-    /// have passed `max.compaction.lag.ms`, or it has outgrown the rest of a log that is to stay small. Returns whether
-    /// it did.
+    /// Rolls the active segment so that it can be compacted even if no more appends arrive. Does so if its
+    /// records are past `max.compaction.lag.ms`, or if [`CompactionRules::complete_at_bytes`] applies.
+    /// Returns whether it rolled.
     pub fn complete_for_compaction(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<bool, Error> {
         let (active, size) = (self.segments.len() - 1, self.active().size);
         if size == 0 {
@@ -138,12 +140,13 @@ impl Log {
         Ok(false)
     }
 
-    /// Begins a compaction; `None` if there is nothing to compact.
+    /// Starts a compaction. Returns `None` if there is nothing to compact. Run at most one per log at a time.
     ///
-    /// Only what is durable is compacted: an older record must not go for a newer one that a power cut takes along.
-    /// So flush completed segments first ([`Log::flush_work_of_completed`]).
+    /// Only durable segments are compacted, so that a record is never discarded for a newer one that a power
+    /// loss could remove. Flush rolled segments first ([`Log::flush_work_of_completed`]).
     ///
-    /// Fails with [`Error::DiskFull`] where an earlier one still waits for room.
+    /// # Errors
+    /// [`Error::DiskFull`] if the `.swap` files of an earlier compaction still cannot be renamed.
     pub fn begin_compaction(
         &mut self,
         rules: &CompactionRules,
@@ -203,15 +206,15 @@ impl Log {
         }))
     }
 
-    /// Whether what a compaction has still to read is there as it was when that began: it was neither cut nor deleted.
+    /// Whether the segments that `compaction` has yet to read are unchanged: neither truncated nor deleted.
     pub fn has_sources_of(&self, compaction: &Compaction) -> bool {
         let left = &compaction.sources[compaction.reading..];
         let is_there = |source: &Source| self.segments.iter().any(|segment| segment.key == source.key);
         compaction.truncations == self.truncations && left.iter().all(is_there)
     }
 
-    /// Takes in that a compaction is done. Returns the [first dirty offset](Log::first_dirty), which is to be written to
-    /// the `cleaner-offset-checkpoint`.
+    /// Completes a compaction after [`CompactionStep::Done`](super::CompactionStep::Done). Returns the new
+    /// [first dirty offset](Log::first_dirty), which the caller must write to `cleaner-offset-checkpoint`.
     pub fn end_compaction(&mut self, compaction: &Compaction) -> Offset {
         if let Some(covered) = compaction.covered.filter(|_| compaction.truncations == self.truncations) {
             self.first_dirty = self.first_dirty().max(covered + 1);

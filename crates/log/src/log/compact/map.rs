@@ -1,14 +1,14 @@
-//! The newest offset of every key, in a bounded piece of memory.
+//! A bounded map from key to latest offset (Kafka: `SkimpyOffsetMap`).
 //!
-//! Keys are known by a hash of 128 bits alone, with a secret that nobody outside knows: two keys that a client could
-//! choose to be taken for one do not exist. An entry takes 24 bytes, as in Apache Kafka, so that
-//! `log.cleaner.dedupe.buffer.size` holds as many keys.
+//! Keys are stored only as a 128-bit hash with a secret seed, so a client cannot construct colliding keys. An
+//! entry takes 24 bytes, as in Apache Kafka, so `log.cleaner.dedupe.buffer.size` holds the same number of
+//! keys.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 use ottla_records::ids::Offset;
 
-/// A hash in two words, and the offset plus one; 0 is a free place.
+/// Two hash words and the offset plus one. A zero offset word marks an empty slot.
 type Slot = [u64; 3];
 
 /// The hash of a key.
@@ -18,14 +18,14 @@ pub(super) struct Key([u64; 2]);
 #[derive(Debug, Default)]
 pub(super) struct OffsetMap {
     slots: Vec<Slot>,
-    /// Keys it may hold.
+    /// The maximum number of keys.
     most: usize,
     keys: usize,
     secret: RandomState,
 }
 
 impl OffsetMap {
-    /// At most `bytes`, of which a share of `load` is used, and no larger than `keys` need.
+    /// Creates a map of at most `bytes` with load factor `load`, and no larger than `keys` entries need.
     pub(super) fn new(bytes: usize, load: f64, keys: u64) -> OffsetMap {
         let load = if load > 0.0 { load.min(0.95) } else { 0.9 };
         let wanted = ((keys as f64 / load) as usize).saturating_add(2);
@@ -39,28 +39,28 @@ impl OffsetMap {
         self.keys >= self.most
     }
 
-    /// How much of what it may hold it holds.
+    /// Returns the fraction of the capacity that is used.
     pub(super) fn used(&self) -> f64 {
         if self.most == 0 { 0.0 } else { self.keys as f64 / self.most as f64 }
     }
 
-    /// The key as the map knows it.
+    /// Hashes a key.
     pub(super) fn key(&self, key: &[u8]) -> Key {
         let mut hasher = self.secret.build_hasher();
         hasher.write(key);
         let first = hasher.finish();
-        // The hash of another message, of which the first word tells nothing; the key is gone through once.
+        // Extending the message gives an independent second word without hashing the key twice.
         hasher.write_u8(0);
         Key([first, hasher.finish()])
     }
 
-    /// Fetches the places of all these keys from memory at once: one after the other each would be waited for.
+    /// Loads the slots of all these keys together, so that their cache misses overlap.
     pub(super) fn prefetch(&self, keys: &[(Key, Offset)]) {
         let fetched = keys.iter().fold(0, |all, (key, _)| all ^ self.slots[self.home(*key)][2]);
         std::hint::black_box(fetched);
     }
 
-    /// Notes the offset of a key; the last one counts. Returns the one before. There must be room.
+    /// Sets a key's latest offset and returns the previous one. The map must not be full.
     pub(super) fn put(&mut self, key: Key, offset: Offset) -> Option<Offset> {
         let at = self.find(key);
         let before = std::mem::replace(&mut self.slots[at], [key.0[0], key.0[1], offset as u64 + 1])[2];
@@ -77,7 +77,7 @@ impl OffsetMap {
         ((u128::from(key.0[0]) * self.slots.len() as u128) >> 64) as usize
     }
 
-    /// Where this key is, or the free place where it belongs. One place at least is free.
+    /// Returns the key's slot, or the empty slot where it belongs. At least one slot is always empty.
     fn find(&self, key: Key) -> usize {
         let mut at = self.home(key);
         loop {

@@ -1,16 +1,16 @@
-//! Compaction: of every key the newest record stays.
+//! Log compaction, which keeps the latest record of each key (Kafka: `Cleaner`).
 //!
-//! The heavy part, two passes over the files, happens without the log's lock:
+//! The expensive part, two passes over the files, runs without the log's lock:
 //!
-//! 1. [`Log::begin_compaction`], with the lock, notes which segments there are and what is known of their producers.
-//! 2. [`Compaction::step`], without it, first notes the newest offset of every key in the range that was not compacted
-//!    yet; then it writes groups of segments anew, under other names, and hands out some with each call. A segment that
-//!    would stay as it is, alone, is only read.
-//! 3. [`Log::replace_segments`], with the lock, puts what was written in the place of what was read, if that is still
-//!    there.
-//! 4. [`Log::end_compaction`], with the lock, moves the log's [first dirty offset](Log::first_dirty).
+//! 1. [`Log::begin_compaction`] (locked) captures the segment list and the producer state.
+//! 2. [`Compaction::step`] (unlocked) first builds the offset map for the dirty range. It then rewrites
+//!    groups of segments as `.cleaned` files and returns some with each call. A single segment that would not
+//!    change is only read.
+//! 3. [`Log::replace_segments`] (locked) swaps in the new segments if the old ones are unchanged.
+//! 4. [`Log::end_compaction`] (locked) advances the [first dirty offset](Log::first_dirty).
 //!
-//! It may end at any moment, also by a power cut: the log is whole after every step.
+//! The log is consistent after every step, so compaction can be interrupted at any point, even by a power
+//! loss.
 
 mod choose;
 mod map;
@@ -46,25 +46,25 @@ use stretches::Stretches;
 use transactions::Transactions;
 use waiting::Waiting;
 
-/// The most bytes a batch may become while its records are looked at: more than a batch of the default size becomes with
-/// gzip, LZ4 or Snappy, since topics take batches by what they are, not by what they become.
+/// The limit on a batch's decompressed size. Topics limit only the compressed size, so this exceeds anything
+/// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
 const MAX_DECOMPRESSED: usize = 1 << 30;
-/// What is kept of the memory that large batches took, from one compaction to the next.
+/// The largest buffer that is kept between compactions.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// The part of a topic's configuration that is about compaction.
+/// The compaction-related subset of a topic's configuration.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionRules {
-    /// `min.compaction.lag.ms`: segments with younger records are left alone.
+    /// `min.compaction.lag.ms`: segments with newer records are not compacted.
     pub min_lag_ms: i64,
-    /// `max.compaction.lag.ms`: older records are compacted even if little else is.
+    /// `max.compaction.lag.ms`: older dirty records trigger compaction regardless of the dirty ratio.
     pub max_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio`: share of bytes not compacted yet from which on it is worth it.
+    /// `min.cleanable.dirty.ratio`: the dirty ratio above which the log is compacted.
     pub min_dirty_ratio: f64,
     /// `delete.retention.ms`: how long tombstones stay readable.
     pub delete_retention_ms: i64,
-    /// For logs of which nobody but their owner reads old records: from this size on the segment that is written to is
-    /// completed early when it outgrows the rest, so that it can be compacted.
+    /// If set, an active segment of at least this size is rolled early once the dirty ratio (including it)
+    /// exceeds `min_dirty_ratio`. Keeps internal logs small when only their coordinator reads old records.
     pub complete_at_bytes: Option<u32>,
 }
 
@@ -81,23 +81,23 @@ impl Default for CompactionRules {
     }
 }
 
-/// What a thread that compacts works with.
+/// The settings and reusable buffers of one log cleaner thread.
 #[derive(Debug)]
 pub struct Compactor {
-    /// The most bytes the map of keys may take; 24 for each key. What spares the second pass its work takes less than a
-    /// twelfth of that on top.
+    /// The size limit of the offset map (`log.cleaner.dedupe.buffer.size`), at 24 bytes per key. The
+    /// structures that speed up the second pass add less than a twelfth.
     pub map_bytes: usize,
-    /// How full the map may become.
+    /// The load factor of the offset map (`log.cleaner.io.buffer.load.factor`).
     pub map_load: f64,
-    /// Bytes that are read and written at once.
+    /// The I/O chunk size.
     pub chunk_bytes: usize,
     sieve: Sieve,
-    /// What segments are read into, one after the other.
+    /// The reusable read buffer.
     read: Vec<u8>,
 }
 
 impl Compactor {
-    /// For one thread.
+    /// Creates a compactor. `chunk_bytes` is raised to at least 4096.
     pub fn new(map_bytes: usize, map_load: f64, chunk_bytes: usize) -> Compactor {
         Compactor {
             map_bytes,
@@ -109,21 +109,22 @@ impl Compactor {
     }
 }
 
-/// Asked after every chunk, with the bytes that were read or written: it may take its time, and says whether to go on.
+/// A throttling callback, called after each chunk with the number of bytes read or written. It may sleep, and
+/// returns `false` to abort the compaction.
 pub type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
 
-/// What [`Compaction::step`] has come to.
+/// The result of [`Compaction::step`].
 #[derive(Debug)]
 pub enum CompactionStep {
-    /// Segments were written anew, for [`Log::replace_segments`].
+    /// Segments were rewritten. Pass them to [`Log::replace_segments`].
     Rewritten(Rewritten),
-    /// All are: time for [`Log::end_compaction`].
+    /// All segments are done. Call [`Log::end_compaction`].
     Done,
-    /// The pace said no.
+    /// The throttling callback aborted the compaction. Drop the [`Compaction`].
     Stopped,
 }
 
-/// Segments that were written anew and are durable, but have not got their names yet. Removed when it is dropped.
+/// Durable `.cleaned` segments that are not yet part of the log. Dropping this value deletes them.
 #[derive(Debug)]
 pub struct Rewritten {
     /// Keys of the segments they replace.
@@ -132,32 +133,42 @@ pub struct Rewritten {
     output: Output,
 }
 
-/// What a compaction has read, kept and written.
+/// The statistics of a compaction (Kafka: `CleanerStats`).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct CompactionCounts {
-    /// Records that were looked at.
+    /// Records examined.
     pub records_read: u64,
-    /// Those that stay.
+    /// Records retained.
     pub records_kept: u64,
-    /// Those that stay because they have no key.
+    /// Records retained because they have no key.
     pub records_without_key: u64,
-    /// Bytes of the segments before.
+    /// The size of the segments before compaction.
     pub bytes_read: u64,
-    /// Bytes of the segments now.
+    /// The size of the segments after compaction.
     pub bytes_written: u64,
-    /// How full the map of keys was, of what it may be: 0 to 1.
+    /// The utilization of the offset map, from 0 to 1.
     pub map_used: f64,
 }
 
 impl Rewritten {
-    /// Takes in those that come right behind.
+    /// Appends the segments that immediately follow.
     fn join(&mut self, mut next: Rewritten) {
         self.sources.append(&mut next.sources);
         self.output.segments.append(&mut next.output.segments);
     }
 }
 
-/// One compaction of one log.
+/// A compaction in progress.
+///
+/// # Order of calls
+///
+/// 1. [`Log::begin_compaction`], with the log's lock.
+/// 2. [`Compaction::step`] repeatedly, without the lock.
+/// 3. For each [`CompactionStep::Rewritten`], [`Log::replace_segments`] with the lock, then
+///    [`Replaced::settle`] without.
+/// 4. After [`CompactionStep::Done`], [`Log::end_compaction`] with the lock.
+///
+/// It can be dropped at any point: the log stays consistent and unfinished files are deleted.
 #[derive(Debug)]
 pub struct Compaction {
     dir: LogDir,
@@ -165,25 +176,25 @@ pub struct Compaction {
     config: Arc<LogConfig>,
     now_ms: i64,
     delete_retention_ms: i64,
-    /// All segments that may be compacted, from the first one on.
+    /// The cleanable segments, starting with the log's first.
     sources: Vec<Source>,
-    /// Which of them holds the first dirty offset.
+    /// The index in `sources` of the segment with the first dirty offset.
     dirty: usize,
     first_dirty: Offset,
     high_watermark: Offset,
-    /// What must be found of every producer after a restart.
+    /// The batch of each producer that must survive so that its state can be rebuilt after a restart.
     producers: HashMap<ProducerId, LastOfProducer, FixedState>,
-    /// Transaction indexes of all segments that have one, also of later ones.
+    /// The transaction indexes of all segments, including those after the cleanable range.
     aborted: Vec<Aborted>,
     truncations: u32,
     map: OffsetMap,
     outdated: Outdated,
     stretches: Stretches,
-    /// Up to here the map knows all keys; `None` before it was made.
+    /// The last offset covered by the map, or `None` before the first pass.
     covered: Option<Offset>,
-    /// The first one that is still read.
+    /// The index of the first source that is still needed.
     reading: usize,
-    /// The next one to be written anew.
+    /// The index of the next source to rewrite.
     next: usize,
     transactions: Transactions,
     waiting: Waiting,
@@ -196,7 +207,7 @@ struct Source {
     base: Offset,
     key: u64,
     size: u32,
-    /// Base offset of the one behind.
+    /// The base offset of the next segment.
     end: Offset,
     /// Bytes of its indexes.
     index_bytes: [u64; 2],
@@ -210,7 +221,7 @@ struct Aborted {
     index: AbortedIndex,
 }
 
-/// Which batch of a producer has what is needed to go on with it.
+/// Identifies the batch that carries a producer's latest state.
 #[derive(Debug, Clone, Copy)]
 struct LastOfProducer {
     epoch: ProducerEpoch,
@@ -219,9 +230,11 @@ struct LastOfProducer {
 }
 
 impl Compaction {
-    /// Does the next piece of work.
+    /// Runs the next step, blocking on disk I/O. The first call also builds the offset map.
     ///
-    /// Fails with [`Error::Corrupt`] where a batch cannot be read: the log stays as it is.
+    /// # Errors
+    /// [`Error::Corrupt`] if a batch cannot be read, which leaves the log unchanged. If the log was truncated
+    /// or segments were deleted meanwhile, errors are expected: check [`Log::has_sources_of`].
     pub fn step(&mut self, tools: &mut Compactor, pace: Pace<'_>) -> Result<CompactionStep, Error> {
         self.dir.check()?;
         let covered = match self.covered {
@@ -242,7 +255,7 @@ impl Compaction {
             match self.rewrite(group, covered, tools, pace)? {
                 Outcome::Rewritten(rewritten) => self.waiting.push(rewritten)?,
                 Outcome::Unchanged if self.waiting.is_empty() => {}
-                // Only neighbours get their names together.
+                // Only adjacent segments can be swapped in together.
                 Outcome::Unchanged => break,
                 Outcome::Stopped => return Ok(CompactionStep::Stopped),
             }
@@ -250,14 +263,14 @@ impl Compaction {
         if let Some(rewritten) = self.waiting.take()? {
             return Ok(CompactionStep::Rewritten(rewritten));
         }
-        // The new names: they became what they are in their order, so that a power cut before has left a whole log.
+        // Make the renames durable. They were ordered so that an earlier power loss leaves a consistent log.
         self.dir.sync_dir(&self.path)?;
         tools.sieve.shrink(KEPT_BYTES);
         tools.read = Vec::new();
         Ok(CompactionStep::Done)
     }
 
-    /// What has been done so far.
+    /// Returns the statistics so far.
     pub fn counts(&self) -> CompactionCounts {
         self.counts
     }
@@ -266,7 +279,7 @@ impl Compaction {
         SegmentFiles { dir: &self.dir, path: &self.path, base, key, suffix: "", swapped: 0 }
     }
 
-    /// The aborted transactions with records in a source, of which the marker is not before `from`.
+    /// Returns the aborted transactions that have records in `source` and a marker at or after `from`.
     fn aborted_in(&self, source: &Source, from: Offset) -> Result<Vec<AbortedTxn>, Error> {
         let mut found = Vec::new();
         for aborted in self.aborted.iter().filter(|aborted| aborted.base >= source.base) {
@@ -278,7 +291,7 @@ impl Compaction {
         Ok(found)
     }
 
-    /// Neighbours that fit into one segment, from the next one on; empty when all are done.
+    /// Returns the next run of sources that fits in one segment. It is empty when all are done.
     fn next_group(&self, covered: Offset) -> std::ops::Range<usize> {
         let left = self.sources[self.next..].iter().take_while(|source| source.base <= covered);
         let first = self.next;

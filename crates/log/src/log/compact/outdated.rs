@@ -1,5 +1,5 @@
-//! Which records of the dirty range a later one with the same key has made out of date: the first pass learns it while it
-//! fills the map, so that the second one need not look for their keys again.
+//! A bitmap of the dirty records that a later record with the same key supersedes. The first pass fills it
+//! along with the offset map, so the second pass need not look up their keys.
 
 use std::ops::Range;
 
@@ -13,25 +13,26 @@ pub(super) struct Outdated {
 }
 
 impl Outdated {
-    /// For offsets from `first` to `end`, or as many as fit into `bytes`: after a gap there may be more than records.
+    /// Creates a bitmap for `first..end`, limited to `bytes` because offset gaps can make that range very
+    /// large.
     pub(super) fn new(first: Offset, end: Offset, bytes: usize) -> Outdated {
         let words = (end - first).unsigned_abs().div_ceil(64).min(bytes as u64 / 8);
         Outdated { first, bits: vec![0; words as usize] }
     }
 
-    /// A record with that offset is out of date.
+    /// Marks the record at `offset` as superseded.
     pub(super) fn mark(&mut self, offset: Offset) {
         if let Some((word, bit)) = self.place(offset) {
             self.bits[word] |= bit;
         }
     }
 
-    /// Whether the record is out of date; `None` where only the map knows.
+    /// Whether the record is superseded, or `None` if the offset is outside the bitmap.
     pub(super) fn get(&self, offset: Offset) -> Option<bool> {
         self.place(offset).map(|(word, bit)| self.bits[word] & bit != 0)
     }
 
-    /// Whether there is a record out of date at each of these offsets.
+    /// Whether every offset in the range holds a superseded record.
     pub(super) fn covers(&self, mut offsets: Range<Offset>) -> bool {
         offsets.all(|offset| self.get(offset) == Some(true))
     }

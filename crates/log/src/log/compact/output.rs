@@ -1,4 +1,4 @@
-//! Segments that are being written, under names that a start does not take for the log's.
+//! Writes compacted segments as `.cleaned` files, which startup discards.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -15,24 +15,25 @@ use crate::error::Error;
 use crate::index::{AbortedTxn, FileKind, SegmentFiles};
 use crate::segment::Segment;
 
-/// What the names end with until all is written.
+/// The suffix of files that are still being written.
 pub(super) const UNFINISHED: &str = ".cleaned";
 
-/// One segment, or several if one cannot hold it all. What was not taken is removed when it is dropped.
+/// The output of one segment group: one segment, or more if it overflows. Files not moved into the log are
+/// deleted on drop.
 #[derive(Debug)]
 pub(super) struct Output {
     dir: LogDir,
     path: PathBuf,
     config: Arc<LogConfig>,
     now_ms: i64,
-    /// Ascending; the last one is written to. Empty once they were taken.
+    /// In offset order; the last is being written. Empty once moved into the log.
     pub(super) segments: Vec<Segment>,
-    /// Batches that the last segment counts already and that are not in its file yet.
+    /// Batches that are counted in the last segment's size but not yet written.
     buffer: Vec<u8>,
     next_offset: Offset,
 }
 
-/// Bytes that are written at once.
+/// The write size.
 const CHUNK: usize = 256 * 1024;
 
 impl Output {
@@ -60,7 +61,7 @@ impl Output {
         let key = self.dir.handles().new_keys(4);
         let (dir, path, base) = (&self.dir, &*self.path, self.next_offset);
         let place = SegmentFiles { dir, path, base, key, suffix: UNFINISHED, swapped: 0 };
-        // Before its files are made: if that fails, those that were made are removed.
+        // Register the segment first, so that a failure midway deletes the files already created.
         self.segments.push(Segment::unchecked(place, 0, self.now_ms));
         let made = Segment::create(place, self.now_ms)?;
         *self.segments.last_mut().expect("LOG-26: it was just pushed") = made;
@@ -72,12 +73,12 @@ impl Output {
         self.segments.iter().map(|segment| u64::from(segment.size)).sum()
     }
 
-    /// Where the next batch is to be appended.
+    /// Returns the buffer to append the next batch to.
     pub(super) fn begin(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
-    /// Takes in the batch that was appended at `start`; and the transaction that it says is aborted.
+    /// Indexes the batch that was appended to the buffer at `start`, and the transaction it aborts, if any.
     pub(super) fn end(&mut self, start: usize, aborted: Option<AbortedTxn>) -> Result<(), Error> {
         let entry = Entry::parse(&self.buffer[start..]).expect("LOG-27: what was just written is a batch");
         let (size, last_offset) = (entry.bytes().len(), entry.last_offset());
@@ -109,8 +110,8 @@ impl Output {
         Ok(())
     }
 
-    /// Completes the files, which are not durable yet. `modified_ms` is when the last of those that they replace was
-    /// written: some records have no other age.
+    /// Completes the files without syncing them. `modified_ms` is the modification time of the last source
+    /// segment, which is preserved because records without timestamps age by it.
     pub(super) fn finish(&mut self, modified_ms: i64) -> Result<(), Error> {
         self.write()?;
         self.buffer = Vec::new();
@@ -121,14 +122,14 @@ impl Output {
             if let Some(file) = place.file(FileKind::Log)?.as_std() {
                 let modified =
                     SystemTime::UNIX_EPOCH + Duration::from_millis(modified_ms.max(0).unsigned_abs());
-                // A segment that looks younger than it is stays a little longer: no reason to fail.
+                // On failure the segment is only retained a little longer.
                 let _ = file.set_modified(modified);
             }
         }
         Ok(())
     }
 
-    /// All files that hold anything, to make them durable.
+    /// Returns the files that need an fsync.
     pub(super) fn files(&self) -> Result<Files, Error> {
         let each = self.segments.iter().filter(|segment| segment.size > 0).flat_map(|segment| {
             let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
@@ -137,10 +138,11 @@ impl Output {
         each.collect()
     }
 
-    /// Notes that they are durable, or which is not.
+    /// Marks the segments as durable, or reports the failed fsync.
     pub(super) fn take_for_durable(&mut self, synced: Synced) -> Result<(), Error> {
         if let Err((path, error)) = synced {
-            // A disk that turns out to be full only now has lost nothing that anybody has.
+            // The action is not "sync", so a full disk does not take the directory offline: nothing depends
+            // on these files yet.
             return self.dir.changed("complete", &path, Err(error));
         }
         self.segments.iter_mut().for_each(|segment| segment.synced = true);
@@ -148,7 +150,7 @@ impl Output {
     }
 }
 
-/// The files that a segment has.
+/// Returns the kinds of file that a segment has.
 pub(super) fn files_of(segment: &Segment) -> impl Iterator<Item = FileKind> + use<> {
     let has_aborted = !segment.aborted.is_empty();
     FileKind::ALL.into_iter().filter(move |kind| *kind != FileKind::TxnIndex || has_aborted)
@@ -160,7 +162,7 @@ impl Drop for Output {
             let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
             for kind in FileKind::ALL {
                 place.close(kind);
-                // If it cannot be removed now, the next start does it.
+                // If this fails, the next startup removes the file.
                 let _ = self.dir.disk().remove(&place.path_of(kind));
             }
         }

@@ -1,11 +1,12 @@
-//! New segments take the place of old ones.
+//! Swaps compacted segments into the log (Kafka: `LocalLog.replaceSegments`).
 //!
-//! Names change in an order that leaves one whole log wherever it is interrupted: first all new files are called
-//! `.swap`, which tells a start that they are complete; then what they replace goes; then they get their own names. A
-//! start finishes what was begun (`leftovers.rs`). Directories keep the order in which their names were changed, so it
-//! is enough to have them written down at the end.
+//! The order of renames leaves a consistent log wherever it is interrupted. All new files are renamed to
+//! `.swap`, which marks them complete; the old segments are removed; then the new files get their final
+//! names. Startup finishes an interrupted swap (`leftovers.rs`). A directory persists entry changes in order,
+//! so one fsync at the end is enough.
 //!
-//! On a full disk a file may have to wait for its own name. The log uses it as `.swap` until then.
+//! On a full disk the final rename may fail. The log then uses the file under its `.swap` name until a retry
+//! succeeds.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,27 +23,28 @@ use crate::room::Level;
 use crate::segment::Segment;
 
 const FINISHED: &str = ".swap";
-/// Indexes are held open, too, until so many files are: giving back even one block may wait for the disk.
+/// Index files are also held open, up to this many files in total: freeing even one block can wait for the
+/// disk.
 const MOST_HELD: usize = 256;
 
-/// What is left to do when segments were replaced, without the log's lock.
+/// The files of replaced segments. Call [`Replaced::settle`] after releasing the log's lock.
 #[derive(Debug)]
-#[must_use = "whoever drops it waits for the file system"]
+#[must_use = "dropping it blocks while the file system frees the old segments"]
 pub struct Replaced {
     dir: LogDir,
-    /// Held open so that not the log's user has to wait until the file system has given their room back.
+    /// Held open so that their blocks are not freed under the log's lock.
     old: Vec<Arc<dyn DiskFile>>,
 }
 
 impl Replaced {
-    /// Lets go of the old files. The new names become durable when the compaction is [done](super::CompactionStep::Done), or
-    /// with the next flush.
+    /// Closes the old files, on a background thread unless disk space is low. The renames become durable when
+    /// the compaction is [done](super::CompactionStep::Done), or with the next flush.
     pub fn settle(self) -> Result<(), Error> {
         let Replaced { dir, old } = self;
-        // The file system takes as long for it as the segment took to compact. Where room is short it is waited for: the
-        // next segment needs it.
+        // Freeing a segment takes about as long as compacting it. When space is low, wait for it, because the
+        // next segment needs the space.
         if dir.level() == Level::Plenty && old.iter().any(|file| file.as_std().is_some()) {
-            // Without a thread they are closed here.
+            // If the thread cannot start, the files are closed here.
             let _ = std::thread::Builder::new().name("log-close".into()).spawn(move || drop(old));
         }
         Ok(())
@@ -50,14 +52,14 @@ impl Replaced {
 }
 
 impl Log {
-    /// Puts segments that compaction has written in the place of those that it has read. `None` if these are not there
-    /// any more as they were; then nothing changes.
+    /// Replaces the source segments of a compaction with the rewritten ones. Returns `None`, and changes
+    /// nothing, if the log was truncated or the sources were deleted meanwhile.
     pub fn replace_segments(&mut self, mut rewritten: Rewritten) -> Result<Option<Replaced>, Error> {
         self.dir.check()?;
         let sources = &rewritten.sources;
         let at = self.segments.iter().position(|segment| Some(&segment.key) == sources.first());
         let there = at.map(|at| at..at + sources.len()).filter(|range| {
-            // The last segment is written to, and never read by a compaction.
+            // Compaction never reads the active segment.
             range.end < self.segments.len()
                 && rewritten.truncations == self.truncations
                 && self.segments[range.clone()].iter().map(|segment| &segment.key).eq(sources)
@@ -66,7 +68,8 @@ impl Log {
         // The replaced segments are durable, and the new ones end elsewhere.
         self.prune_boundaries(self.segments[there.end].base)?;
         if let Err(error) = self.rename_all(&rewritten.output.segments, UNFINISHED, FINISHED) {
-            // The old ones are all there; a start must not take half of the new ones for complete.
+            // The old segments are intact. Remove the partial `.swap` set so that startup does not treat it
+            // as complete.
             for (segment, kind) in each_file(&rewritten.output.segments) {
                 self.dir.remove_file(&self.place_of(segment, FINISHED).path_of(kind))?;
             }
@@ -76,7 +79,7 @@ impl Log {
         let old = match self.finish_replacing(&mut new, there.clone()) {
             Ok(old) => old,
             Err(error) => {
-                // Only a start can finish it.
+                // Only recovery at startup can finish the swap.
                 self.dir.poison(|| error.to_string());
                 return Err(error);
             }
@@ -86,7 +89,7 @@ impl Log {
         Ok(Some(Replaced { dir: self.dir.clone(), old }))
     }
 
-    /// Removes what is replaced and gives the new files their names.
+    /// Removes the old segments and renames the `.swap` files to their final names.
     fn finish_replacing(
         &mut self,
         new: &mut [Segment],
@@ -121,7 +124,7 @@ impl Log {
         Ok(held)
     }
 
-    /// Gives files their own names that a full disk had no room for. Returns whether all have theirs.
+    /// Retries the `.swap` renames that failed on a full disk. Returns whether none remain.
     pub(in crate::log) fn finish_names(&mut self) -> Result<bool, Error> {
         if self.segments.iter().all(|segment| segment.swapped == 0) {
             return Ok(true);
@@ -130,7 +133,7 @@ impl Log {
         name_files(&self.dir, &self.path, &mut self.segments)
     }
 
-    /// The last segment first: a start that finds the first one complete finds all complete.
+    /// Renames the last segment first, so that if startup finds the first one renamed, all are.
     fn rename_all(&self, segments: &[Segment], from: &'static str, to: &'static str) -> Result<(), Error> {
         for (segment, kind) in each_file(segments) {
             let (from, to) = (self.place_of(segment, from), self.place_of(segment, to));
@@ -144,24 +147,25 @@ impl Log {
     }
 }
 
-/// Gives the files of these segments that are called `.swap` their own names, as far as the disk has room for them. What they
-/// replace is gone afterwards. Returns whether all have their names.
+/// Renames the `.swap` files of these segments to their final names, as far as disk space allows. The files
+/// they replace are removed either way. Returns whether all were renamed.
 fn name_files(dir: &LogDir, path: &Path, segments: &mut [Segment]) -> Result<bool, Error> {
     let mut are_named = true;
     for segment in segments.iter_mut().rev() {
         let place = segment.place(dir, path);
-        // The log first: as long as it is called `.swap`, a start takes only indexes of that name for its own.
+        // The `.log` file goes first: while it is named `.swap`, startup accepts only `.swap` indexes for it.
         for kind in FileKind::ALL.into_iter().filter(|kind| place.swapped & kind.bit() != 0) {
             let (from, to) = (place.path_of(kind), SegmentFiles { swapped: 0, ..place }.path_of(kind));
             let rename = || match dir.rename_file(&from, &to) {
-                // Unless it was renamed all the same.
+                // The rename may have taken effect despite the error.
                 Err(Error::DiskFull { .. }) => place.len(kind).map(|len| len.is_none()),
                 renamed => renamed.map(|()| true),
             };
             let is_next = segment.swapped.trailing_zeros() == kind.bit().trailing_zeros();
             let mut is_named = is_next && rename()?;
             if !is_named {
-                // It would come back with the next start; and where it was there may be room for the name.
+                // Remove the old file, which would reappear at the next startup. That may also free space for
+                // the rename.
                 dir.remove_file(&to)?;
                 is_named = is_next && rename()?;
             }

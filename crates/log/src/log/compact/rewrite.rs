@@ -1,4 +1,4 @@
-//! The second pass: segments are written anew without what is out of date.
+//! The second pass: rewrites segments without their superseded records (Kafka: `Cleaner.cleanInto`).
 
 use std::ops::Range;
 
@@ -16,11 +16,11 @@ use crate::error::Error;
 use crate::index::FileKind;
 use crate::walk::Batches;
 
-/// What decides about records.
+/// Decides which records to retain (Kafka: `Cleaner.shouldRetainRecord`).
 struct Judge<'a> {
     map: &'a OffsetMap,
     outdated: &'a Outdated,
-    /// Up to here the map knows all keys.
+    /// The last offset covered by the map.
     covered: Offset,
     counts: &'a mut CompactionCounts,
 }
@@ -30,7 +30,7 @@ impl Judge<'_> {
         self.counts.records_read += 1;
         let keeps = match record.key {
             _ if record.offset > self.covered => true,
-            // From before the topic was compacted. It cannot be out of date, and nobody has said that it may go.
+            // A record without a key predates the compact policy. Nothing can supersede it, so keep it.
             None => {
                 self.counts.records_without_key += 1;
                 true
@@ -48,32 +48,32 @@ impl Judge<'_> {
     }
 }
 
-/// What has become of a group of segments.
+/// The result of rewriting a group of segments.
 pub(super) enum Outcome {
     Rewritten(Rewritten),
-    /// It is one segment, which would be written as it is.
+    /// The group is a single segment that would not change.
     Unchanged,
-    /// The pace said no.
+    /// The throttling callback aborted the compaction.
     Stopped,
 }
 
-/// Where the batches of a segment go that stay.
+/// The destination of retained batches.
 enum Sink<'a> {
     Output(&'a mut Output),
-    /// Nowhere: each is only compared with what it was.
+    /// A dry run that only compares each batch with the original.
     Probe(Vec<u8>),
 }
 
-/// How far a segment was read.
+/// The result of filtering one segment.
 enum Passed {
     Whole(CompactionCounts),
-    /// A probe has come to a batch that changes.
+    /// The dry run found a batch that would change.
     ToChange,
     Stopped,
 }
 
 impl Compaction {
-    /// Writes some segments anew, as one if they fit.
+    /// Rewrites a group of segments, into one if they fit.
     pub(super) fn rewrite(
         &mut self,
         group: Range<usize>,
@@ -115,7 +115,8 @@ impl Compaction {
         Ok(Outcome::Rewritten(Rewritten { sources, truncations: self.truncations, output }))
     }
 
-    /// Whether it is worth a look if a segment stays as it is. An index of aborted transactions may change without its batches.
+    /// Whether a dry run is worthwhile. Not if there is a transaction index, which can change even if no
+    /// batch does.
     fn may_stay(&self, source: &Source) -> bool {
         self.stretches.within(source.base..source.end).is_empty()
             && self.aborted.iter().all(|aborted| aborted.key != source.key)
@@ -127,14 +128,15 @@ impl Compaction {
         Ok(stat.map_or(0, |stat| stat.modified_ms))
     }
 
-    /// Tombstones of the older formats, which have no horizon, go by the age of their segment.
+    /// Whether to keep magic 0 and 1 tombstones. They have no delete horizon, so they expire by their
+    /// segment's modification time.
     fn keeps_old_tombstones(&self, source: &Source) -> Result<bool, Error> {
         let Some(last_clean) = self.dirty.checked_sub(1) else { return Ok(true) };
         let horizon = self.modified_ms(&self.sources[last_clean])?.saturating_sub(self.delete_retention_ms);
         Ok(self.modified_ms(source)? > horizon)
     }
 
-    /// Hands on what stays of a segment.
+    /// Filters one segment into `sink`.
     fn sift_source(
         &self,
         source: &Source,
@@ -145,7 +147,7 @@ impl Compaction {
         pace: Pace<'_>,
     ) -> Result<Passed, Error> {
         transactions.announce(self.aborted_in(source, source.base)?);
-        // What is written has been read, too.
+        // Written bytes count twice for throttling, because they were also read.
         let paced = if matches!(sink, Sink::Output(_)) { 2 } else { 1 };
         let now_ms = self.now_ms;
         let mut counts = self.counts;
@@ -167,7 +169,7 @@ impl Compaction {
             let size = entry.bytes().len();
             let mut horizon = Horizon { at, always: false };
             let mut aborted = None;
-            // Whether all records go, whatever their keys; and whether its tombstones stay.
+            // Whether to discard the whole batch, and whether to keep its tombstones.
             let (goes, tombstones) = match &entry {
                 Entry::Batch(batch) => {
                     let passed = batch.delete_horizon().is_some_and(|horizon| horizon <= now_ms)
@@ -207,7 +209,7 @@ impl Compaction {
                 }
             };
             if sifted != Sifted::Unchanged {
-                // What is built anew gets a checksum of its own: it must not vouch for damaged bytes.
+                // A rebuilt batch gets a new CRC, which must not hide corruption in the original.
                 entry.verify().map_err(corrupt)?;
             }
             if let (Sifted::Empty, Entry::Batch(batch)) = (sifted, &entry)
@@ -236,8 +238,8 @@ impl Compaction {
         Ok(if pace(paced * unpaced) { Passed::Whole(counts) } else { Passed::Stopped })
     }
 
-    /// Whether a batch stays as a bare header when its records are gone: a producer is known by it, or the log ends
-    /// with it for those who read committed records.
+    /// Whether a batch is kept as an empty header after its records are discarded: it is its producer's last
+    /// batch, or the last one below the high watermark, which consumers need to reach the end.
     pub(super) fn leaves_a_trace(&self, batch: &Batch<'_>) -> bool {
         let of_producer = batch.has_producer_id()
             && !mutant::is("producer-compacted-away")

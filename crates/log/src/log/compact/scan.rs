@@ -1,4 +1,4 @@
-//! The first pass: the newest offset of every key in the range that was not compacted yet.
+//! The first pass: builds the offset map for the dirty range (Kafka: `Cleaner.buildOffsetMap`).
 
 use ottla_records::ids::Offset;
 use ottla_records::{Entry, mutant};
@@ -11,25 +11,25 @@ use crate::index::FileKind;
 use crate::segment::Segment;
 use crate::walk::Batches;
 
-/// Keys that are looked for at once.
+/// The number of keys that are prefetched and inserted together.
 const TOGETHER: usize = 64;
-/// The bits of what is out of date take at most this part of the map's bytes.
+/// The bitmap of superseded records is limited to the map's size divided by this.
 const PART_FOR_BITS: usize = 64;
-/// And the stretches this one: enough for 16 GiB of a log, with a map of the default size.
+/// The same divisor for skippable ranges: enough for 16 GiB of log with a map of the default size.
 const PART_FOR_STRETCHES: usize = 16;
 
-/// What the first pass finds out.
+/// The state built by the first pass.
 struct Found {
     map: OffsetMap,
     outdated: Outdated,
     stretches: Stretches,
-    /// Up to here all keys are known.
+    /// The last offset covered by the map.
     covered: Offset,
     next: Vec<(Key, Offset)>,
 }
 
 impl Found {
-    /// Notes the keys that came together. Returns whether there was room for all of them.
+    /// Inserts the buffered keys. Returns `false` if the map filled up.
     fn note(&mut self) -> bool {
         self.map.prefetch(&self.next);
         for (key, offset) in self.next.drain(..) {
@@ -46,8 +46,8 @@ impl Found {
 }
 
 impl Compaction {
-    /// Fills the map. Returns the offset up to which it knows all keys: the last one of a segment, or where there was
-    /// no more room. `None` if the pace said no.
+    /// Builds the offset map and returns the last offset it covers: the end of a segment, or where the map
+    /// filled up. Returns `None` if the throttling callback aborted.
     pub(super) fn scan(&mut self, tools: &mut Compactor, pace: Pace<'_>) -> Result<Option<Offset>, Error> {
         let last = self.sources.last().expect("LOG-24: a compaction has segments");
         let offsets = (last.end - self.first_dirty).unsigned_abs();
@@ -74,7 +74,8 @@ impl Compaction {
         Ok(Some(found.covered))
     }
 
-    /// Offsets, ascending, that end a batch which [leaves a trace](Compaction::leaves_a_trace) of itself.
+    /// Returns the sorted last offsets of the batches that must be [kept even if
+    /// empty](Compaction::leaves_a_trace).
     fn needed(&self) -> Vec<Offset> {
         let ends = self.producers.values().filter_map(|last| last.data);
         let mut needed: Vec<Offset> = ends.chain([self.high_watermark - 1]).collect();
@@ -82,7 +83,8 @@ impl Compaction {
         needed
     }
 
-    /// Returns whether there is still room; `None` if the pace said no.
+    /// Scans one segment. Returns whether the map has space left, or `None` if the throttling callback
+    /// aborted.
     fn scan_source(
         &self,
         source: &Source,
@@ -94,7 +96,7 @@ impl Compaction {
         let place = self.place(source.base, source.key);
         let file = place.file(FileKind::Log)?;
         let from = match source.base < self.first_dirty {
-            // Without an index: it is found by walking over the heads.
+            // The index is not available here, so scan the batch headers.
             true => Segment::unchecked(place, source.size, 0).locate(place, self.first_dirty)?,
             false => None,
         };
@@ -145,7 +147,7 @@ impl Compaction {
                 if let Some(batch) = entry.as_batch().filter(|batch| !batch.is_transactional()) {
                     let positions = position..position + batch.bytes().len() as u32;
                     let offsets = batch.base_offset..batch.next_offset();
-                    // One without a key has no bit among what is out of date, and keeps its stretch.
+                    // A record without a key is never marked as superseded, so its range is not skipped.
                     found.stretches.add(Stretch { positions, offsets, records: with_key });
                 }
             }

@@ -1,5 +1,5 @@
-//! Stretches of the dirty range in which every record is out of date: the second pass leaves them out. Where few keys are
-//! written again and again, which is what offsets and changelogs are, that is nearly all there is to read.
+//! Ranges of the dirty log in which every record is superseded, which the second pass skips. When a few keys
+//! are overwritten repeatedly, as in offset and changelog topics, that is nearly all of the data.
 
 use std::ops::Range;
 
@@ -7,13 +7,13 @@ use ottla_records::ids::Offset;
 
 use super::Outdated;
 
-/// Bytes from which on a stretch ends: what is read or left out at once.
+/// A range stops growing at this size, which is the granularity of skipping.
 const LEAST_BYTES: u32 = 64 * 1024;
 
-/// Neighbouring batches, as the first pass has found them.
+/// A run of adjacent batches found by the first pass.
 #[derive(Debug, Clone)]
 pub(super) struct Stretch {
-    /// In the file.
+    /// The byte range in the segment file.
     pub(super) positions: Range<u32>,
     pub(super) offsets: Range<Offset>,
     pub(super) records: u64,
@@ -23,17 +23,17 @@ pub(super) struct Stretch {
 pub(super) struct Stretches {
     /// Ascending.
     all: Vec<Stretch>,
-    /// How many there may be.
+    /// The maximum number of ranges.
     most: usize,
 }
 
 impl Stretches {
-    /// As many as fit into `bytes`. What lies behind them is read a second time.
+    /// Limits the list to `bytes`. Batches beyond the limit are read again by the second pass.
     pub(super) fn new(bytes: usize) -> Stretches {
         Stretches { all: Vec::new(), most: bytes / size_of::<Stretch>() }
     }
 
-    /// Takes in a batch that may go as a whole: neither a marker nor a part of a transaction, every record with a key.
+    /// Adds a batch that could be skipped entirely, because it is not transactional.
     pub(super) fn add(&mut self, batch: Stretch) {
         let is_next = |last: &&mut Stretch| {
             last.positions.end == batch.positions.start
@@ -50,7 +50,7 @@ impl Stretches {
             None if left == 0 => {}
             None => {
                 if count == self.all.capacity() {
-                    // Doubled, as a push does, but not beyond the bound.
+                    // Double the capacity like `push`, but stay within the limit.
                     self.all.reserve_exact(count.clamp(1, left));
                 }
                 self.all.push(batch);
@@ -58,7 +58,8 @@ impl Stretches {
         }
     }
 
-    /// Keeps those of which nothing stays. `needed` are offsets, ascending, whose batches are looked at in any case.
+    /// Keeps the ranges whose records are all superseded. `needed` lists, in order, offsets whose batches
+    /// must be read anyway.
     pub(super) fn retain_outdated(&mut self, outdated: &Outdated, needed: &[Offset]) {
         self.all.retain(|Stretch { offsets, .. }| {
             let next = needed.partition_point(|offset| *offset < offsets.start);
@@ -67,7 +68,7 @@ impl Stretches {
         self.all.shrink_to_fit();
     }
 
-    /// Those of a segment, by its offsets.
+    /// Returns the ranges that start within `offsets`.
     pub(super) fn within(&self, offsets: Range<Offset>) -> &[Stretch] {
         let at = |offset: Offset| self.all.partition_point(|stretch| stretch.offsets.start < offset);
         &self.all[at(offsets.start)..at(offsets.end)]
@@ -86,7 +87,7 @@ mod tests {
     fn what_is_all_out_of_date_is_left_out_unless_it_is_needed() {
         let mut stretches = Stretches::new(1000);
         let large = LEAST_BYTES;
-        // The first two become one; behind a gap in the file, or in the offsets, another one begins.
+        // The first two are merged. A gap in the file or in the offsets starts a new range.
         for (at, bytes, offset) in
             [(0, 10, 0), (10, large, 2), (10 + large, 10, 4), (30 + large, 10, 6), (0, 10, 9)]
         {
@@ -107,7 +108,7 @@ mod tests {
     #[test]
     fn they_take_no_more_memory_than_they_are_given() {
         let mut stretches = Stretches::new(5 * size_of::<Stretch>());
-        // Gaps, as transactions between other batches leave them: each batch would be a stretch.
+        // Gaps, as left by interleaved transactions, make each batch its own range.
         (0..1000).for_each(|n| stretches.add(batch(n * 20, 10, Offset::from(n) * 3)));
         assert_eq!((stretches.all.len(), stretches.all.capacity()), (5, 5));
         assert_eq!(stretches.all[4].positions, 80..90, "the last one takes in none of those behind it");

@@ -1,7 +1,7 @@
-//! What compaction has to know of transactions: whose records go because they were aborted, and which markers are of no
-//! use any more because all records of their transaction are gone (Kafka: `CleanedTransactionMetadata`).
+//! Tracks transactions during compaction: which records were aborted, and which markers are obsolete because
+//! all records of their transaction are gone (Kafka: `CleanedTransactionMetadata`).
 //!
-//! Fed with the batches of a log in their order. A marker is never compared with others by its key.
+//! Batches must be passed in log order. Markers are never deduplicated by key.
 
 use std::cmp::Reverse;
 
@@ -14,25 +14,26 @@ use crate::index::AbortedTxn;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Transactions {
-    /// Aborted transactions whose first record is still to come, the next one last.
+    /// Aborted transactions whose first record has not been reached, in reverse order.
     announced: Vec<AbortedTxn>,
-    /// Aborted transactions that have begun, and whether a batch of theirs was met.
+    /// Aborted transactions that have started, and whether any of their batches was seen.
     aborted: HashMap<ProducerId, (AbortedTxn, bool), FixedState>,
-    /// Producers of whom a batch was met since their last marker.
+    /// Producers with a non-aborted batch since their last marker.
     committed: HashSet<ProducerId, FixedState>,
 }
 
-/// What becomes of a marker.
+/// Whether a transaction marker is still needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Marker {
-    /// No record of its transaction was met: it may go, once whoever reads slowly has seen it.
+    /// No record of its transaction remains. It can be removed after the delete horizon, which gives slow
+    /// consumers time to see it.
     Idle,
-    /// It is needed. With the transaction, if that was aborted.
+    /// The marker is needed. Carries the transaction if it was aborted.
     Needed(Option<AbortedTxn>),
 }
 
 impl Transactions {
-    /// Announces aborted transactions, which may have been announced before.
+    /// Registers upcoming aborted transactions. Duplicates are allowed.
     pub(super) fn announce(&mut self, aborted: Vec<AbortedTxn>) {
         if !aborted.is_empty() {
             self.announced.extend(aborted);
@@ -46,7 +47,7 @@ impl Transactions {
         }
     }
 
-    /// Takes in a batch that is no marker. Returns whether it was aborted.
+    /// Processes a data batch. Returns whether it was aborted.
     pub(super) fn data(&mut self, batch: &Batch<'_>) -> bool {
         self.begin_up_to(batch.last_offset());
         if !batch.is_transactional() {
@@ -64,10 +65,10 @@ impl Transactions {
         }
     }
 
-    /// Takes in a control batch.
+    /// Processes a control batch.
     pub(super) fn marker(&mut self, batch: &Batch<'_>) -> Marker {
         self.begin_up_to(batch.last_offset());
-        // Emptied by an earlier compaction, its transaction is gone.
+        // An empty control batch was left by an earlier compaction; its transaction is gone.
         let Some(record) = batch.plain_records().and_then(|mut records| records.next()) else {
             return Marker::Idle;
         };

@@ -1,7 +1,7 @@
-//! Segments that are written and not durable yet: the disk works on them while the next ones are written.
+//! Compacted segments that are being synced in the background while the next ones are written.
 //!
-//! They get their names together, when all are durable: a file system that writes its journal, or gives room back, keeps whoever
-//! changes names waiting.
+//! They are swapped in together once all are durable, because a rename blocks while the file system commits
+//! its journal or frees blocks.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,19 +13,20 @@ use crate::error::Error;
 use crate::fs::DiskFile;
 use crate::room::Level;
 
-/// So many bytes wait at most: they take room beside the segments that they replace. One group of segments, where room is short.
+/// The limit on pending bytes, which take disk space in addition to the segments they replace. When space is
+/// low, only one group is pending.
 const WAITING_BYTES: u64 = 128 << 20;
-/// And so many groups of segments: whoever uses the log waits while they get their names.
+/// The limit on pending segment groups, because the log is locked while they are renamed.
 const WAITING_GROUPS: usize = 32;
-/// Threads that make files durable: a log and its two indexes at once, for which a file system writes its journal once.
+/// One sync thread each for a segment and its two indexes, so that they share a journal commit.
 const THREADS: usize = 3;
 
-/// What has to become durable.
+/// The files to sync.
 pub(super) type Files = Vec<(Arc<dyn DiskFile>, PathBuf)>;
-/// The first file that did not, and why.
+/// The outcome of syncing: on failure, the first failed file and its error.
 pub(super) type Synced = Result<(), (PathBuf, io::Error)>;
 
-/// In the order of their offsets.
+/// The pending segment groups, in offset order.
 #[derive(Debug, Default)]
 pub(super) struct Waiting(Vec<(Syncing, Rewritten)>);
 
@@ -36,7 +37,7 @@ enum Syncing {
 }
 
 impl Waiting {
-    /// Whether more may be written before those that wait get their names.
+    /// Whether another group may be written before the pending ones are swapped in.
     pub(super) fn has_room(&self, disk: Level) -> bool {
         let bytes: u64 = self.0.iter().map(|(_, rewritten)| rewritten.output.bytes()).sum();
         let groups = if disk == Level::Plenty { WAITING_GROUPS } else { 1 };
@@ -47,19 +48,19 @@ impl Waiting {
         self.0.is_empty()
     }
 
-    /// Takes in segments that are complete but for the disk.
+    /// Adds a written group and starts syncing it.
     pub(super) fn push(&mut self, rewritten: Rewritten) -> Result<(), Error> {
         let files = rewritten.output.files()?;
         self.0.push((Syncing::begin(files), rewritten));
         Ok(())
     }
 
-    /// All that wait as one, once they are durable; `None` if nothing waits.
+    /// Waits until all pending groups are durable and returns them merged, or `None` if there are none.
     pub(super) fn take(&mut self) -> Result<Option<Rewritten>, Error> {
         let mut all: Option<Rewritten> = None;
         let mut synced = Ok(());
         for (syncing, mut rewritten) in self.0.drain(..) {
-            // Each is waited for, also behind one that failed: its files are removed then.
+            // Keep waiting after a failure, because the files are then deleted.
             synced = synced.and(rewritten.output.take_for_durable(syncing.end()));
             match &mut all {
                 Some(all) => all.join(rewritten),
@@ -71,10 +72,10 @@ impl Waiting {
 }
 
 impl Drop for Waiting {
-    /// Their files are removed, when nobody works on them any more.
+    /// Waits for the sync threads before the files are deleted.
     fn drop(&mut self) {
         for (syncing, _rewritten) in self.0.drain(..) {
-            // Nobody needs to know whether a file that goes was durable.
+            // The result does not matter for a file that is about to be deleted.
             let _ = syncing.end();
         }
     }
@@ -82,7 +83,7 @@ impl Drop for Waiting {
 
 impl Syncing {
     fn begin(files: Files) -> Syncing {
-        // What only plays a disk does one thing after the other.
+        // Sync a simulated disk on this thread, so that it stays deterministic.
         if files.is_empty() || files.iter().any(|(file, _)| file.as_std().is_none()) {
             return Syncing::Ended(sync(files.iter()));
         }
@@ -99,11 +100,10 @@ impl Syncing {
     }
 
     fn end(self) -> Synced {
-        let wait =
-            |thread: JoinHandle<Synced>| thread.join().expect("LOG-31: who syncs files does not panic");
+        let wait = |thread: JoinHandle<Synced>| thread.join().expect("LOG-31: sync threads do not panic");
         match self {
             Syncing::Ended(synced) => synced,
-            // Each is waited for, also behind one that failed.
+            // Join every thread, even after a failure.
             Syncing::GoesOn(threads) => threads.into_iter().map(wait).fold(Ok(()), Result::and),
         }
     }

@@ -1,4 +1,4 @@
-//! What a clean stop leaves for the next start: on the real file system, which tells when a directory was changed.
+//! Tests of the closed-log summaries. They need the real file system, which provides directory ctimes.
 
 use std::io;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::*;
 use crate::dir::ClosedLog;
 use crate::fs::{DirEntry, DiskFile, LockError, LockGuard, OpenMode, RealDisk, Stamp, Stat};
 
-/// The real disk, and what was asked of it.
+/// The real disk, with a record of the calls made to it.
 #[derive(Debug, Default)]
 struct Counted(Mutex<Vec<&'static str>>);
 
@@ -86,14 +86,14 @@ fn name(topic: &str) -> PartitionDir {
     PartitionDir::current(topic, 0)
 }
 
-/// Closes the logs as a process does that stops.
+/// Closes the logs as a clean shutdown does.
 fn stop(dir: &LogDir, logs: Vec<Log>) {
     let closed = logs.into_iter().filter_map(|log| log.close_at_shutdown().unwrap()).collect();
     dir.mark_clean_shutdown(1).unwrap();
     dir.write_closed_logs(closed).unwrap();
 }
 
-/// An idle log, which was elected for, and one with segments, epochs and producers.
+/// Creates an idle log that has only had a leader election, and one with segments, epochs and producers.
 fn idle_and_full(place: &CountedDir) {
     let dir = place.dir();
     let make =
@@ -110,7 +110,7 @@ fn idle_and_full(place: &CountedDir) {
     stop(&dir, vec![idle, full]);
 }
 
-/// All there is to know of a log.
+/// Returns the complete observable state of a log.
 fn shown(log: &Log) -> impl PartialEq + std::fmt::Debug + use<> {
     let mut producers: Vec<String> = log.producers().map(|entry| format!("{entry:?}")).collect();
     producers.sort();
@@ -139,14 +139,14 @@ fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files(
         let asked = place.disk.asked();
         match topic {
             "idle" => assert_eq!(asked, ["stamp"]),
-            // The lengths of its files, and the newest producers.
+            // Only the file lengths and the latest producer snapshot are read.
             _ => {
                 assert!(!asked.contains(&"list") && asked.iter().filter(|call| **call == "open").count() == 1)
             }
         }
         assert_eq!(shown(&known), expected, "{topic}");
     }
-    // It goes on as if it had been looked at: epochs of records reach the file.
+    // It behaves like a fully loaded log: epochs with records reach the checkpoint.
     let mut log = Log::open_closed(&dir, &name("idle"), &options(), &closed).unwrap().unwrap();
     log.begin_epoch(6);
     fill(&mut log, 2, 3);
@@ -166,7 +166,7 @@ fn what_was_changed_since_is_looked_at() {
     assert!(is_known("idle") && is_known("full") && !is_known("other"));
     let unclean = OpenOptions { clean: false, ..options() };
     assert!(Log::open_closed(&dir, &name("idle"), &unclean, &closed).unwrap().is_none());
-    // A file that is gone; one of another length.
+    // A missing file, and one with a different length.
     std::fs::remove_file(place.path("idle-0/00000000000000000000.timeindex")).unwrap();
     assert!(!is_known("idle"));
     let names = std::fs::read_dir(place.path("full-0")).unwrap().map(|entry| entry.unwrap().path());
@@ -188,7 +188,7 @@ fn another_user_of_the_directory_makes_it_void() {
     idle_and_full(&place);
     let dir = place.dir();
     assert!(dir.closed_logs().is_some());
-    // Whoever starts takes the marker away, and leaves one of his own.
+    // Any broker that starts removes the marker and later writes its own.
     dir.forget_clean_shutdown().unwrap();
     assert!(dir.closed_logs().is_none());
     dir.mark_clean_shutdown(2).unwrap();

@@ -10,7 +10,7 @@ mod transactions;
 use super::*;
 use crate::{CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness};
 
-/// What is compacted is compacted whatever its share.
+/// Compacts regardless of the dirty ratio.
 const RULES: CompactionRules = CompactionRules {
     min_lag_ms: 0,
     max_lag_ms: i64::MAX,
@@ -32,7 +32,7 @@ fn config() -> LogConfig {
     }
 }
 
-/// Records with these keys and values; no value stands for a tombstone.
+/// Builds a batch with these keys and values. An empty value means a tombstone.
 fn table(builder: BatchBuilder, rows: &[(&str, &str)]) -> Vec<u8> {
     let mut builder = builder;
     for (at, (key, value)) in rows.iter().enumerate() {
@@ -42,13 +42,13 @@ fn table(builder: BatchBuilder, rows: &[(&str, &str)]) -> Vec<u8> {
     builder.build()
 }
 
-/// Appends a batch and lets it be replicated.
+/// Appends a batch and advances the high watermark.
 fn put(log: &mut Log, rows: &[(&str, &str)]) {
     append(log, &table(BatchBuilder::new(0), rows)).unwrap();
     log.set_high_watermark(log.log_end());
 }
 
-/// The record in the way that a person writes it: `3 key=value`.
+/// Formats each record as `3 key=value`.
 fn rows(log: &Log) -> Vec<String> {
     all(log).into_iter().map(|(at, key, value)| format!("{at} {key}={}", value.unwrap_or_default())).collect()
 }
@@ -148,7 +148,7 @@ fn a_tombstone_goes_when_its_horizon_has_passed() {
         rows(log)
     };
     assert_eq!(again(&mut log, NOW), ["1 b=1", "2 a="]);
-    // It counts from the first time, whatever the configuration says later.
+    // The horizon is set once, and later configuration changes do not move it.
     let longer = CompactionRules { delete_retention_ms: 1 << 40, ..RULES };
     log.set_first_dirty(0);
     try_compact(&mut log, &longer, NOW + 999, &mut Compactor::new(1000, 0.9, 1)).unwrap();
@@ -165,7 +165,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
         put(&mut log, &keys.iter().map(|key| (key.as_str(), value.as_str())).collect::<Vec<_>>());
     }
     log.roll(NOW).unwrap();
-    // Room for three keys.
+    // The map holds three keys.
     let mut tools = Compactor::new(24 * 4, 0.75, 1);
     let (mut rounds, mut before) = (0, log.first_dirty());
     while log.first_dirty() < 60 {

@@ -1,18 +1,18 @@
-//! Power cuts at every call that changes something: what comes back is a prefix of what was appended, it holds
-//! everything that was flushed, and the producers fit it.
+//! Injects a power loss at every mutating call. The recovered log must be a prefix of the appended records,
+//! include all flushed ones, and match its producer state.
 
 use super::*;
 use crate::dir::{CheckpointEntry, CheckpointKind};
 use crate::fs::Fault;
 
-/// What the workload has done so far, as far as its answers have come back.
+/// The workload's progress, as far as its calls have returned.
 #[derive(Default)]
 struct Done {
     /// Every batch that may be in the log, with its base offset; in the order of offsets.
     batches: Vec<(Offset, Vec<u8>)>,
-    /// All before it was answered as flushed.
+    /// Records below this offset were reported as flushed.
     flushed: Offset,
-    /// The lowest offset a truncation was begun to, and what was there before.
+    /// The lowest target of any started truncation, and the log's content before it.
     before_truncation: Vec<(Offset, Vec<u8>)>,
 }
 
@@ -77,7 +77,7 @@ fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
             checkpoint(&log)?;
         }
     }
-    // What a new leader does to a follower that is ahead of it.
+    // A new leader makes a follower that is ahead truncate.
     let cut = done.batches[done.batches.len() - 9].0;
     done.before_truncation = done.batches.clone();
     done.flushed = done.flushed.min(cut);
@@ -91,7 +91,7 @@ fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
     log.dir().remove_doomed(i64::MAX)?;
     log.flush(NOW)?;
     done.flushed = log.recovery_point();
-    // What a clean shutdown makes durable without a flush of the log.
+    // A clean shutdown makes these durable without a flush of the log.
     log.begin_epoch(2);
     done.append(&mut log, idempotent(11, 0, 32, 4))?;
     let (dir, end) = (log.dir().clone(), log.log_end());
@@ -139,7 +139,7 @@ fn check(bench: &Bench, done: &Done, context: &str) {
     assert_eq!(log.first_undecided_offset(), reference.first_undecided_offset(), "{context}");
     let aborted = |log: &Log| log.aborted_transactions(0, i64::MAX).unwrap();
     assert_eq!(aborted(&log), aborted(&reference), "{context}");
-    // It goes on.
+    // The log is still usable.
     append(&mut log, &batch(3, NOW)).unwrap();
     assert_eq!(records(&log, 0).len(), found.len() + 3, "{context}");
 }
@@ -185,7 +185,7 @@ fn what_was_truncated_does_not_come_back_behind_new_records() {
         checkpoint(&log).unwrap();
         log.truncate_to(10, NOW).unwrap();
         checkpoint(&log).unwrap();
-        // The new records end exactly where the segment began that is gone.
+        // The new records end exactly at the base offset of the deleted segment.
         for n in 0..2 {
             append(&mut log, &batch(5, NOW + 1000 + n)).unwrap();
         }

@@ -1,11 +1,10 @@
-//! A truncation whose effect must be as durable as what is appended after it.
+//! A truncation must be as durable as the records appended after it.
 
 use super::*;
 use crate::fs::{Disk, Fault};
 
-/// The log is cut inside its first segment, and what follows begins a second one. A flush makes that durable; the
-/// cut must not be taken back by a power cut, or two segments would hold the same offsets and recovery would throw
-/// the newer one away.
+/// The log is truncated inside its first segment, then appends roll a second one. After a flush, a power loss
+/// must not undo the truncation: two segments would overlap, and recovery would discard the newer one.
 #[test]
 fn a_flush_after_a_truncation_makes_the_cut_durable() {
     let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
@@ -20,7 +19,7 @@ fn a_flush_after_a_truncation_makes_the_cut_durable() {
     let whole = records(&log, 0);
     assert_eq!(whole.len(), 9);
     drop(log);
-    // Seeds choose what of the unsynced changes is kept; none of it may matter.
+    // The seed picks which unsynced changes survive. The result must not depend on it.
     bench.disk.power_off();
     for seed in 0..8 {
         bench.disk.power_on(seed);
@@ -31,7 +30,7 @@ fn a_flush_after_a_truncation_makes_the_cut_durable() {
     }
 }
 
-/// The same directory after the first power cut: what was cut stays cut on the disk itself.
+/// After the first power loss, the files themselves are truncated.
 #[test]
 fn the_cut_is_on_the_disk_itself() {
     let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
@@ -47,7 +46,7 @@ fn the_cut_is_on_the_disk_itself() {
     assert_eq!(bench.disk.durable(path, <[u8]>::len), Some(now));
 }
 
-/// A flush runs without the log's lock: what the log itself has made durable meanwhile is newer.
+/// A flush runs without the log's lock, so it must not overwrite a newer checkpoint written meanwhile.
 #[test]
 fn a_flush_that_comes_late_does_not_bring_old_epochs_back() {
     let bench = Bench::new(LogConfig::default());
@@ -65,8 +64,8 @@ fn a_flush_that_comes_late_does_not_bring_old_epochs_back() {
     assert_eq!(log.epochs().len(), 2);
 }
 
-/// A log that begins anew at an offset, as behind a snapshot, has no epochs of before: a follower would ask its leader for
-/// the end of one that both have left long ago, for ever.
+/// A fully truncated log, as after fetching a snapshot, keeps no old epochs. Otherwise a follower would
+/// forever query the leader for the end of an epoch that neither has any more.
 #[test]
 fn epochs_of_a_log_that_began_anew_do_not_come_back() {
     for seed in 0..20 {
@@ -87,8 +86,8 @@ fn epochs_of_a_log_that_began_anew_do_not_come_back() {
     }
 }
 
-/// Checkpoints are written between the closing of the logs and the marker of a clean stop; what they say of a log must hold if
-/// the power goes there.
+/// Checkpoints are written after the logs are closed and before the clean shutdown marker. They must be
+/// correct if the power fails in between.
 #[test]
 fn epochs_of_closed_logs_are_durable_before_the_checkpoints() {
     let bench = Bench::new(LogConfig { segment_bytes: 3_000, ..LogConfig::default() });
@@ -108,8 +107,8 @@ fn epochs_of_closed_logs_are_durable_before_the_checkpoints() {
     assert_eq!((log.log_end(), log.epochs()), (end, &epochs[..]));
 }
 
-/// The disk fails while the files of a cut go: what the next start finds must be one log without a hole. In a
-/// compacted log nobody could tell it from what compaction leaves.
+/// The disk fails while a truncation deletes files. The next startup must find no hole, which in a compacted
+/// log would look like a compaction gap.
 #[test]
 fn a_cut_that_fails_half_way_leaves_no_hole() {
     for failing in 1..40 {
@@ -127,8 +126,8 @@ fn a_cut_that_fails_half_way_leaves_no_hole() {
     }
 }
 
-/// Recovery cuts a log off at a damaged batch and removes the segments behind it. What is appended then must not meet them
-/// again after another power cut: they fit on behind it, and are of an older epoch.
+/// Recovery truncates at a corrupt batch and deletes the later segments. They must not reappear after another
+/// power loss: their offsets could line up with new records, but their epoch is older.
 #[test]
 fn segments_that_recovery_removed_do_not_come_back() {
     for seed in 0..40 {

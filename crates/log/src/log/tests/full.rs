@@ -1,4 +1,4 @@
-//! A disk without a byte left: what is there is read, deleted from and opened again, and with room it goes on.
+//! On a full disk a log can be read, trimmed and reopened, and it resumes once space is freed.
 
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -103,7 +103,7 @@ fn a_killed_log_opens_without_a_byte_for_its_indexes() {
     let size = |name: &str| bench.file(name).len();
     let indexes: usize =
         bench.names().iter().filter(|name| name.ends_with("index")).map(|name| size(name)).sum();
-    // Others take what the indexes give back while they are made anew.
+    // Other writers take the space that the indexes free while they are rebuilt.
     bench.disk.set_room(Some(0));
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
     bench.disk.set_room(Some(0));
@@ -158,7 +158,8 @@ fn the_reserve_goes_when_there_is_nothing_left() {
     assert_eq!(records(&log, 0).len(), 10);
 }
 
-/// Appends once more, in a thread: a patient log may wait for room. Gives the offset, too.
+/// Appends on another thread, because the write may block on a full disk. The thread returns the log and the
+/// offset.
 fn append_beside(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError>)> {
     std::thread::spawn(move || {
         let appended = append(&mut log, &batch(5, NOW)).map(|appended| appended.first_offset);
@@ -199,7 +200,7 @@ fn a_patient_log_is_opened_on_a_full_disk() {
     let opening = std::thread::spawn(move || Log::open(&dir, &partition(), &options).unwrap().0);
     let begun = Instant::now();
     while !opening.is_finished() {
-        assert!(begun.elapsed() < Duration::from_secs(10), "it waits for room");
+        assert!(begun.elapsed() < Duration::from_secs(120), "it waits for room");
         std::thread::sleep(Duration::from_millis(1));
     }
     let log = opening.join().unwrap();

@@ -1,10 +1,10 @@
-//! Files that hold anything: opening, reading and appending may fail with an error, and never do worse.
+//! Arbitrary file corruption: opening, reading and appending may return errors, but never panic or hang.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// What is done to a file.
+/// A corruption to apply to a file.
 #[derive(Debug, Clone)]
 enum Damage {
     Flip { at: u16, bits: u8 },
@@ -48,7 +48,7 @@ fn use_it(bench: &Bench, clean: bool, recovery_point: Offset) {
     let options = OpenOptions { recovery_point, high_watermark: i64::MAX, ..bench.options(clean) };
     let Ok((mut log, _)) = Log::open(&bench.dir(), &partition(), &options) else { return };
     let mut at = log.log_start();
-    // Reads go on until one fails or the end is reached; every step gets further.
+    // Read until an error or the end. Every read must make progress.
     while let Ok(fetched) = log.read(at, 500, true, ReadUpTo::LastStableOffset) {
         let Ok(bytes) = fetched.slice.to_vec() else { break };
         let next = BatchIter::new(&bytes).map_while(Result::ok).map(|batch| batch.next_offset()).max();

@@ -30,7 +30,7 @@ const FILES: [(&str, &[u8]); 15] = {
     ]
 };
 
-/// Timestamp of the first record; one second lies between two.
+/// The timestamp of the first record. Records are one second apart.
 const FIRST: i64 = 1_795_231_000_000;
 
 fn bench(wanted: impl Fn(&str) -> bool) -> Bench {
@@ -52,7 +52,7 @@ fn open(bench: &Bench, clean: bool) -> (Log, LoadReport) {
     Log::open(&bench.dir(), &partition(), &options).unwrap()
 }
 
-/// Number `n` of the records that were sent, and how many batches were control batches.
+/// Returns the number `n` of each record read, and the count of control batches.
 fn sent(log: &Log, from: Offset, up_to: ReadUpTo) -> (Vec<i64>, usize) {
     let mut decompressor = Decompressor::new();
     let (mut keys, mut markers) = (Vec::new(), 0);

@@ -1,4 +1,4 @@
-//! The log against a list of records: whatever is done in whatever order, both hold the same.
+//! Model-based test: any sequence of operations gives the same records as a plain list.
 
 use proptest::prelude::*;
 
@@ -86,7 +86,7 @@ fn run(steps: Vec<Step>) {
                     records(now, model.start).into_iter().map(|found| (found.0, found.1)).collect();
                 let below = model.records.partition_point(|(offset, _)| *offset < to);
                 model.records.truncate(below);
-                // A batch that reaches over the new end has gone as a whole.
+                // A batch that straddles the new end is removed entirely.
                 assert!(model.records.starts_with(&kept) && model.records.len() - kept.len() < 8);
                 model.records = kept;
                 recovery_point = recovery_point.min(to);
@@ -120,7 +120,7 @@ fn run(steps: Vec<Step>) {
                     ..bench.options(clean)
                 };
                 let opened = Log::open(&bench.dir(), &partition(), &options).unwrap().0;
-                // A truncation into a batch leaves no trace of where it was cut behind the last batch.
+                // Truncating inside a batch leaves no record of the exact offset after the last batch.
                 let least = model.records.last().map_or(model.start, |(offset, _)| offset + 1);
                 assert!((least..=model.end).contains(&opened.log_end()), "{least} {}", opened.log_end());
                 model.end = opened.log_end();

@@ -1,4 +1,4 @@
-//! What opening a log repairs, and what it refuses.
+//! Tests of the damage that opening a log repairs or rejects.
 
 use super::*;
 use crate::fs::OpenMode;
@@ -103,7 +103,7 @@ fn damage_below_the_recovery_point_is_refused_with_its_place() {
     let mut bytes = bench.file(MIDDLE);
     bytes[100] ^= 4;
     bench.overwrite(MIDDLE, &bytes);
-    // Nobody looks there ...
+    // The damage goes unnoticed ...
     assert_eq!(bench.open(false, 40).0.log_end(), 50);
     // ... until the indexes are missing.
     bench.disk.remove(Path::new("/data/t-0").join(INDEX).as_path()).unwrap();
@@ -136,7 +136,7 @@ fn missing_and_wrong_indexes_are_made_anew() {
         (TIME, Some(&backwards)),
     ];
     for (clean, recovery_point) in [(true, 0), (false, 40)] {
-        // After a clean stop only what shows by its length is noticed.
+        // After a clean shutdown, only a wrong file length is detected.
         let by_length =
             |damage: Option<&[u8]>| damage.is_none_or(|bytes| bytes.len() % 4 != 0 || bytes.len() > 999);
         for (name, damage) in cases.into_iter().filter(|(_, damage)| !clean || by_length(*damage)) {
@@ -181,7 +181,7 @@ fn a_snapshot_of_records_that_were_truncated_is_not_believed() {
         append(&mut log, &idempotent(1, 0, n * 5, 5)).unwrap();
     }
     drop(log);
-    // It has come back after a crash: producer 9 has no record in this log.
+    // The snapshot reappeared after a crash: producer 9 has no record in this log.
     let mut other = Bench::new(small()).create();
     append(&mut other, &idempotent(9, 0, 0, 5)).unwrap();
     bench.overwrite("00000000000000000045.snapshot", &other.producers.encode());
@@ -207,7 +207,7 @@ fn leftovers_of_a_compaction_are_finished_or_removed() {
         let dir = Path::new("/data/t-0");
         bench.disk.rename(&dir.join(from), &dir.join(to)).unwrap();
     };
-    // Unfinished: the old segments count.
+    // Incomplete compaction: the old segments are kept.
     for name in ["00000000000000000000.log.cleaned", "00000000000000000000.index.cleaned", "x.deleted"] {
         bench.overwrite(name, b"half a file");
     }
@@ -220,7 +220,7 @@ fn leftovers_of_a_compaction_are_finished_or_removed() {
     assert!(bench.names().iter().all(|name| !name.ends_with(".cleaned") && !name.ends_with(".swap")));
     assert!(bench.names().iter().any(|name| name.ends_with(".checkpoint.deleted")));
     drop(log);
-    // Finished: two segments become one, whose files have not got their names yet.
+    // Complete compaction: two segments merged into one that is still named `.swap`.
     let both = [bench.file("00000000000000000000.log"), bench.file(MIDDLE)].concat();
     bench.overwrite("00000000000000000000.log.swap", &both);
     rename("00000000000000000000.log", "00000000000000000000.log.deleted");
@@ -309,7 +309,7 @@ fn a_failed_fsync_takes_the_directory_offline() {
     let mut log = bench.create();
     fill(&mut log, 2, 5);
     let work = log.flush_work().unwrap().unwrap();
-    // The epochs' file comes first: opened, written, synced, renamed; then the log file.
+    // The epoch checkpoint is opened, written, synced and renamed before the log file is synced.
     for call in bench.disk.calls()..bench.disk.calls() + 12 {
         bench.disk.fail_at(call, crate::fs::Fault::Error(std::io::ErrorKind::StorageFull));
     }

@@ -1,4 +1,4 @@
-//! Deleting from the start.
+//! Retention tests.
 
 use super::*;
 use crate::Deleted;
@@ -27,7 +27,7 @@ fn segments_go_when_their_newest_record_is_too_old() {
     assert_eq!(sweep(&mut log, NOW + 1019).segments(), 0);
     assert_eq!(sweep(&mut log, NOW + 1020), Deleted { by_time: 1, ..Deleted::default() });
     assert_eq!((log.log_start(), bases(&log)), (20, vec![20, 40, 60, 80]));
-    // Nothing above the high watermark goes.
+    // Nothing above the high watermark is deleted.
     log.set_high_watermark(60);
     assert_eq!(sweep(&mut log, NOW + 10_000).by_time, 2);
     log.set_high_watermark(90);

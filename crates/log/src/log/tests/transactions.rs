@@ -1,4 +1,4 @@
-//! Idempotent and transactional producers, as the log's users see them.
+//! Tests of idempotent and transactional producers through the `Log` API.
 
 use super::*;
 use crate::producers::Transaction;
@@ -50,7 +50,7 @@ fn a_batch_sent_again_is_answered_with_its_first_offsets() {
 #[test]
 fn gaps_and_old_epochs_are_refused() {
     let mut log = log();
-    // Where nothing is known any sequence may come: older records may have been deleted.
+    // An unknown producer may start at any sequence, because its older records may have been deleted.
     as_client(&mut log, &idempotent(1, 3, 40, 2)).unwrap();
     for (epoch, sequence) in [(3, 43), (3, 41), (3, 0), (4, 42)] {
         let error = as_client(&mut log, &idempotent(1, epoch, sequence, 1)).unwrap_err();
@@ -177,7 +177,7 @@ fn a_transaction_begins_only_with_its_own_verification() {
     assert_eq!(log.begin_verification(NOW, 1, 2, 0, false), None, "it is open");
     append(&mut log, None, &transactional(1, 0, 2, 1)).unwrap();
     as_coordinator(&mut log, 0, &marker(1, 0, true, 0)).unwrap();
-    // The old guard does not open the next one.
+    // The old guard is not valid for the next transaction.
     let next = transactional(1, 0, 3, 1);
     append(&mut log, guard, &next).unwrap_err();
     let second = log.begin_verification(NOW, 1, 3, 0, false);

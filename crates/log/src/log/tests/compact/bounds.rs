@@ -1,8 +1,8 @@
-//! What may be compacted, when it is worth it, and what happens when the log changes meanwhile.
+//! Tests of the cleanable range, the dirty ratio, and changes to the log during compaction.
 
 use super::*;
 
-/// Three completed segments of one record each, and an active one.
+/// Three rolled segments of one record each, and an active one.
 fn four(bench: &Bench) -> Log {
     let mut log = bench.create();
     for (at, value) in ["1", "2", "3", "4"].into_iter().enumerate() {
@@ -37,7 +37,7 @@ fn only_what_is_decided_replicated_and_old_enough_is_compacted() {
     assert_eq!(dirty(&mut log, &overdue, NOW + 700).overdue_ms, 0, "not later, but as late");
     assert_eq!(dirty(&mut log, &overdue, NOW + 701).overdue_ms, 1);
     assert!(dirty(&mut log, &overdue, NOW + 701).is_due(&overdue));
-    // A transaction that is open holds its segment back, and all behind it.
+    // An open transaction makes its segment and all later ones uncleanable.
     let open = BatchBuilder::new(0).producer(7, 0, 0).transactional(true);
     let mut log = bench_with_open_transaction(&table(open, &[("a", "x")]));
     assert_eq!(rows(&log), ["0 a=1", "1 a=2", "2 a=x", "3 a=3"]);
@@ -158,7 +158,7 @@ fn a_segment_in_which_nothing_changes_keeps_its_files() {
     };
     assert_eq!(renewed(&mut log, NOW), (vec![0, 4, 6], 10), "a tombstone gets its horizon");
     assert_eq!(rows(&log), ["1 b=1", "2 c=1", "3 d=1", "4 e=1", "6 g=1", "7 h=", "8 a=2", "9 f=2"]);
-    // Of those that were compacted before, the map alone knows what is out of date.
+    // For already compacted segments, only the offset map shows which records are superseded.
     put(&mut log, &[("d", "2"), ("i", "1")]);
     log.roll(NOW).unwrap();
     assert_eq!(renewed(&mut log, NOW + 999), (vec![2], 10));
@@ -168,7 +168,7 @@ fn a_segment_in_which_nothing_changes_keeps_its_files() {
     assert!(!rows(&log).contains(&"7 h=".to_owned()));
 }
 
-/// Compacts, and lets something happen in the middle. Returns whether the new segment was taken.
+/// Compacts, running `meanwhile` midway. Returns whether the new segment was swapped in.
 fn interrupted(log: &mut Log, meanwhile: impl FnOnce(&mut Log)) -> bool {
     log.flush(NOW).unwrap();
     let mut compaction = log.begin_compaction(&RULES, NOW).unwrap().unwrap();
@@ -272,7 +272,7 @@ fn readers_of_what_was_replaced_read_on() {
     assert_eq!(slice.to_vec().unwrap(), before);
 }
 
-/// The last segment must not be taken for one that a crash has left behind because compaction made a gap before it.
+/// A gap that compaction left before the last segment must not be mistaken for crash damage.
 #[test]
 fn a_crash_after_the_policy_changed_loses_nothing() {
     // One batch each.

@@ -9,7 +9,8 @@ use crate::fs::RealDisk;
 
 const CHUNK_BYTES: usize = 4096;
 
-/// One segment of many chunks, with batches shorter and longer than one; and the newest record of each key.
+/// Creates a segment of many chunks, with batches smaller and larger than a chunk. Also returns the latest
+/// record of each key.
 fn filled(path: &Path) -> (Log, Vec<Row>) {
     let (disk, handles, windows) = (Arc::new(RealDisk), Handles::new(32), Windows::new(0));
     let dir = LogDir::open(path, DirOptions { disk, handles, windows, lock: true }).unwrap();
@@ -63,7 +64,7 @@ fn damage_is_found_by_both_passes() {
         let size = log.size();
         let last = log.read(log.log_end() - 1, 1, true, ReadUpTo::LogEnd).unwrap().slice.len() as u64;
         let segment = File::options().write(true).open(log.path().join("00000000000000000000.log")).unwrap();
-        // The last batch but one loses a record. It is damaged when the first pass begins, or is over.
+        // The second-to-last batch loses a record. It is corrupted before or after the first pass.
         let mut compaction = log.begin_compaction(&RULES, NOW).unwrap().unwrap();
         let mut told = 0;
         let mut pace = |bytes: usize| {

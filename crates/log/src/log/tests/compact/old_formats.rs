@@ -1,4 +1,5 @@
-//! Segments with messages of magic 0 and 1. On a real disk: their tombstones go by the times of files.
+//! Segments with magic 0 and 1 messages. These use a real disk, because their tombstones expire by file
+//! modification time.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,12 +21,12 @@ fn message(magic: u8, codec: u8, offset: Offset, key: Option<&[u8]>, value: Opti
     [&offset.to_be_bytes()[..], &size.to_be_bytes(), &crc::crc32(&body).to_be_bytes(), &body].concat()
 }
 
-/// No value stands for a tombstone.
+/// An empty value means a tombstone.
 fn plain(magic: u8, offset: Offset, key: &str, value: &str) -> Vec<u8> {
     message(magic, 0, offset, Some(key.as_bytes()), Some(value.as_bytes()).filter(|value| !value.is_empty()))
 }
 
-/// Messages inside one of magic 1, which has the offset of the last of them.
+/// Builds a magic 1 wrapper message, whose offset is that of its last inner message.
 fn wrapper(last: Offset, rows: &[(&str, &str)]) -> Vec<u8> {
     let inner: Vec<u8> = (0..).zip(rows).flat_map(|(at, (key, value))| plain(1, at, key, value)).collect();
     let mut compressed = Vec::new();
@@ -50,7 +51,7 @@ fn first_segment(log: &Log) -> Vec<String> {
     found
 }
 
-/// Completes the segment that is written to, as last written at that time.
+/// Rolls the active segment and sets its modification time.
 fn complete(log: &mut Log, modified_ms: i64) {
     let file = log.path.join(format!("{:020}.log", bases(log).last().unwrap()));
     log.set_high_watermark(log.log_end());
@@ -80,7 +81,7 @@ fn old_messages_are_compacted_and_their_tombstones_go_by_the_age_of_their_segmen
     ];
     log.append_as_follower(NOW, 0, &old.concat()).unwrap();
     complete(&mut log, NOW);
-    // One more segment, too large to become one with another, and a compaction long after all of them.
+    // Add a segment too large to be merged with another, and compact much later.
     let mut go_on = |key: &str, modified_ms| {
         put(&mut log, &[(key, &"x".repeat(450))]);
         complete(&mut log, modified_ms);

@@ -1,5 +1,5 @@
-//! Power cuts at every call while logs are written, compacted and cut: whoever reads finds of every key what was
-//! written last, and of transactions what was committed.
+//! Injects a power loss at every call while logs are written, compacted and truncated. A reader must always
+//! find the latest committed value of each key.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::fs::Fault;
 
 type View = BTreeMap<String, (Offset, String)>;
 
-/// What a consumer of committed records knows when it has read all: the newest value of each key.
+/// Returns the latest value of each key, as seen by a `read_committed` consumer.
 fn view(log: &Log) -> View {
     let (mut view, mut aborting) = (View::new(), Vec::new());
     let (mut at, mut decompressor) = (log.log_start(), Decompressor::new());
@@ -50,7 +50,7 @@ fn view(log: &Log) -> View {
     }
 }
 
-/// What was written, whether an answer came or not.
+/// Every attempted write, acknowledged or not.
 #[derive(Default)]
 struct Written {
     /// Batches with their base offsets, ascending.
@@ -109,7 +109,7 @@ fn workload(bench: &Bench, written: &mut Written, seed: u64) -> Result<(), Appen
         if random.one_in(3) {
             continue;
         }
-        // Where the log was durable the checkpoint must say so before compaction makes gaps.
+        // The recovery point must be checkpointed before compaction creates gaps below it.
         written.flushed = log.flush(NOW)?;
         checkpoint(&log, CheckpointKind::RecoveryPoint, log.recovery_point())?;
         if random.one_in(2) {
@@ -145,7 +145,7 @@ fn check(bench: &Bench, written: &Written, context: &str) {
         let last = |log: &Log| log.producer(id).map(|entry| (entry.last_sequence(), entry.transaction_start));
         assert_eq!(last(&log), last(&reference), "{context}: producer {id}");
     }
-    // It goes on, and is compacted on.
+    // The log can still be appended to and compacted.
     log.roll(NOW).unwrap();
     try_compact(&mut log, &RULES, NOW + 9000, &mut Compactor::new(1 << 16, 0.9, 1 << 16)).unwrap();
     assert_eq!(view(&log), expected, "{context}: compacted again");
@@ -167,7 +167,7 @@ fn a_power_cut_at_any_call_leaves_one_whole_log() {
         let bench = Bench::new(config());
         workload(&bench, &mut Written::default(), seed).unwrap();
         let calls = bench.disk.calls();
-        // Among the seeds every call has its turn, each with another end.
+        // Across the seeds, every call fails once, each with a different outcome.
         for call in (2 + seed % 2..calls).step_by(2) {
             let bench = Bench::new(config());
             bench.disk.fail_at(call, Fault::PowerCut);
@@ -176,7 +176,7 @@ fn a_power_cut_at_any_call_leaves_one_whole_log() {
             assert!(ended.is_err() || !bench.disk.is_on());
             bench.disk.power_off();
             bench.disk.power_on(seed * 1_000_003 + call);
-            // The next start may be cut short, too.
+            // Recovery itself may be interrupted too.
             if (call / 2 + seed) % 3 == 0 {
                 bench.disk.fail_at(bench.disk.calls() + call % 17, Fault::PowerCut);
                 drop(open(&bench));
@@ -207,7 +207,8 @@ fn a_full_disk_stops_the_compaction_and_nothing_else() {
     assert!(met > 20, "{met}");
 }
 
-/// Three completed segments that become one, which has a transaction index where the first has none.
+/// Three rolled segments that merge into one, which has a transaction index although the first source has
+/// none.
 fn with_an_aborted_transaction() -> (Bench, Log) {
     let bench = Bench::new(config());
     let mut log = bench.create();
@@ -242,7 +243,7 @@ fn new_names_that_a_full_disk_refuses_come_later() {
             let _ = bench.disk.sync_dir(Path::new("/"));
         }
         if let Some(why) = log.dir().offline() {
-            // What was written and is not durable is lost; and where nothing can be removed there will never be room.
+            // Unsynced writes are lost. If nothing can be removed, space never becomes available.
             assert!(why.to_string().contains("cannot sync") || next == call + 1, "{context}: {why}");
             continue;
         }

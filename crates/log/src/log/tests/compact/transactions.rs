@@ -1,4 +1,5 @@
-//! Compaction and transactions: what was aborted goes, markers stay as long as somebody needs them, producers are known.
+//! Compaction and transactions: aborted records are removed, markers stay while needed, and producer state
+//! survives.
 
 use super::*;
 
@@ -27,7 +28,7 @@ fn batches(log: &Log) -> Vec<String> {
     }
 }
 
-/// Compacts everything anew.
+/// Compacts the whole log again.
 fn again(log: &mut Log, now_ms: i64) -> Vec<String> {
     log.set_first_dirty(0);
     compact(log, now_ms);
@@ -48,7 +49,7 @@ fn aborted_records_go_at_once_and_their_marker_later() {
     assert_eq!(again(&mut log, NOW), ["0 x1", "2 x1", "3! x1", "4! x1", "5 x1", "6! x1"]);
     assert_eq!(rows(&log), ["0 a=old", "2 b=committed", "5 c=last"], "an aborted record replaces nothing");
     assert_eq!(log.aborted_transactions(0, 10).unwrap().len(), 1, "its records were met just now");
-    // Now none of its records is left: from here on the marker waits for those who read slowly.
+    // No record of the transaction remains, so the marker gets a delete horizon.
     assert_eq!(again(&mut log, NOW + 5)[2], "3! x1 until 1005");
     assert_eq!(log.aborted_transactions(0, 10).unwrap(), []);
     assert_eq!(again(&mut log, NOW + 1004)[2], "3! x1 until 1005");
@@ -59,12 +60,12 @@ fn aborted_records_go_at_once_and_their_marker_later() {
 fn a_marker_is_needed_as_long_as_a_record_of_its_transaction_lies_here() {
     let mut log = Bench::new(config()).create();
     transactional(&mut log, 7, 0, &[("a", "x"), ("b", "x")]);
-    // The marker lies in another segment than the records.
+    // The marker is in a different segment from the records.
     log.roll(NOW).unwrap();
     mark(&mut log, 7, false);
     log.roll(NOW).unwrap();
     assert_eq!(rows(&log).len(), 2);
-    // The last batch of a producer that is alive stays as a header, and with it the marker and its entry.
+    // An active producer's last batch stays as an empty header, which keeps the marker and its index entry.
     for now_ms in [NOW, NOW + 2000, NOW + 4000] {
         assert_eq!(again(&mut log, now_ms), ["0 x0", "2! x1"]);
         assert_eq!(log.aborted_transactions(0, 10).unwrap().len(), 1);
@@ -84,7 +85,7 @@ fn producers_go_on_after_their_records_are_gone() {
     log.roll(NOW).unwrap();
     assert_eq!(again(&mut log, NOW), ["2 x0", "3 x0", "4! x1", "5 x2"]);
     drop(log);
-    // Nothing but the log itself tells of them.
+    // The producer state must be rebuilt from the log alone.
     for name in bench.names().iter().filter(|name| name.ends_with(".snapshot")) {
         bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();
     }
@@ -96,7 +97,7 @@ fn producers_go_on_after_their_records_are_gone() {
     append(&mut log, &next(4)).unwrap_err();
     assert!(append(&mut log, &next(2)).unwrap().duplicate);
     append(&mut log, &next(3)).unwrap();
-    // A producer that was forgotten needs nothing to be known by.
+    // An expired producer needs no empty batch.
     log.set_high_watermark(log.log_end());
     log.roll(NOW).unwrap();
     assert_eq!(log.expire_producers(i64::MAX), 2);
