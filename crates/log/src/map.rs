@@ -1,9 +1,9 @@
-//! Reading through memory maps: how bytes get from the page cache to a socket with one copy, made by the kernel.
+//! Memory-mapped reads, which move bytes from the page cache to a socket with a single copy in the kernel.
 //!
-//! Files are mapped in windows of 2 MiB that are kept under a budget, because mapped pages count as the
-//! process's memory. Mapped bytes are never looked at in user space, where a file that has been cut in the
-//! meantime would kill the process (SIGBUS): they are only handed to the kernel, which answers EFAULT instead.
-//! This is the one module of the crate with unsafe code.
+//! Files are mapped in 2 MiB windows, and the cache of windows is bounded because mapped pages count as
+//! process memory. Mapped bytes are never read in user space, where a concurrent truncation would kill the
+//! process with SIGBUS. They are only passed to the kernel, which returns EFAULT instead. This is the crate's
+//! only module with unsafe code.
 
 #![allow(unsafe_code)]
 
@@ -17,12 +17,12 @@ use memmap2::{Mmap, MmapOptions};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-/// Bytes of a window.
+/// The size of a window.
 const WINDOW: u64 = 2 << 20;
-/// The most buffers the kernel takes in one call.
+/// The most buffers that the kernel accepts per call (`IOV_MAX`).
 const MAX_BUFFERS: usize = 1024;
 
-/// Mapped windows of files, under a budget.
+/// A bounded, thread-safe LRU cache of memory-mapped file windows.
 #[derive(Debug)]
 pub struct Windows {
     max: usize,
@@ -35,7 +35,8 @@ struct Kept {
     map: Arc<Mmap>,
 }
 
-/// A part of a file, mapped.
+/// A memory-mapped byte range of a file, from [`Slice::map`](crate::Slice::map). It can only be read by
+/// [`write_gathered`].
 #[derive(Debug, Clone)]
 pub struct Mapped {
     pieces: SmallVec<[Piece; 2]>,
@@ -49,32 +50,33 @@ struct Piece {
     len: usize,
 }
 
-/// A part of what [`write_gathered`] sends.
+/// One buffer for [`write_gathered`].
 #[derive(Debug, Clone, Copy)]
 pub enum Part<'a> {
     /// Bytes in memory.
     Bytes(&'a [u8]),
-    /// Bytes of a file but for the first `skip`, which have been sent already.
+    /// A mapped range, except for the first `skip` bytes, which were already sent.
     Mapped {
-        /// The part of the file.
+        /// The mapped range.
         mapped: &'a Mapped,
-        /// Bytes to leave out, at most [`Mapped::len`].
+        /// The number of bytes to skip, at most [`Mapped::len`].
         skip: usize,
     },
 }
 
 impl Windows {
-    /// Keeps at most `budget` bytes mapped beyond what is in use (at least one window).
+    /// Creates a cache of at most `budget` bytes, but at least one window. Evicted windows stay mapped while
+    /// in use.
     pub fn new(budget: usize) -> Arc<Windows> {
         Arc::new(Windows { max: (budget / WINDOW as usize).max(1), kept: Mutex::default() })
     }
 
-    /// Bytes kept mapped now.
+    /// Returns the size of the cached windows.
     pub fn mapped_bytes(&self) -> usize {
         self.kept.lock().len() * WINDOW as usize
     }
 
-    /// Maps `len` bytes at `position` of the file that `key` stands for.
+    /// Maps `len` bytes at `position` of the file identified by `key`.
     pub(crate) fn map(&self, key: u64, file: &File, position: u64, len: usize) -> io::Result<Mapped> {
         let mut pieces = SmallVec::new();
         let (mut at, end) = (position, position + len as u64);
@@ -89,7 +91,7 @@ impl Windows {
         Ok(Mapped { pieces, len })
     }
 
-    /// Unmaps what is kept of a file.
+    /// Evicts all windows of a file.
     pub(crate) fn forget(&self, key: u64) {
         let mut kept = self.kept.lock();
         let (gone, rest) = kept.drain(..).partition::<VecDeque<_>, _>(|kept| kept.key.0 == key);
@@ -109,7 +111,7 @@ impl Windows {
                 return Ok(map);
             }
         }
-        // A window may reach beyond the end of the file: as the file grows, its pages come to life.
+        // A window may extend past the end of the file. Those pages become valid as the file grows.
         // SAFETY: the bytes are never read through a reference, only passed to the kernel by address.
         let map = unsafe { MmapOptions::new().offset(number * WINDOW).len(WINDOW as usize).map(file)? };
         let map = Arc::new(map);
@@ -123,21 +125,22 @@ impl Windows {
 }
 
 impl Mapped {
-    /// Bytes in it.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it has none.
+    /// Whether the range is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 }
 
-/// Writes parts one behind the other with one `writev`; returns how many bytes the kernel took.
+/// Writes `parts` in order with one `writev`, and returns the number of bytes written, which may be short.
 ///
-/// A mapped part of a file that has been cut in the meantime is an error (EFAULT), unless parts before it were
-/// taken.
+/// # Errors
+/// Those of `writev`. A mapped range of a file that has since been truncated gives EFAULT, unless earlier
+/// parts were written.
 pub fn write_gathered(fd: BorrowedFd<'_>, parts: &[Part<'_>]) -> io::Result<usize> {
     let mut buffers: SmallVec<[libc::iovec; 32]> = SmallVec::new();
     let mut push = |address: *const u8, len: usize| {

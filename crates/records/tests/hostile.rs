@@ -60,7 +60,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Runs `work` and returns the most memory it held at once, beyond what was held before.
+/// Runs `work` and returns its peak additional memory use.
 fn most_held(work: impl FnOnce()) -> usize {
     let before = HELD.with(Cell::get);
     MOST.with(|most| most.set(before));

@@ -57,8 +57,9 @@ fn nothing_that_was_flushed_is_lost() -> Result<()> {
     log.flush()?;
     ensure!(check(&log)? == RECORDS, "records are missing");
     for n in [0, 1, 12_345, RECORDS - 1] {
-        let found = log.read_since(FIRST_TIMESTAMP_MS + n)?.next().context("nothing of that time")??;
-        ensure!(found.offset == n, "time finds {} instead of {n}", found.offset);
+        let found =
+            log.read_since(FIRST_TIMESTAMP_MS + n)?.next().context("no record has that timestamp")??;
+        ensure!(found.offset == n, "the timestamp lookup found {} instead of {n}", found.offset);
     }
     log.close()?;
 
@@ -94,7 +95,7 @@ fn kill_a_writer(dir: &Path, before: i64) -> Result<i64> {
         let line = line?;
         // Skip the test harness's own output.
         let Some((_, end)) = line.split_once("flushed: ") else { continue };
-        promised = end.parse().context("what the writer says")?;
+        promised = end.parse().context("parsing the writer's output")?;
         flushes += 1;
         if flushes == FLUSHES_BEFORE_KILL {
             // SIGKILL. Output that is still in the pipe counts too.

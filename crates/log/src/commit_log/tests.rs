@@ -36,7 +36,11 @@ fn records_come_back_with_all_their_parts_in_every_codec() {
         let read_headers: Vec<(&[u8], Option<&[u8]>)> = read[0].headers().collect();
         assert_eq!(read_headers, [(&b"a"[..], None), (&b"a"[..], Some(&b"1"[..]))]);
         assert_eq!((read[1].key(), read[1].value()), (Some(&b""[..]), Some(&b"two"[..])));
-        assert_eq!(log.read_since(9).unwrap().next().unwrap().unwrap().offset, 0, "by the time of the first");
+        assert_eq!(
+            log.read_since(9).unwrap().next().unwrap().unwrap().offset,
+            0,
+            "the first record's timestamp matches"
+        );
     }
 }
 
@@ -95,7 +99,7 @@ fn what_was_flushed_is_there_after_a_crash() {
     }
     let log = options.open(&copy).unwrap();
     assert_eq!(values(&log, 0), (0..500).map(|n| format!("record {n}")).collect::<Vec<_>>());
-    assert!(log.report().segments_checked < 3, "a checkpoint says from where on: {:?}", log.report());
+    assert!(log.report().segments_checked < 3, "recovery starts at the checkpoint: {:?}", log.report());
 }
 
 #[test]

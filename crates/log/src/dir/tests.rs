@@ -38,7 +38,7 @@ fn a_directory_has_one_user_at_a_time() {
     drop(clone);
     let third = open(temp.path()).unwrap();
     third.unlock();
-    open(temp.path()).expect("it was given back before its last handle went");
+    open(temp.path()).expect("the lock was released while a handle remained");
 }
 
 #[test]

@@ -127,7 +127,7 @@ fn the_cheaper_way_is_found() {
     for _ in 0..20 {
         costs.learn(100, true, ms(500));
     }
-    assert!(!costs.at_once_is_cheaper(100), "others write a lot");
+    assert!(!costs.at_once_is_cheaper(100), "syncfs is slow because of other writers");
     for _ in 0..200 {
         costs.learn(100, false, ms(20));
     }

@@ -14,7 +14,7 @@ use rustix::process::{Flock, FlockType};
 
 use super::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
 
-/// System calls on the paths as they are given.
+/// The real file system. Paths are passed to system calls unchanged.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RealDisk;
 
@@ -42,7 +42,7 @@ impl Disk for RealDisk {
             .map(|entry| {
                 let entry = entry?;
                 let kind = entry.file_type()?;
-                // A link counts as what it leads to; one that leads nowhere is a file that cannot be opened.
+                // Follow symlinks. A dangling one counts as a file that cannot be opened.
                 let is_dir = kind.is_dir() || (kind.is_symlink() && entry.path().is_dir());
                 Ok(DirEntry { name: entry.file_name(), is_dir })
             })
@@ -94,8 +94,9 @@ impl Disk for RealDisk {
         ottla_platform::sync_tree(dir, |file| LOCKED.lock().contains(&(file.dev(), file.ino())))
     }
 
-    /// Takes an `fcntl` lock, which is what the JVM takes and which names its holder. A process loses such a lock
-    /// when it closes *any* descriptor of the file, so a second opener in this process is kept from opening it.
+    /// Takes an `fcntl` lock, which the JVM also uses and which identifies its holder. A process loses such a
+    /// lock when it closes *any* descriptor of the file, so a second attempt from this process fails without
+    /// opening it.
     fn lock(&self, path: &Path) -> Result<LockGuard, LockError> {
         let mut held = LOCKED.lock();
         if let Ok(metadata) = std::fs::metadata(path)
@@ -135,7 +136,7 @@ struct Locked {
 impl Drop for Locked {
     fn drop(&mut self) {
         let mut held = LOCKED.lock();
-        // Closing the descriptor gives the lock back.
+        // Closing the descriptor releases the lock.
         self.file = None;
         held.retain(|key| *key != self.key);
     }
@@ -164,7 +165,7 @@ impl DiskFile for RealFile {
     fn write_at(&self, mut bufs: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
         IoSlice::advance_slices(&mut bufs, 0);
         while !bufs.is_empty() {
-            // The kernel takes at most 1024 buffers at once.
+            // The kernel accepts at most 1024 buffers per call.
             let batch = &bufs[..bufs.len().min(1024)];
             match rustix::io::pwritev(&self.0, batch, position) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),

@@ -1,6 +1,6 @@
 //! `%020d.txnindex`: aborted transactions, in the order of their markers. Entries of 34 bytes: version 0 i16,
 //! producer id i64, first offset i64, last offset (of the marker) i64, last stable offset at that moment i64.
-//! The file is made when the first transaction is aborted.
+//! The file is created when the first transaction is aborted.
 
 use ottla_records::ids::{Offset, ProducerId};
 
@@ -9,7 +9,7 @@ use crate::error::Error;
 
 const SIZE: u64 = 34;
 const KIND: FileKind = FileKind::TxnIndex;
-/// Entries read at once.
+/// The number of entries per read.
 const CHUNK: usize = 120;
 
 /// An aborted transaction, as stored in the transaction index (Kafka: `AbortedTxn`).

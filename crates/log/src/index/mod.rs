@@ -25,7 +25,7 @@ pub(crate) use time::TimeEntry;
 
 /// The number of entries buffered before a write.
 const BUFFERED: usize = 64;
-/// Bytes read at once while searching.
+/// The read size during a search.
 const PAGE: usize = 4096;
 
 /// The files of a segment.

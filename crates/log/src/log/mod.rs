@@ -99,7 +99,7 @@ pub struct Log {
     boundaries: Vec<Boundary>,
     /// See [`Log::unverified_gap`].
     unverified_gap: Option<Offset>,
-    /// Where pending flushes find the partition's directory. Created with the first flush.
+    /// The partition directory's current path, shared with pending flushes. Created with the first flush.
     location: Option<Location>,
 }
 

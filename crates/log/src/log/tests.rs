@@ -199,7 +199,7 @@ fn reads_keep_to_their_bounds() {
     let size = batch(2, NOW).len();
     let read = |offset, max, min_one, up_to| log.read(offset, max, min_one, up_to).unwrap();
     assert_eq!(read(0, 3 * size, false, ReadUpTo::LogEnd).slice.len(), 3 * size);
-    assert_eq!(read(0, 3 * size + 1, false, ReadUpTo::LogEnd).slice.len(), 3 * size + 1, "a cut-off batch");
+    assert_eq!(read(0, 3 * size + 1, false, ReadUpTo::LogEnd).slice.len(), 3 * size + 1, "a partial batch");
     assert!(read(0, 10, false, ReadUpTo::LogEnd).first_incomplete);
     assert_eq!(read(0, 10, true, ReadUpTo::LogEnd).slice.len(), size);
     assert_eq!(
@@ -210,7 +210,7 @@ fn reads_keep_to_their_bounds() {
     assert_eq!(
         read(30, usize::MAX, true, ReadUpTo::HighWatermark).slice.len(),
         0,
-        "the batch is not whole below"
+        "the batch extends past the bound"
     );
     assert_eq!(read(31, usize::MAX, true, ReadUpTo::HighWatermark).slice.len(), 0);
     assert_eq!(read(59, usize::MAX, true, ReadUpTo::HighWatermark).slice.len(), 0);
@@ -249,7 +249,7 @@ fn batches_a_leader_has_numbered_keep_their_numbers() {
     let whole = bytes.len();
     bytes.extend_from_slice(&numbered(14, 3)[..70]);
     let taken = log.append_as_follower(NOW, 3, &bytes).unwrap();
-    assert_eq!((taken.offsets, taken.bytes), (Some((0, 13)), whole), "the cut-off batch is left out");
+    assert_eq!((taken.offsets, taken.bytes), (Some((0, 13)), whole), "the partial batch is skipped");
     assert_eq!(log.log_end(), 14);
     assert_eq!(log.latest_epoch(), Some(3));
     assert_eq!(log.end_of_epoch(1), Some((1, 10)));
@@ -268,7 +268,7 @@ fn batches_a_leader_has_numbered_keep_their_numbers() {
 
     let newer = [numbered(14, 3), numbered(18, 4)].concat();
     let taken = log.append_as_follower(NOW, 3, &newer).unwrap();
-    assert_eq!(taken.offsets, Some((14, 17)), "a batch of a later leader is left out");
+    assert_eq!(taken.offsets, Some((14, 17)), "a batch of a later leader epoch is skipped");
     let many: Vec<u8> = (0..40).flat_map(|n| numbered(18 + 4 * n, 4)).collect();
     assert!(log.append_as_raft_leader(NOW, 5, &many).is_err(), "not the leader's epoch");
     assert!(log.append_as_raft_leader(NOW, 4, &many).unwrap().rolled);
@@ -396,7 +396,7 @@ fn truncation_removes_the_end() {
     assert_eq!(records(&log, 0), all[..55]);
     assert!(log.truncate_to(23, NOW).unwrap());
     assert_eq!(log.log_end(), 23);
-    assert_eq!(records(&log, 0), all[..20], "the batch of 23 goes as a whole");
+    assert_eq!(records(&log, 0), all[..20], "the batch that contains 23 is removed entirely");
     assert_eq!(log.epochs(), [EpochEntry { epoch: 0, start_offset: 0 }]);
     fill(&mut log, 1, 5);
     assert_eq!(records(&log, 0).last().unwrap().0, 27);
@@ -412,7 +412,7 @@ fn truncation_removes_the_end() {
     assert_eq!(records(&log, 1000).len(), 5);
     log.delete_records_before(1002).unwrap();
     log.truncate_to(900, NOW).unwrap();
-    assert_eq!((log.log_start(), log.log_end()), (900, 900), "a log that begins behind it is emptied");
+    assert_eq!((log.log_start(), log.log_end()), (900, 900), "a log that starts after the offset is emptied");
 }
 
 #[test]

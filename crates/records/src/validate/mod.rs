@@ -32,9 +32,9 @@ pub struct Rules {
     pub require_keys: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far in the past a CreateTime timestamp may lie.
+    /// `message.timestamp.before.max.ms`: how far in the past a CreateTime timestamp may be.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`: how far in the future a CreateTime timestamp may lie.
+    /// `message.timestamp.after.max.ms`: how far in the future a CreateTime timestamp may be.
     pub timestamp_after_max_ms: i64,
     /// Whether to check compressed records even if no other rule requires it. Set it before using
     /// [`recompress`](crate::builder::recompress).

@@ -217,7 +217,11 @@ fn offsets_that_are_not_consecutive_are_refused() {
         let bytes = with_header(&builder.build(), |header| header.last_offset_delta = 1);
         let rejected = check(&bytes, &inspect_all()).unwrap_err();
         assert_eq!(rejected, Rejected::OffsetDelta { index: 1, offset_delta: 2 });
-        assert_eq!(check(&bytes, &Rules::default()).is_ok(), codec == Compression::Lz4, "not looked at");
+        assert_eq!(
+            check(&bytes, &Rules::default()).is_ok(),
+            codec == Compression::Lz4,
+            "the records are not checked"
+        );
     }
 }
 

@@ -15,7 +15,7 @@ fn a_damaged_batch_is_an_error_with_its_file_and_position() {
     for n in 0..3 * BATCHES {
         log.append_record(&NewRecord::new(0, None, Some(format!("{n:02}").as_bytes()))).unwrap();
         if n % 3 == 2 {
-            assert!(log.read(n as i64 + 1).next().is_none(), "which has them written");
+            assert!(log.read(n as i64 + 1).next().is_none(), "reading at the end writes the buffer");
         }
     }
     let segment = place.path().join("log-0/00000000000000000000.log");

@@ -127,7 +127,7 @@ fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files(
     idle_and_full(&place);
     assert!(!place.path("idle-0/leader-epoch-checkpoint").exists(), "an election without records");
     let dir = place.dir();
-    let closed = dir.closed_logs().expect("they are there");
+    let closed = dir.closed_logs().expect("the summaries exist");
     assert_eq!(closed.len(), 2);
     for topic in ["idle", "full"] {
         let (looked, report) = Log::open(&dir, &name(topic), &options()).unwrap();
@@ -135,7 +135,9 @@ fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files(
         let expected = shown(&looked);
         drop(looked);
         place.disk.asked();
-        let known = Log::open_closed(&dir, &name(topic), &options(), &closed).unwrap().expect("it is known");
+        let known = Log::open_closed(&dir, &name(topic), &options(), &closed)
+            .unwrap()
+            .expect("the log has a summary");
         let asked = place.disk.asked();
         match topic {
             "idle" => assert_eq!(asked, ["stamp"]),
@@ -161,7 +163,7 @@ fn what_was_changed_since_is_looked_at() {
     let place = CountedDir::new();
     idle_and_full(&place);
     let dir = place.dir();
-    let closed = dir.closed_logs().expect("they are there");
+    let closed = dir.closed_logs().expect("the summaries exist");
     let is_known = |topic| Log::open_closed(&dir, &name(topic), &options(), &closed).unwrap().is_some();
     assert!(is_known("idle") && is_known("full") && !is_known("other"));
     let unclean = OpenOptions { clean: false, ..options() };

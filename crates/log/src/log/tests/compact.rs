@@ -89,10 +89,10 @@ fn try_compact(
     loop {
         match compaction.step(tools, &mut |_| true)? {
             CompactionStep::Rewritten(rewritten) => {
-                log.replace_segments(rewritten)?.expect("nobody else was here").settle()?;
+                log.replace_segments(rewritten)?.expect("the log did not change meanwhile").settle()?;
             }
             CompactionStep::Done => break,
-            CompactionStep::Stopped => panic!("nobody stopped it"),
+            CompactionStep::Stopped => panic!("the compaction was aborted unexpectedly"),
         }
     }
     log.end_compaction(&compaction);
@@ -118,7 +118,11 @@ fn of_every_key_the_newest_record_stays_where_it_was() {
     log.roll(NOW).unwrap();
     put(&mut log, &[("d", "2")]);
     let counts = compact(&mut log, NOW);
-    assert_eq!(rows(&log), ["3 c=1", "4 b=2", "5 a=3", "6 d=1", "7 d=2"], "what is written to is left alone");
+    assert_eq!(
+        rows(&log),
+        ["3 c=1", "4 b=2", "5 a=3", "6 d=1", "7 d=2"],
+        "the active segment is not compacted"
+    );
     assert_eq!((counts.records_read, counts.records_kept), (7, 4));
     assert_eq!((log.first_dirty(), bases(&log)), (7, vec![0, 7]), "two segments became one");
     for from in 0..log.log_end() {
@@ -170,7 +174,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
     let (mut rounds, mut before) = (0, log.first_dirty());
     while log.first_dirty() < 60 {
         try_compact(&mut log, &RULES, NOW, &mut tools).unwrap();
-        assert!(log.first_dirty() > before, "every round comes further");
+        assert!(log.first_dirty() > before, "every round makes progress");
         let newest: Vec<String> = (0..10).map(|key| format!("{} k{key}=5", 50 + key)).collect();
         assert!(newest.iter().all(|row| rows(&log).contains(row)));
         (rounds, before) = (rounds + 1, log.first_dirty());

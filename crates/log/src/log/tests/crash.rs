@@ -209,7 +209,7 @@ fn a_failing_call_takes_the_directory_offline_and_loses_nothing() {
             if workload(&bench, &mut done).is_ok() {
                 continue;
             }
-            // The process is started again; then the power is cut.
+            // The process is started again; then the power fails.
             check(&bench, &done, &format!("{fault:?} at call {call}"));
         }
     }

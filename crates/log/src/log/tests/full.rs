@@ -43,7 +43,7 @@ fn a_log_whose_indexes_wait_for_room_can_be_deleted() {
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
     bench.disk.set_room(Some(0));
     let (mut log, _) = bench.open(false, 0);
-    assert!(log.release().is_err(), "there are entries to write, and no room");
+    assert!(log.release().is_err(), "index entries cannot be written to a full disk");
     let doomed = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
     log.rename(&doomed).unwrap();
     assert_eq!(records(&log, 0).len(), 50);
@@ -111,7 +111,7 @@ fn a_killed_log_opens_without_a_byte_for_its_indexes() {
     assert_eq!((records(&log, 0).len(), report.segments_checked), (50, 3), "{indexes} bytes of indexes");
     assert_eq!(records(&log, 33).len(), 17);
     assert!(is_full(append(&mut log, &batch(5, NOW))));
-    assert!(log.flush_work().is_err(), "nothing is called durable whose index waits for room");
+    assert!(log.flush_work().is_err(), "a flush fails while index entries are unwritten");
     assert_eq!(log.recovery_point(), 0);
     bench.disk.set_room(None);
     fill(&mut log, 1, 5);
@@ -149,7 +149,7 @@ fn the_reserve_goes_when_there_is_nothing_left() {
     fill(&mut log, 1, 5);
     let next = batch(5, NOW);
     bench.disk.set_room(Some(next.len() as u64 * 2));
-    assert!(log.dir().keep_reserve(next.len() as u64 * 3).is_err(), "there is no room for it");
+    assert!(log.dir().keep_reserve(next.len() as u64 * 3).is_err(), "the reserve does not fit");
     assert!(log.dir().keep_reserve(next.len() as u64 * 2).unwrap());
     assert!(!log.dir().keep_reserve(next.len() as u64 * 2).unwrap(), "it is there");
     assert!(is_full(append(&mut log, &next)));
@@ -184,7 +184,7 @@ fn a_patient_log_waits_for_room() {
     assert_eq!((appended.unwrap(), records(&log, 0).len()), (5, 10));
     bench.disk.set_room(Some(10));
     dir.stop_waiting();
-    assert!(is_full(append(&mut log, &batch(5, NOW))), "who stops does not wait");
+    assert!(is_full(append(&mut log, &batch(5, NOW))), "writes do not block during shutdown");
     assert_eq!(records(&log, 0).len(), 10);
 }
 
@@ -200,14 +200,14 @@ fn a_patient_log_is_opened_on_a_full_disk() {
     let opening = std::thread::spawn(move || Log::open(&dir, &partition(), &options).unwrap().0);
     let begun = Instant::now();
     while !opening.is_finished() {
-        assert!(begun.elapsed() < Duration::from_secs(120), "it waits for room");
+        assert!(begun.elapsed() < Duration::from_secs(120), "opening the log blocked on the full disk");
         std::thread::sleep(Duration::from_millis(1));
     }
     let log = opening.join().unwrap();
     assert_eq!(records(&log, 0).len(), 15);
     let waiting = append_beside(log);
     std::thread::sleep(Duration::from_millis(50));
-    assert!(!waiting.is_finished(), "what is written from then on waits for room");
+    assert!(!waiting.is_finished(), "later writes block on the full disk");
     bench.disk.set_room(None);
     let (log, appended) = waiting.join().unwrap();
     assert_eq!((appended.unwrap(), records(&log, 0).len()), (15, 20));

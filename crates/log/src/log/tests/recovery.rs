@@ -91,7 +91,7 @@ fn a_damaged_batch_ends_the_log_and_later_segments_go() {
     let text: Vec<String> = report.repairs.iter().map(ToString::to_string).collect();
     let place = format!("00000000000000000020.log at position {size}: batch is corrupt");
     assert!(text[0].contains(&place), "{text:?}");
-    assert!(text[1].contains("removed segment /data/t-0/00000000000000000040.log"), "{text:?}");
+    assert!(text[1].contains("deleted segment /data/t-0/00000000000000000040.log"), "{text:?}");
     fill(&mut log, 5, 5);
     log.close().unwrap();
     assert_eq!(bench.open(true, 0).0.log_end(), 50);

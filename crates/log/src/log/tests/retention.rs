@@ -31,7 +31,7 @@ fn segments_go_when_their_newest_record_is_too_old() {
     log.set_high_watermark(60);
     assert_eq!(sweep(&mut log, NOW + 10_000).by_time, 2);
     log.set_high_watermark(90);
-    assert_eq!(sweep(&mut log, NOW + 10_000).by_time, 2, "the active one is rolled and goes too");
+    assert_eq!(sweep(&mut log, NOW + 10_000).by_time, 2, "the active segment is rolled and deleted too");
     assert_eq!((log.log_start(), log.log_end(), bases(&log)), (90, 90, vec![90]));
     assert_eq!(sweep(&mut log, NOW + 20_000).segments(), 0);
     fill(&mut log, 1, 5);
@@ -43,7 +43,7 @@ fn the_oldest_go_for_want_of_room_but_never_the_one_that_is_written_to() {
     let (_bench, mut log) = bench(LogConfig { retention_ms: -1, ..LogConfig::default() });
     log.set_high_watermark(65);
     let completed: Vec<i64> = log.completed().unwrap().iter().map(|(time, _)| time - NOW).collect();
-    assert_eq!(completed, [19, 39, 59], "what is not committed is not offered");
+    assert_eq!(completed, [19, 39, 59], "uncommitted segments are not listed");
     assert_eq!((log.delete_oldest(2, NOW).unwrap(), log.log_start()), (2, 40));
     log.set_high_watermark(90);
     assert_eq!((log.delete_oldest(99, NOW).unwrap(), bases(&log)), (2, vec![80]));
@@ -95,7 +95,7 @@ fn files_stay_under_another_name_for_a_while() {
     assert_eq!(
         (report, log.log_start()),
         (LoadReport::default(), 40),
-        "the checkpoint is the caller's business"
+        "the caller must write the checkpoint"
     );
 }
 

@@ -155,7 +155,7 @@ fn what_does_not_fit_a_transaction_is_refused() {
     let error = as_coordinator(&mut log, 2, &marker(1, 5, true, 3)).unwrap_err();
     assert!(matches!(error, AppendError::InvalidProducerEpoch { .. }), "{error}");
     as_coordinator(&mut log, 2, &marker(1, 6, true, 3)).unwrap();
-    as_coordinator(&mut log, 2, &marker(1, 6, true, 3)).expect("written again after a lost answer");
+    as_coordinator(&mut log, 2, &marker(1, 6, true, 3)).expect("a retry after a lost response");
     let error = as_coordinator(&mut log, 1, &marker(1, 6, true, 2)).unwrap_err();
     assert!(matches!(error, AppendError::CoordinatorFenced { epoch: 2, current: 3, .. }), "{error}");
 }

@@ -34,7 +34,7 @@ fn only_what_is_decided_replicated_and_old_enough_is_compacted() {
     let default = CompactionRules::default();
     assert!(!some.is_due(&default) && some.is_due(&RULES));
     let overdue = CompactionRules { max_lag_ms: 500, ..default };
-    assert_eq!(dirty(&mut log, &overdue, NOW + 700).overdue_ms, 0, "not later, but as late");
+    assert_eq!(dirty(&mut log, &overdue, NOW + 700).overdue_ms, 0, "exactly at the maximum lag");
     assert_eq!(dirty(&mut log, &overdue, NOW + 701).overdue_ms, 1);
     assert!(dirty(&mut log, &overdue, NOW + 701).is_due(&overdue));
     // An open transaction makes its segment and all later ones uncleanable.
@@ -70,7 +70,7 @@ fn what_a_power_cut_may_have_brought_back_waits_for_the_leader() {
     let size = u64::from(four(&bench).segments().next().unwrap().1);
     let (mut log, _) = bench.open(false, 1);
     log.flush(NOW).unwrap();
-    assert_eq!(log.dirtiness(&RULES, NOW).unwrap().dirty_bytes, size, "what was durable before");
+    assert_eq!(log.dirtiness(&RULES, NOW).unwrap().dirty_bytes, size, "only the previously durable segment");
     log.confirm();
     assert_eq!(log.dirtiness(&RULES, NOW).unwrap().dirty_bytes, 3 * size);
 }
@@ -83,7 +83,7 @@ fn a_log_that_nobody_writes_to_is_completed_when_its_time_has_come() {
     assert!(!log.complete_for_compaction(&CompactionRules::default(), i64::MAX).unwrap());
     assert!(!log.complete_for_compaction(&rules, NOW + 501).unwrap());
     assert!(log.complete_for_compaction(&rules, NOW + 502).unwrap());
-    assert!(!log.complete_for_compaction(&rules, NOW + 9999).unwrap(), "an empty one waits for nothing");
+    assert!(!log.complete_for_compaction(&rules, NOW + 9999).unwrap(), "an empty segment is not rolled");
     compact(&mut log, NOW);
     assert_eq!(rows(&log), ["1 a=2"]);
 }
@@ -115,7 +115,7 @@ fn neighbours_are_joined_as_far_as_limits_allow() {
     let two = Bench::new(LogConfig { segment_bytes: 2 * size, ..config() });
     let mut log = four(&two);
     compact(&mut log, NOW);
-    assert_eq!(bases(&log), [0, 2, 3], "as large as they were, not as they became");
+    assert_eq!(bases(&log), [0, 2, 3], "grouped by their size before compaction");
     let index = Bench::new(LogConfig { segment_index_bytes: 24, ..config() });
     let mut log = four(&index);
     compact(&mut log, NOW);
@@ -152,7 +152,7 @@ fn a_segment_in_which_nothing_changes_keeps_its_files() {
     let renewed = |log: &mut Log, now_ms| {
         let before: Vec<u64> = log.segments.iter().map(|segment| segment.key).collect();
         let counts = compact(log, now_ms);
-        assert_eq!(counts.bytes_written, log.size(), "what stays is counted");
+        assert_eq!(counts.bytes_written, log.size(), "unchanged segments are counted");
         let new = log.segments.iter().filter(|segment| !before.contains(&segment.key));
         (new.map(|segment| segment.base).collect::<Vec<_>>(), counts.records_read)
     };
@@ -164,7 +164,7 @@ fn a_segment_in_which_nothing_changes_keeps_its_files() {
     assert_eq!(renewed(&mut log, NOW + 999), (vec![2], 10));
     put(&mut log, &[("j", "1"), ("k", "1")]);
     log.roll(NOW).unwrap();
-    assert_eq!(renewed(&mut log, NOW + 1000).0, [6], "the tombstone goes");
+    assert_eq!(renewed(&mut log, NOW + 1000).0, [6], "the tombstone is removed");
     assert!(!rows(&log).contains(&"7 h=".to_owned()));
 }
 
@@ -228,7 +228,7 @@ fn a_truncation_makes_dirty_what_comes_behind_it() {
     compact(&mut log, NOW);
     assert_eq!(log.first_dirty(), 3);
     log.truncate_to(2, NOW).unwrap();
-    assert_eq!(log.first_dirty(), 0, "the segment that is written to now begins there");
+    assert_eq!(log.first_dirty(), 0, "the active segment now starts there");
     put(&mut log, &[("a", "new")]);
     log.roll(NOW).unwrap();
     compact(&mut log, NOW);
@@ -236,9 +236,9 @@ fn a_truncation_makes_dirty_what_comes_behind_it() {
     log.truncate_fully(50, NOW).unwrap();
     assert_eq!(log.first_dirty(), 50);
     log.set_first_dirty(70);
-    assert_eq!(log.first_dirty(), 50, "a checkpoint of what is gone says nothing");
+    assert_eq!(log.first_dirty(), 50, "a checkpoint past the log end is ignored");
     (50..80).for_each(|_| put(&mut log, &[("a", "newer")]));
-    assert_eq!(log.first_dirty(), 50, "nor of what has taken its place");
+    assert_eq!(log.first_dirty(), 50, "it does not apply to later records");
 }
 
 #[test]

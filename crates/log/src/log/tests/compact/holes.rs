@@ -32,7 +32,7 @@ fn boundary_files(bench: &Bench) -> Vec<String> {
     bench.names().into_iter().filter(|name| name.contains(".follows-")).collect()
 }
 
-/// What Apache Kafka leaves: the same segments without boundary files.
+/// Simulates a log written by Apache Kafka: the same segments without boundary files.
 fn remove_boundary_files(bench: &Bench) {
     for name in boundary_files(bench) {
         bench.disk.remove(&Path::new("/data/t-0").join(name)).unwrap();

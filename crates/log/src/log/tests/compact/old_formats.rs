@@ -89,7 +89,7 @@ fn old_messages_are_compacted_and_their_tombstones_go_by_the_age_of_their_segmen
         first_segment(&log)
     };
     let kept = ["1 b=1 (0)", "3 a= (1)", "4 c=2 (2)", "6 e=1 (2)"];
-    assert_eq!(go_on("d", NOW + 999), kept, "only what loses a record gets today's format");
+    assert_eq!(go_on("d", NOW + 999), kept, "only messages that lose a record become magic 2");
     assert_eq!(go_on("f", NOW + 1000), kept, "the last compacted segment is not delete.retention.ms younger");
     assert_eq!(go_on("b", NOW + 1001), ["4 c=2 (2)", "6 e=1 (2)"], "now it is");
 }

@@ -48,7 +48,7 @@ fn aborted_records_go_at_once_and_their_marker_later() {
     log.roll(NOW).unwrap();
     assert_eq!(again(&mut log, NOW), ["0 x1", "2 x1", "3! x1", "4! x1", "5 x1", "6! x1"]);
     assert_eq!(rows(&log), ["0 a=old", "2 b=committed", "5 c=last"], "an aborted record replaces nothing");
-    assert_eq!(log.aborted_transactions(0, 10).unwrap().len(), 1, "its records were met just now");
+    assert_eq!(log.aborted_transactions(0, 10).unwrap().len(), 1, "its records were seen in this compaction");
     // No record of the transaction remains, so the marker gets a delete horizon.
     assert_eq!(again(&mut log, NOW + 5)[2], "3! x1 until 1005");
     assert_eq!(log.aborted_transactions(0, 10).unwrap(), []);
@@ -111,7 +111,7 @@ fn the_end_of_what_is_committed_stays_visible() {
     put(&mut log, &[("a", "")]);
     log.roll(NOW).unwrap();
     assert_eq!(again(&mut log, NOW), ["1 x1 until 1000"]);
-    assert_eq!(again(&mut log, NOW + 1000), ["1 x0"], "the high watermark is right behind it");
+    assert_eq!(again(&mut log, NOW + 1000), ["1 x0"], "it is the last batch below the high watermark");
     put(&mut log, &[("b", "1")]);
     assert_eq!(again(&mut log, NOW + 1000), ["2 x1"]);
 }
