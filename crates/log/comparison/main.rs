@@ -17,7 +17,7 @@ const ROUNDS: usize = 5;
 const BATCH: usize = 100;
 
 /// Append MB/s for each record size, fsynced batches per second, and read MB/s for the smallest size.
-type Figures = [f64; SIZES.len() + 2];
+type Results = [f64; SIZES.len() + 2];
 
 fn main() -> Done {
     let seconds = std::env::var("OTTLA_BENCH_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(0.5);
@@ -25,7 +25,7 @@ fn main() -> Done {
     let names: Vec<String> = std::env::args().skip(1).filter(|name| !name.starts_with("--")).collect();
     let mut kinds = ALL.to_vec();
     kinds.retain(|(name, _)| names.is_empty() || names.iter().any(|wanted| wanted == name));
-    let mut rounds = vec![[Figures::default(); ROUNDS + 1]; kinds.len()];
+    let mut rounds = vec![[Results::default(); ROUNDS + 1]; kinds.len()];
     let (alone, together) = (durable(1, time)?, durable(16, time)?);
     // Measure fsyncs first: after the append runs, the disk is busy writing and discarding gigabytes from the
     // stores that sync on close.
@@ -47,8 +47,8 @@ fn main() -> Done {
     );
     println!("| --- | --- | --- | --- | --- | --- |");
     for ((name, _), rounds) in kinds.iter().zip(&rounds) {
-        let best = |figure: usize| {
-            let values = rounds[1..].iter().map(|round: &Figures| round[figure]);
+        let best = |column: usize| {
+            let values = rounds[1..].iter().map(|round: &Results| round[column]);
             format!("{:.0}", values.fold(0.0, f64::max))
         };
         println!("| {name} | {} |", (0..SIZES.len() + 2).map(best).collect::<Vec<_>>().join(" | "));
@@ -79,8 +79,8 @@ fn durable(threads: usize, time: Duration) -> Done<f64> {
     Ok(f64::from(count) / start.elapsed().as_secs_f64())
 }
 
-fn appends((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
-    for (figure, size) in SIZES.into_iter().enumerate() {
+fn appends((_, open): &Kind, time: Duration, results: &mut Results) -> Done {
+    for (column, size) in SIZES.into_iter().enumerate() {
         let directory = tempfile::tempdir()?;
         let mut store = open(directory.path())?;
         let (record, start, mut bytes) = (vec![7; size], Instant::now(), 0);
@@ -90,17 +90,17 @@ fn appends((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
             bytes += count * size;
         }
         store.write()?;
-        figures[figure] = rate(bytes, start);
-        if figure == 0 {
+        results[column] = rate(bytes, start);
+        if column == 0 {
             let start = Instant::now();
             assert_eq!(store.read()?, bytes, "everything is there");
-            figures[SIZES.len() + 1] = rate(bytes, start);
+            results[SIZES.len() + 1] = rate(bytes, start);
         }
     }
     Ok(())
 }
 
-fn syncs((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
+fn syncs((_, open): &Kind, time: Duration, results: &mut Results) -> Done {
     let directory = tempfile::tempdir()?;
     let mut store = open(directory.path())?;
     let (start, mut batches) = (Instant::now(), 0);
@@ -109,7 +109,7 @@ fn syncs((_, open): &Kind, time: Duration, figures: &mut Figures) -> Done {
         store.sync()?;
         batches += 1;
     }
-    figures[SIZES.len()] = f64::from(batches) / start.elapsed().as_secs_f64();
+    results[SIZES.len()] = f64::from(batches) / start.elapsed().as_secs_f64();
     Ok(())
 }
 

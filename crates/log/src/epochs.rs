@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_drops_what_contradicts_it() {
+    fn new_epoch_drops_conflicting_entries() {
         let mut e = epochs(&[(1, 0), (1, 5), (2, 10), (5, 30)]);
         assert_eq!(pairs(&e), [(1, 0), (2, 10), (5, 30)]);
         e.assign(5, 20);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_can_be_cut() {
+    fn epochs_are_truncated_at_both_ends() {
         let mut e = epochs(&[(2, 10), (4, 20), (7, 35)]);
         e.truncate_start(5);
         assert_eq!(pairs(&e), [(2, 10), (4, 20), (7, 35)]);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_kafkas() {
+    fn checkpoint_format_matches_kafka() {
         let disk = SimDisk::new();
         let dir = Path::new("/");
         assert_eq!(pairs(&Epochs::load(&disk, dir).unwrap()), []);
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_on_the_disk_are_right_and_the_file_is_not() {
+    fn batches_override_a_stale_checkpoint() {
         let file = || epochs(&[(1, 0), (2, 41), (4, 60)]);
         let after = |epoch, offset| {
             let mut epochs = file();

@@ -250,14 +250,14 @@ fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed,
         good().flat_map(|work| &work.files).map(|(_, handle)| address(handle)).collect();
     let count = left.len();
     let started = Instant::now();
-    let mut at_once = None;
-    if costs.at_once_is_cheaper(count) {
-        at_once = good().next().and_then(|work| {
+    let mut syncfs = None;
+    if costs.syncfs_is_cheaper(count) {
+        syncfs = good().next().and_then(|work| {
             let synced = work.dir.handle().sync_file_system()?;
             Some(work.dir.changed("sync", work.dir.path(), synced).is_ok())
         });
     }
-    if at_once == Some(true) {
+    if syncfs == Some(true) {
         left.clear();
     }
     for work in prepared {
@@ -272,7 +272,7 @@ fn run_together(works: Vec<FlushWork>, costs: &mut Costs) -> Vec<Result<Flushed,
             work.finish()
         }));
     }
-    costs.learn(count, at_once.is_some(), started.elapsed());
+    costs.record(count, syncfs.is_some(), started.elapsed());
     outcomes
 }
 
@@ -283,31 +283,31 @@ struct Costs {
     /// Nanoseconds per fsync.
     per_file: u64,
     /// Nanoseconds per `syncfs`.
-    at_once: u64,
+    syncfs: u64,
 }
 
 impl Default for Costs {
     fn default() -> Costs {
-        Costs { per_file: 200_000, at_once: 1_000_000 }
+        Costs { per_file: 200_000, syncfs: 1_000_000 }
     }
 }
 
 impl Costs {
-    const FEW: usize = 4;
+    const MIN_FILES_FOR_SYNCFS: usize = 4;
 
-    fn at_once_is_cheaper(&self, files: usize) -> bool {
-        files >= Costs::FEW && self.at_once < self.per_file.saturating_mul(files as u64)
+    fn syncfs_is_cheaper(&self, files: usize) -> bool {
+        files >= Costs::MIN_FILES_FOR_SYNCFS && self.syncfs < self.per_file.saturating_mul(files as u64)
     }
 
-    fn learn(&mut self, files: usize, at_once: bool, took: Duration) {
+    fn record(&mut self, files: usize, syncfs: bool, took: Duration) {
         let took = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let mix = |old: u64, new: u64| old - old / 8 + new / 8;
-        if at_once {
-            self.at_once = mix(self.at_once, took);
+        if syncfs {
+            self.syncfs = mix(self.syncfs, took);
         } else if files > 0 {
             self.per_file = mix(self.per_file, took / files as u64);
             // Decay the estimate, so that one slow `syncfs` does not rule it out forever.
-            self.at_once -= self.at_once / 32;
+            self.syncfs -= self.syncfs / 32;
         }
     }
 }

@@ -14,7 +14,9 @@
 
 mod commit_log;
 mod config;
+mod deprecated;
 mod dir;
+pub mod disk_space;
 mod epochs;
 mod error;
 mod flush;
@@ -24,7 +26,6 @@ mod index;
 mod log;
 pub mod map;
 mod producers;
-pub mod room;
 mod segment;
 mod slice;
 mod walk;
@@ -33,6 +34,8 @@ mod walk;
 pub use commit_log::{AsyncCommitLog, AsyncRecords};
 pub use commit_log::{CommitLog, CommitLogError, CommitLogOptions, CommitLogRecord, Records, Tail};
 pub use config::LogConfig;
+#[allow(deprecated)]
+pub use deprecated::{Pace, room};
 pub use dir::{
     CheckpointEntry, CheckpointKind, CleanShutdown, ClosedLog, ClosedLogs, DirError, DirKind, DirOptions,
     LOCK_FILE, LogDir, MetaProperties, MetaPropertiesError, NameError, PartitionDir,
@@ -43,9 +46,9 @@ pub use flush::{FlushDone, FlushWork, Flushed, Flusher};
 pub use handles::Handles;
 pub use index::AbortedTxn;
 pub use log::{
-    Appended, Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Deleted, Dirtiness,
-    Fetched, LeaderAppend, LoadReport, Log, OpenOptions, Pace, ReadUpTo, Repair, Replaced, Replicated,
-    Rewritten, TimestampOffset,
+    Appended, Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor,
+    Deleted, Dirtiness, Fetched, LeaderAppend, LoadReport, Log, OpenOptions, ReadUpTo, Repair, Replaced,
+    Replicated, Rewritten, TimestampOffset,
 };
 /// Re-exported so that users of [`CommitLog`] need no direct dependency on `ottla-records`.
 pub use ottla_records::{Compression, Header, NewRecord, Record};

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_cut_is_an_error_and_not_a_crash() {
+    fn truncated_mapped_file_is_an_error_not_a_crash() {
         let path = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&path, vec![1; 100_000]).unwrap();
         let file = File::options().read(true).write(true).open(&path).unwrap();

@@ -55,26 +55,26 @@ pub(crate) struct Located {
 }
 
 impl Segment {
-    pub(crate) fn place<'a>(&self, dir: &'a LogDir, path: &'a std::path::Path) -> SegmentFiles<'a> {
+    pub(crate) fn files<'a>(&self, dir: &'a LogDir, path: &'a std::path::Path) -> SegmentFiles<'a> {
         SegmentFiles { dir, path, base: self.base, key: self.key, suffix: "", swapped: self.swapped }
     }
 
     /// Creates the files of a new segment, truncating any that exist.
-    pub(crate) fn create(place: SegmentFiles<'_>, now_ms: i64) -> Result<Segment, Error> {
+    pub(crate) fn create(files: SegmentFiles<'_>, now_ms: i64) -> Result<Segment, Error> {
         for kind in [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log] {
-            place.create(kind)?;
+            files.create(kind)?;
         }
-        place.dir.remove_file(&place.path_of(FileKind::TxnIndex))?;
-        let mut segment = Segment::unchecked(place, 0, now_ms);
+        files.dir.remove_file(&files.path_of(FileKind::TxnIndex))?;
+        let mut segment = Segment::unchecked(files, 0, now_ms);
         segment.latest = Some(segment.no_timestamp());
         Ok(segment)
     }
 
     /// A segment whose log file has `size` bytes, with empty indexes.
-    pub(crate) fn unchecked(place: SegmentFiles<'_>, size: u32, now_ms: i64) -> Segment {
+    pub(crate) fn unchecked(files: SegmentFiles<'_>, size: u32, now_ms: i64) -> Segment {
         Segment {
-            base: place.base,
-            key: place.key,
+            base: files.base,
+            key: files.key,
             size,
             bytes_since_index: 0,
             offsets: Index::default(),
@@ -89,36 +89,38 @@ impl Segment {
     }
 
     /// Loads the indexes, including the transaction index if `transactions` is set. Returns the reason if
-    /// they must be rebuilt. Checks their lengths and, with `look`, their first and last entries.
+    /// they must be rebuilt. Checks their lengths and, with `check_entries`, their first and last entries.
     pub(crate) fn load_indexes(
         &mut self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         transactions: bool,
-        look: bool,
+        check_entries: bool,
     ) -> Result<Option<&'static str>, Error> {
         // A batch has at most one index entry, which bounds the entry count.
-        let most = self.size / SMALLEST_BATCH;
-        let Some(offsets) = Index::<OffsetEntry>::load(place)?.filter(|index| index.len() <= most) else {
+        let max_entries = self.size / SMALLEST_BATCH;
+        let Some(offsets) = Index::<OffsetEntry>::load(files)?.filter(|index| index.len() <= max_entries)
+        else {
             return Ok(Some("the offset index is missing or has a wrong length"));
         };
         // The last entry of a time index may come without one in the offset index.
-        let Some(times) = Index::<TimeEntry>::load(place)?.filter(|index| index.len() <= most + 1) else {
+        let Some(times) = Index::<TimeEntry>::load(files)?.filter(|index| index.len() <= max_entries + 1)
+        else {
             return Ok(Some("the time index is missing or has a wrong length"));
         };
-        let aborted = if transactions { AbortedIndex::load(place)? } else { Some(AbortedIndex::default()) };
+        let aborted = if transactions { AbortedIndex::load(files)? } else { Some(AbortedIndex::default()) };
         let Some(aborted) = aborted else {
             return Ok(Some("the transaction index is damaged"));
         };
-        if look {
-            if let Some(last) = offsets.last(place)? {
-                let first = offsets.get(place, 0)?;
+        if check_entries {
+            if let Some(last) = offsets.last(files)? {
+                let first = offsets.get(files, 0)?;
                 let ascending = last.offset > first.offset && last.position > first.position;
                 if last.position >= self.size || (offsets.len() > 1 && !ascending) {
                     return Ok(Some("the offset index does not belong to the log file"));
                 }
             }
-            if let Some(last) = times.last(place)? {
-                let first = times.get(place, 0)?;
+            if let Some(last) = times.last(files)? {
+                let first = times.get(files, 0)?;
                 if last.timestamp < first.timestamp || last.offset < first.offset {
                     return Ok(Some("the time index is not in order"));
                 }
@@ -138,7 +140,7 @@ impl Segment {
     }
 
     /// Whether a batch of this size and last offset fits within the format's limits.
-    pub(crate) fn has_room(&self, size: usize, last_offset: Offset) -> bool {
+    pub(crate) fn can_hold(&self, size: usize, last_offset: Offset) -> bool {
         self.size as usize + size <= MAX_SIZE as usize && self.relative(last_offset).is_some()
     }
 
@@ -152,7 +154,7 @@ impl Segment {
     /// Whether an append with this size, largest timestamp and last offset needs a new segment.
     pub(crate) fn should_roll(
         &mut self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         config: &LogConfig,
         now_ms: i64,
         bytes: usize,
@@ -160,7 +162,7 @@ impl Segment {
         last_offset: Offset,
     ) -> Result<bool, Error> {
         // Load this now, so that indexing cannot fail on a read after the batch is written.
-        self.latest(place)?;
+        self.latest(files)?;
         let max_size = config.segment_bytes.min(MAX_SIZE) as usize;
         if self.size as usize + bytes > max_size
             || self.relative(last_offset).is_none()
@@ -173,21 +175,21 @@ impl Segment {
         if self.size == 0 {
             return Ok(false);
         }
-        let waited = match self.first_timestamp(place)? {
+        let waited = match self.first_timestamp(files)? {
             first if first >= 0 => max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(self.created_ms),
         };
-        let directory = place.path.file_name().and_then(|name| name.to_str()).unwrap_or("");
+        let directory = files.path.file_name().and_then(|name| name.to_str()).unwrap_or("");
         Ok(waited > config.segment_ms - config.jitter(directory, self.base))
     }
 
     /// Largest timestamp of the first batch; −1 if there is none.
-    pub(crate) fn first_timestamp(&mut self, place: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
+    pub(crate) fn first_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
         if let Some(first) = self.first_timestamp {
             return Ok(first);
         }
-        let file = place.file(FileKind::Log)?;
-        let head = Heads::new(place, &*file, 0, self.size).next()?;
+        let file = files.file(FileKind::Log)?;
+        let head = Heads::new(files, &*file, 0, self.size).next()?;
         let first = head.map_or(NO_TIMESTAMP, |head| head.max_timestamp);
         self.first_timestamp = Some(first);
         Ok(first)
@@ -196,7 +198,7 @@ impl Segment {
     /// Updates the size and indexes for a batch written at the end of the log file.
     pub(crate) fn appended(
         &mut self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         interval: u32,
         size: u32,
         last_offset: Offset,
@@ -205,7 +207,7 @@ impl Segment {
         if self.size == 0 {
             self.first_timestamp = Some(max_timestamp);
         }
-        let mut latest = self.latest(place)?;
+        let mut latest = self.latest(files)?;
         if max_timestamp > latest.timestamp {
             latest = Latest { timestamp: max_timestamp, offset: last_offset, ..latest };
         }
@@ -220,41 +222,41 @@ impl Segment {
         self.latest = Some(latest);
         if due {
             let offset = self.entry(last_offset);
-            self.offsets.push(place, OffsetEntry { offset, position })?;
-            self.index_time(place)?;
+            self.offsets.push(files, OffsetEntry { offset, position })?;
+            self.index_time(files)?;
         }
         Ok(())
     }
 
     /// Adds the largest timestamp to the time index, if it is larger than the last one there.
-    fn index_time(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        let latest = self.latest(place)?;
+    fn index_time(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        let latest = self.latest(files)?;
         if latest.timestamp > latest.indexed {
             let offset = self.entry(latest.offset);
-            self.times.push(place, TimeEntry { timestamp: latest.timestamp, offset })?;
+            self.times.push(files, TimeEntry { timestamp: latest.timestamp, offset })?;
             self.latest = Some(Latest { indexed: latest.timestamp, ..latest });
         }
         Ok(())
     }
 
     /// Completes the indexes of a segment that is no longer active.
-    pub(crate) fn finish(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        self.index_time(place)?;
-        self.aborted.finish(place)?;
-        self.write_indexes(place)
+    pub(crate) fn finish(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        self.index_time(files)?;
+        self.aborted.finish(files)?;
+        self.write_indexes(files)
     }
 
-    pub(crate) fn write_indexes(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        self.offsets.write(place)?;
-        self.times.write(place)?;
-        self.aborted.write(place)
+    pub(crate) fn write_indexes(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        self.offsets.write(files)?;
+        self.times.write(files)?;
+        self.aborted.write(files)
     }
 
-    fn latest(&mut self, place: SegmentFiles<'_>) -> Result<Latest, Error> {
+    fn latest(&mut self, files: SegmentFiles<'_>) -> Result<Latest, Error> {
         if let Some(latest) = self.latest {
             return Ok(latest);
         }
-        let latest = match self.times.last(place)? {
+        let latest = match self.times.last(files)? {
             None => self.no_timestamp(),
             Some(entry) => Latest {
                 timestamp: entry.timestamp,
@@ -267,37 +269,37 @@ impl Segment {
     }
 
     /// The largest timestamp (−1 if no record has one), and the last offset of the batch that has it.
-    pub(crate) fn max_timestamp(&mut self, place: SegmentFiles<'_>) -> Result<(TimestampMs, Offset), Error> {
-        self.latest(place).map(|latest| (latest.timestamp, latest.offset))
+    pub(crate) fn max_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<(TimestampMs, Offset), Error> {
+        self.latest(files).map(|latest| (latest.timestamp, latest.offset))
     }
 
     /// Returns the largest timestamp, or the file's modification time if no record has one.
-    pub(crate) fn age_timestamp(&mut self, place: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
-        match self.max_timestamp(place)? {
+    pub(crate) fn age_timestamp(&mut self, files: SegmentFiles<'_>) -> Result<TimestampMs, Error> {
+        match self.max_timestamp(files)? {
             (timestamp, _) if timestamp >= 0 => Ok(timestamp),
             _ => {
-                let path = place.path_of(FileKind::Log);
-                let stat = place.dir.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
+                let path = files.path_of(FileKind::Log);
+                let stat = files.dir.disk().stat(&path).map_err(|source| Error::io("stat", &path, source))?;
                 Ok(stat.map_or(self.created_ms, |stat| stat.modified_ms))
             }
         }
     }
 
     /// Returns the indexed position from which to scan for `offset`.
-    pub(crate) fn floor(&self, place: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
+    pub(crate) fn floor(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<u32, Error> {
         let Some(target) = offset.checked_sub(self.base).filter(|target| *target > 0) else { return Ok(0) };
-        let entry = self.offsets.last_before(place, |entry| i64::from(entry.offset) <= target)?;
+        let entry = self.offsets.last_before(files, |entry| i64::from(entry.offset) <= target)?;
         Ok(entry.map_or(0, |entry| entry.position))
     }
 
     /// The first batch whose last offset is `offset` or larger.
-    pub(crate) fn locate(&self, place: SegmentFiles<'_>, offset: Offset) -> Result<Option<Located>, Error> {
-        let position = self.floor(place, offset)?;
+    pub(crate) fn locate(&self, files: SegmentFiles<'_>, offset: Offset) -> Result<Option<Located>, Error> {
+        let position = self.floor(files, offset)?;
         if position >= self.size {
             return Ok(None);
         }
-        let file = place.file(FileKind::Log)?;
-        let mut heads = Heads::new(place, &*file, position, self.size);
+        let file = files.file(FileKind::Log)?;
+        let mut heads = Heads::new(files, &*file, position, self.size);
         while let Some(head) = heads.next()? {
             if head.last_offset >= offset {
                 return Ok(Some(Located { position: head.position, size: head.size }));
@@ -308,18 +310,18 @@ impl Segment {
 
     /// Returns the segment's end offset, or its base offset if it is empty. Fails with [`Error::Corrupt`] if
     /// the file ends in a partial batch or the last index entry does not point to its batch.
-    pub(crate) fn next_offset(&self, place: SegmentFiles<'_>) -> Result<Offset, Error> {
+    pub(crate) fn next_offset(&self, files: SegmentFiles<'_>) -> Result<Offset, Error> {
         if self.size == 0 {
             return Ok(self.base);
         }
-        let indexed = self.offsets.last(place)?;
+        let indexed = self.offsets.last(files)?;
         let position = indexed.map_or(0, |entry| entry.position);
-        let file = place.file(FileKind::Log)?;
-        let mut heads = Heads::new(place, &*file, position, self.size);
+        let file = files.file(FileKind::Log)?;
+        let mut heads = Heads::new(files, &*file, position, self.size);
         let first = heads.next()?;
         let expected = indexed.map(|entry| self.base + i64::from(entry.offset));
         if expected.is_some() && first.map(|head| head.last_offset) != expected {
-            return Err(place.corrupt(FileKind::OffsetIndex, 0, "its last entry leads to another batch"));
+            return Err(files.corrupt(FileKind::OffsetIndex, 0, "its last entry leads to another batch"));
         }
         let mut next = first.map_or(self.base, |head| head.last_offset.saturating_add(1));
         while let Some(Head { last_offset, .. }) = heads.next()? {
@@ -332,49 +334,49 @@ impl Segment {
     /// `from`.
     pub(crate) fn floor_of_time(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         timestamp: TimestampMs,
         from: Offset,
     ) -> Result<u32, Error> {
-        let entry = self.times.last_before(place, |entry| entry.timestamp <= timestamp)?;
+        let entry = self.times.last_before(files, |entry| entry.timestamp <= timestamp)?;
         let offset = entry.map_or(self.base, |entry| self.base + i64::from(entry.offset));
-        self.floor(place, offset.max(from))
+        self.floor(files, offset.max(from))
     }
 
     /// Returns the last offset of the first indexed batch at or after `position`.
     pub(crate) fn offset_from_position(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         position: u32,
     ) -> Result<Option<Offset>, Error> {
-        let at = self.offsets.partition_point(place, |entry| entry.position < position)?;
+        let at = self.offsets.partition_point(files, |entry| entry.position < position)?;
         if at >= self.offsets.len() {
             return Ok(None);
         }
-        self.offsets.get(place, at).map(|entry| Some(self.base + i64::from(entry.offset)))
+        self.offsets.get(files, at).map(|entry| Some(self.base + i64::from(entry.offset)))
     }
 
     /// Truncates from the batch that contains `offset`. Returns the number of bytes removed.
     pub(crate) fn truncate_to(
         &mut self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         offset: Offset,
         now_ms: i64,
     ) -> Result<u32, Error> {
-        let located = self.locate(place, offset)?;
+        let located = self.locate(files, offset)?;
         let target = offset - self.base;
-        let offsets = self.offsets.partition_point(place, |entry| i64::from(entry.offset) < target)?;
-        let times = self.times.partition_point(place, |entry| i64::from(entry.offset) < target)?;
-        self.aborted.truncate_to(place, offset)?;
-        self.offsets.truncate(place, offsets)?;
-        self.times.truncate(place, times)?;
+        let offsets = self.offsets.partition_point(files, |entry| i64::from(entry.offset) < target)?;
+        let times = self.times.partition_point(files, |entry| i64::from(entry.offset) < target)?;
+        self.aborted.truncate_to(files, offset)?;
+        self.offsets.truncate(files, offsets)?;
+        self.times.truncate(files, times)?;
         self.synced = false;
         self.bytes_since_index = 0;
         self.latest = None;
         let cut = match located {
             None => 0,
             Some(Located { position, .. }) => {
-                place.truncate(FileKind::Log, position.into())?;
+                files.truncate(FileKind::Log, position.into())?;
                 std::mem::replace(&mut self.size, position) - position
             }
         };
@@ -382,16 +384,16 @@ impl Segment {
             self.created_ms = now_ms;
             self.first_timestamp = None;
         }
-        self.find_latest(place)?;
+        self.find_latest(files)?;
         Ok(cut)
     }
 
     /// Recomputes the largest timestamp from the last time index entry and the batches after it.
-    fn find_latest(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        let mut latest = self.latest(place)?;
-        let position = self.floor(place, latest.offset)?;
-        let file = place.file(FileKind::Log)?;
-        let mut heads = Heads::new(place, &*file, position, self.size);
+    fn find_latest(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        let mut latest = self.latest(files)?;
+        let position = self.floor(files, latest.offset)?;
+        let file = files.file(FileKind::Log)?;
+        let mut heads = Heads::new(files, &*file, position, self.size);
         while let Some(head) = heads.next()? {
             if head.max_timestamp > latest.timestamp {
                 latest = Latest { timestamp: head.max_timestamp, offset: head.last_offset, ..latest };
@@ -402,10 +404,10 @@ impl Segment {
     }
 
     /// Resets the indexes and the size. Recovery then calls [`Segment::appended`] for each batch in the file.
-    pub(crate) fn start_recovery(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        self.offsets.reset(place)?;
-        self.times.reset(place)?;
-        self.aborted.restart(place)?;
+    pub(crate) fn start_recovery(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        self.offsets.reset(files)?;
+        self.times.reset(files)?;
+        self.aborted.restart(files)?;
         self.size = 0;
         self.bytes_since_index = 0;
         self.latest = Some(self.no_timestamp());
@@ -414,14 +416,14 @@ impl Segment {
     }
 
     /// Whether the files have the expected lengths.
-    pub(crate) fn has_known_lengths(&self, place: SegmentFiles<'_>) -> Result<bool, Error> {
+    pub(crate) fn has_known_lengths(&self, files: SegmentFiles<'_>) -> Result<bool, Error> {
         let known = [
             (FileKind::Log, u64::from(self.size)),
             (FileKind::OffsetIndex, u64::from(self.offsets.len()) * OffsetEntry::SIZE as u64),
             (FileKind::TimeIndex, u64::from(self.times.len()) * TimeEntry::SIZE as u64),
         ];
         for (kind, length) in known {
-            if place.len(kind)? != Some(length) {
+            if files.len(kind)? != Some(length) {
                 return Ok(false);
             }
         }
@@ -430,12 +432,12 @@ impl Segment {
 
     /// Whether the segment and its indexes are empty, so that there is nothing to recover. This avoids
     /// opening the files of thousands of unused partitions.
-    pub(crate) fn recover_blank(&mut self, place: SegmentFiles<'_>) -> Result<bool, Error> {
-        let has_no_index = |kind| Ok::<bool, Error>(place.len(kind)? == Some(0));
+    pub(crate) fn recover_blank(&mut self, files: SegmentFiles<'_>) -> Result<bool, Error> {
+        let has_no_index = |kind| Ok::<bool, Error>(files.len(kind)? == Some(0));
         if self.size > 0
             || !has_no_index(FileKind::OffsetIndex)?
             || !has_no_index(FileKind::TimeIndex)?
-            || place.len(FileKind::TxnIndex)?.is_some()
+            || files.len(FileKind::TxnIndex)?.is_some()
         {
             return Ok(false);
         }
@@ -444,14 +446,14 @@ impl Segment {
     }
 
     /// Frees the buffers and file descriptors of an idle segment.
-    pub(crate) fn release(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        self.write_indexes(place)?;
-        self.close(place);
+    pub(crate) fn release(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        self.write_indexes(files)?;
+        self.close(files);
         Ok(())
     }
 
     /// Closes the files. They are reopened on demand.
-    pub(crate) fn close(&self, place: SegmentFiles<'_>) {
-        FileKind::ALL.into_iter().for_each(|kind| place.close(kind));
+    pub(crate) fn close(&self, files: SegmentFiles<'_>) {
+        FileKind::ALL.into_iter().for_each(|kind| files.close(kind));
     }
 }

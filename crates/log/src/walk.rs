@@ -41,7 +41,7 @@ impl Head {
 
 /// Iterates over the batch headers in a range of a segment file that is known to be valid.
 pub(crate) struct Heads<'a> {
-    place: SegmentFiles<'a>,
+    files: SegmentFiles<'a>,
     file: &'a dyn DiskFile,
     position: u32,
     end: u32,
@@ -53,8 +53,8 @@ pub(crate) struct Heads<'a> {
 
 impl<'a> Heads<'a> {
     /// `position` must be the start of a batch, `end` the end of one.
-    pub(crate) fn new(place: SegmentFiles<'a>, file: &'a dyn DiskFile, position: u32, end: u32) -> Heads<'a> {
-        Heads { place, file, position, end, buffer: [0; HEAD_CHUNK], start: position, filled: 0 }
+    pub(crate) fn new(files: SegmentFiles<'a>, file: &'a dyn DiskFile, position: u32, end: u32) -> Heads<'a> {
+        Heads { files, file, position, end, buffer: [0; HEAD_CHUNK], start: position, filled: 0 }
     }
 
     /// Returns the next header, or `None` at the end.
@@ -68,13 +68,13 @@ impl<'a> Heads<'a> {
         if at + wanted > self.filled {
             let chunk = left.min(HEAD_CHUNK);
             let read = self.file.read_at(&mut self.buffer[..chunk], u64::from(self.position));
-            let path = || self.place.path_of(FileKind::Log);
+            let path = || self.files.path_of(FileKind::Log);
             self.filled = read.map_err(|source| Error::io("read", &path(), source))?;
             self.start = self.position;
             at = 0;
         }
         let bytes = &self.buffer[at..self.filled.max(at)];
-        let corrupt = |reason: String| self.place.corrupt(FileKind::Log, self.position.into(), reason);
+        let corrupt = |reason: String| self.files.corrupt(FileKind::Log, self.position.into(), reason);
         let head = head(bytes, self.position).map_err(|error| corrupt(error.to_string()))?;
         if head.size as usize > left {
             return Err(corrupt(format!("a batch of {} bytes extends past the end of the file", head.size)));
@@ -118,7 +118,7 @@ pub(crate) type Found<'a> = (u32, Result<Entry<'a>, EntryError>);
 
 /// Iterates over the whole batches of a segment file that may be corrupt.
 pub(crate) struct Batches<'a> {
-    place: SegmentFiles<'a>,
+    files: SegmentFiles<'a>,
     file: &'a dyn DiskFile,
     position: u64,
     end: u64,
@@ -134,14 +134,14 @@ pub(crate) struct Batches<'a> {
 impl<'a> Batches<'a> {
     /// From `position` to `end`, which must not be beyond the end of the file.
     pub(crate) fn new(
-        place: SegmentFiles<'a>,
+        files: SegmentFiles<'a>,
         file: &'a dyn DiskFile,
         position: u64,
         end: u64,
     ) -> Batches<'a> {
         let chunk = BODY_CHUNK;
         let (gaps, buffer) = (Vec::new(), Vec::new());
-        Batches { place, file, position, end, chunk, gaps, buffer, start: position, filled: 0 }
+        Batches { files, file, position, end, chunk, gaps, buffer, start: position, filled: 0 }
     }
 
     /// Sets the read size (at least one batch is always read) and [reuses](Batches::into_buffer) a buffer.
@@ -207,7 +207,7 @@ impl<'a> Batches<'a> {
             self.buffer.resize(chunk, 0);
         }
         let read = self.file.read_at(&mut self.buffer[kept..chunk], self.position + kept as u64);
-        let path = || self.place.path_of(FileKind::Log);
+        let path = || self.files.path_of(FileKind::Log);
         self.filled += read.map_err(|source| Error::io("read", &path(), source))?;
         Ok(())
     }

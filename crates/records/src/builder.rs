@@ -6,14 +6,14 @@ use std::io::{self, Read};
 
 use crate::attributes::{Attributes, Compression, TimestampType};
 use crate::batch::{ATTRIBUTES_AT, BatchHeader, HEADER_SIZE, LOG_OVERHEAD};
-use crate::compress::{Compressor, DecompressError, Decompressor, pieces};
+use crate::compress::{Compressor, DecompressError, Decompressor, streaming};
 use crate::ids::{
     LeaderEpoch, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, Offset,
     ProducerEpoch, ProducerId, Sequence, TimestampMs,
 };
 use crate::record::{Header, Record};
 use crate::{Batch, crc, varint};
-use write::{Front, Out};
+use write::{Out, RecordPrefix};
 
 /// A record to append to a batch.
 #[derive(Debug, Clone, Copy, Default)]
@@ -219,28 +219,28 @@ impl BatchBuilder {
         header.max_timestamp = header.max_timestamp.max(record.timestamp);
 
         let timestamp_delta = record.timestamp.wrapping_sub(header.base_timestamp);
-        if let Some(front) = Front::of(record, timestamp_delta, offset_delta) {
-            return self.append_short(&front, record.value.unwrap_or_default());
+        if let Some(prefix) = RecordPrefix::of(record, timestamp_delta, offset_delta) {
+            return self.append_short(&prefix, record.value.unwrap_or_default());
         }
         let size = record.body_size(timestamp_delta, offset_delta);
         assert!(size < i32::MAX as usize - self.size(), "RECORDS-13: a batch stays below 2 GiB");
-        let mut out = self.room(varint::size_of_i32(size as i32) + size);
+        let mut out = self.extend_by(varint::size_of_i32(size as i32) + size);
         out.record(record, size, timestamp_delta, offset_delta);
     }
 
     /// Fast path: appends a record that consists of a precomputed prefix and a value, with no key or headers.
     #[inline]
-    fn append_short(&mut self, front: &Front, value: &[u8]) {
-        let (start, at) = (self.size(), front.len as usize);
+    fn append_short(&mut self, prefix: &RecordPrefix, value: &[u8]) {
+        let (start, at) = (self.size(), prefix.len as usize);
         let size = at + value.len() + 1;
         assert!(size < i32::MAX as usize - start, "RECORDS-13: a batch stays below 2 GiB");
         // Always write the full 16 bytes of the prefix. The excess is overwritten by what follows.
-        let end = start + size.max(Front::MOST);
+        let end = start + size.max(RecordPrefix::MAX_LEN);
         if end > self.batch.len() {
             self.grow(end);
         }
         let out = &mut self.batch[start..end];
-        out[..Front::MOST].copy_from_slice(&front.bytes.to_le_bytes());
+        out[..RecordPrefix::MAX_LEN].copy_from_slice(&prefix.bytes.to_le_bytes());
         out[at..size - 1].copy_from_slice(value);
         out[size - 1] = 0;
         self.filled = start + size;
@@ -248,7 +248,7 @@ impl BatchBuilder {
 
     /// Extends the batch by `size` bytes and returns them for writing.
     #[inline]
-    fn room(&mut self, size: usize) -> Out<'_> {
+    fn extend_by(&mut self, size: usize) -> Out<'_> {
         let start = self.size();
         let end = start + size;
         if end > self.batch.len() {
@@ -379,22 +379,22 @@ fn can_write(codec: Compression) -> Result<(), DecompressError> {
 }
 
 /// Like [`recompress`], but streams the body, so its decompressed size is unlimited. Returns `None` if the
-/// result would exceed `most` bytes.
-pub fn recompress_passing(
+/// result would exceed `max_bytes`.
+pub fn recompress_streaming(
     batch: &Batch<'_>,
     codec: Compression,
     level: Option<i32>,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Option<Vec<u8>>, DecompressError> {
     can_write(codec)?;
     let from = batch.compression();
     let from = from.ok_or(DecompressError::UnknownCodec { id: batch.attributes.compression_id() })?;
     let mut out = vec![0; HEADER_SIZE];
-    let room = most.saturating_sub(HEADER_SIZE);
-    let mut reader = Told { reader: pieces::reader(from, batch.body()), error: None };
-    let written = pieces::recompress(codec, level, &mut reader, &mut out, room);
+    let max_body_bytes = max_bytes.saturating_sub(HEADER_SIZE);
+    let mut reader = ErrorSavingReader { reader: streaming::reader(from, batch.body()), error: None };
+    let written = streaming::recompress(codec, level, &mut reader, &mut out, max_body_bytes);
     if let Some(error) = reader.error {
-        return Err(pieces::fault(from, &error));
+        return Err(streaming::fault(from, &error));
     }
     // Writing to a vector can fail only because of the size limit.
     if written.is_err() {
@@ -407,12 +407,12 @@ pub fn recompress_passing(
 }
 
 /// A reader that saves its error, to distinguish read failures from write failures.
-struct Told<'a> {
+struct ErrorSavingReader<'a> {
     reader: Box<dyn Read + 'a>,
     error: Option<io::Error>,
 }
 
-impl Read for Told<'_> {
+impl Read for ErrorSavingReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         self.reader.read(out).map_err(|error| {
             let kind = error.kind();
@@ -428,4 +428,15 @@ pub(crate) fn seal(header: &mut BatchHeader, batch: &mut [u8]) {
     batch[..HEADER_SIZE].copy_from_slice(&header.encode());
     header.crc = crc::crc32c(&batch[ATTRIBUTES_AT..]);
     batch[..HEADER_SIZE].copy_from_slice(&header.encode());
+}
+
+/// The former name of [`recompress_streaming`].
+#[deprecated(note = "renamed to `recompress_streaming`")]
+pub fn recompress_passing(
+    batch: &Batch<'_>,
+    codec: Compression,
+    level: Option<i32>,
+    most: usize,
+) -> Result<Option<Vec<u8>>, DecompressError> {
+    recompress_streaming(batch, codec, level, most)
 }

@@ -17,7 +17,7 @@ use crate::varint;
 
 /// The result of filtering a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sifted {
+pub enum FilterResult {
     /// All records were retained, and the original bytes were appended.
     Unchanged,
     /// A new batch was appended.
@@ -28,7 +28,7 @@ pub enum Sifted {
 
 /// The delete horizon for a batch that has none yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Horizon {
+pub struct DeleteHorizon {
     /// The time after which the batch's tombstones may be removed.
     pub at: TimestampMs,
     /// Whether to set it even without tombstones, as for a transaction marker whose records are all gone.
@@ -37,7 +37,7 @@ pub struct Horizon {
 
 /// Removes records from batches. It reuses buffers and codec contexts, so keep one per thread.
 #[derive(Debug, Default)]
-pub struct Sieve {
+pub struct RecordFilter {
     decompressor: Decompressor,
     compressor: Compressor,
     kept: Vec<Kept>,
@@ -52,10 +52,10 @@ struct Kept {
     timestamp: TimestampMs,
 }
 
-impl Sieve {
+impl RecordFilter {
     /// Creates a filter. Buffers are allocated on first use.
-    pub fn new() -> Sieve {
-        Sieve::default()
+    pub fn new() -> RecordFilter {
+        RecordFilter::default()
     }
 
     /// Returns the decompressor, so that read-only passes can share its buffers.
@@ -67,29 +67,29 @@ impl Sieve {
     ///
     /// A magic 0 or 1 message that must be rebuilt becomes a magic 2 batch. `cap` limits the decompressed
     /// size in bytes. The CRC is not checked. On error, `out` is unchanged.
-    pub fn sift(
+    pub fn filter(
         &mut self,
         entry: &Entry<'_>,
         cap: usize,
-        horizon: Horizon,
+        horizon: DeleteHorizon,
         keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
-    ) -> Result<Sifted, EntryError> {
+    ) -> Result<FilterResult, EntryError> {
         match entry {
-            Entry::Batch(batch) => self.sift_batch(batch, cap, horizon, keep, out),
-            Entry::Legacy(_) => self.sift_legacy(entry, cap, keep, out),
+            Entry::Batch(batch) => self.filter_batch(batch, cap, horizon, keep, out),
+            Entry::Legacy(_) => self.filter_legacy(entry, cap, keep, out),
         }
     }
 
-    fn sift_batch(
+    fn filter_batch(
         &mut self,
         batch: &Batch<'_>,
         cap: usize,
-        horizon: Horizon,
+        horizon: DeleteHorizon,
         mut keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
-    ) -> Result<Sifted, EntryError> {
-        let Sieve { decompressor, compressor, kept, body: sifted } = self;
+    ) -> Result<FilterResult, EntryError> {
+        let RecordFilter { decompressor, compressor, kept, body: filtered } = self;
         let body = decompressor.body(batch, cap)?;
         kept.clear();
         let (mut at, mut has_tombstone) = (0, false);
@@ -102,11 +102,11 @@ impl Sieve {
                 kept.push(Kept { start, end: at, timestamp: record.timestamp });
             }
         }
-        let Some(first) = kept.first() else { return Ok(Sifted::Empty) };
+        let Some(first) = kept.first() else { return Ok(FilterResult::Empty) };
         let sets_horizon = batch.delete_horizon().is_none() && (has_tombstone || horizon.always);
         if kept.len() == batch.count as usize && !sets_horizon {
             out.extend_from_slice(batch.bytes());
-            return Ok(Sifted::Unchanged);
+            return Ok(FilterResult::Unchanged);
         }
         let mut header = *batch.header();
         header.count = kept.len() as i32;
@@ -131,22 +131,22 @@ impl Sieve {
         match header.compression().expect("RECORDS-19: decompression rejects unknown codecs") {
             Compression::None => copy(out),
             codec => {
-                sifted.clear();
-                copy(sifted);
-                compressor.compress(codec, None, sifted, out);
+                filtered.clear();
+                copy(filtered);
+                compressor.compress(codec, None, filtered, out);
             }
         }
         seal(&mut header, &mut out[start..]);
-        Ok(Sifted::Rebuilt)
+        Ok(FilterResult::Rebuilt)
     }
 
-    fn sift_legacy(
+    fn filter_legacy(
         &mut self,
         entry: &Entry<'_>,
         cap: usize,
         mut keep: impl FnMut(&Record<'_>) -> bool,
         out: &mut Vec<u8>,
-    ) -> Result<Sifted, EntryError> {
+    ) -> Result<FilterResult, EntryError> {
         let (mut builder, mut all) = (None, true);
         for record in entry.records(&mut self.decompressor, cap)? {
             let record = record?;
@@ -164,13 +164,13 @@ impl Sieve {
             });
             builder.append_record(&record);
         }
-        let Some(builder) = builder else { return Ok(Sifted::Empty) };
+        let Some(builder) = builder else { return Ok(FilterResult::Empty) };
         if all {
             out.extend_from_slice(entry.bytes());
-            return Ok(Sifted::Unchanged);
+            return Ok(FilterResult::Unchanged);
         }
         out.extend_from_slice(&builder.build_with(&mut self.compressor));
-        Ok(Sifted::Rebuilt)
+        Ok(FilterResult::Rebuilt)
     }
 
     /// Frees the buffers that have grown beyond `keep` bytes.
@@ -187,13 +187,13 @@ impl Sieve {
 
 /// Appends a valid record with a different timestamp delta.
 fn copy_record(record: &[u8], timestamp_delta: i64, out: &mut Vec<u8>) {
-    const SOUND: &str = "RECORDS-20: a record is checked before it is copied";
+    const VALID: &str = "RECORDS-20: a record is checked before it is copied";
     let mut at = 0;
-    let size = varint::read_i32(record, &mut at).expect(SOUND);
+    let size = varint::read_i32(record, &mut at).expect(VALID);
     let attributes = record[at];
     at += 1;
     let delta_at = at;
-    if varint::read_i64(record, &mut at).expect(SOUND) == timestamp_delta {
+    if varint::read_i64(record, &mut at).expect(VALID) == timestamp_delta {
         out.extend_from_slice(record);
         return;
     }
@@ -202,6 +202,33 @@ fn copy_record(record: &[u8], timestamp_delta: i64, out: &mut Vec<u8>) {
     out.push(attributes);
     varint::write_i64(out, timestamp_delta);
     out.extend_from_slice(&record[at..]);
+}
+
+/// The former name of [`RecordFilter`].
+#[deprecated(note = "renamed to `RecordFilter`")]
+pub type Sieve = RecordFilter;
+
+/// The former name of [`DeleteHorizon`].
+#[deprecated(note = "renamed to `DeleteHorizon`")]
+pub type Horizon = DeleteHorizon;
+
+/// The former name of [`FilterResult`].
+#[deprecated(note = "renamed to `FilterResult`")]
+pub use self::FilterResult as Sifted;
+
+impl RecordFilter {
+    /// The former name of [`RecordFilter::filter`].
+    #[deprecated(note = "renamed to `filter`")]
+    pub fn sift(
+        &mut self,
+        entry: &Entry<'_>,
+        cap: usize,
+        horizon: DeleteHorizon,
+        keep: impl FnMut(&Record<'_>) -> bool,
+        out: &mut Vec<u8>,
+    ) -> Result<FilterResult, EntryError> {
+        self.filter(entry, cap, horizon, keep, out)
+    }
 }
 
 #[cfg(test)]

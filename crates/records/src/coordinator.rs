@@ -37,7 +37,7 @@ pub struct Record {
 
 /// An item to replay from a coordinator's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Found<'a> {
+pub enum LogItem<'a> {
     /// A record.
     Record {
         /// The record's offset.
@@ -130,7 +130,7 @@ pub fn each_record<E>(
     decompressor: &mut Decompressor,
     batch: &Batch<'_>,
     keyless: &mut usize,
-    mut take: impl FnMut(Found<'_>) -> Result<(), E>,
+    mut take: impl FnMut(LogItem<'_>) -> Result<(), E>,
 ) -> Result<usize, LoadError<E>> {
     let (base_offset, is_control) = (batch.header().base_offset, batch.header().is_control());
     let mut records = 0;
@@ -140,12 +140,12 @@ pub fn each_record<E>(
         let offset = record.offset;
         let found = if is_control {
             match ControlRecord::parse(&record) {
-                Ok(ControlRecord::EndTransaction { commit, .. }) => Found::EndTransaction { commit },
+                Ok(ControlRecord::EndTransaction { commit, .. }) => LogItem::EndTransaction { commit },
                 _ => continue,
             }
         } else if let Some(key) = record.key {
             records += 1;
-            Found::Record { offset, key, value: record.value }
+            LogItem::Record { offset, key, value: record.value }
         } else {
             *keyless += 1;
             continue;
@@ -154,6 +154,10 @@ pub fn each_record<E>(
     }
     Ok(records)
 }
+
+/// The former name of [`LogItem`].
+#[deprecated(note = "renamed to `LogItem`")]
+pub use self::LogItem as Found;
 
 #[cfg(test)]
 mod tests {
@@ -184,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_batches_from_the_offset_on_and_none_that_is_cut_off() {
+    fn only_complete_batches_from_the_offset_are_loaded() {
         let bytes = log();
         let (next, seen) = read(&bytes, 0);
         assert_eq!((next.unwrap(), seen), (6, vec![0, 2, 4]));
@@ -208,12 +212,12 @@ mod tests {
         let batch = Batch::parse(bytes).unwrap();
         let counted = each_record(&mut Decompressor::new(), &batch, &mut keyless, |found| {
             match found {
-                Found::Record { offset, .. } if refused == Some(offset) => return Err("no"),
-                Found::Record { offset, key, value } => {
+                LogItem::Record { offset, .. } if refused == Some(offset) => return Err("no"),
+                LogItem::Record { offset, key, value } => {
                     let value = value.map(<[u8]>::escape_ascii).map_or("-".into(), |value| value.to_string());
                     seen += &format!("{offset} {}={value} ", key.escape_ascii());
                 }
-                Found::EndTransaction { commit } => seen += &format!("end {commit} "),
+                LogItem::EndTransaction { commit } => seen += &format!("end {commit} "),
             }
             Ok(())
         });
@@ -237,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn of_control_records_only_the_ends_of_transactions_are_handed_out() {
+    fn only_transaction_markers_of_control_records_are_replayed() {
         for commit in [true, false] {
             let marker = end_transaction_batch(5, 0, 1, (7, 2), commit, 3);
             let (records, keyless, seen) = records_of(&marker, None);
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_records_are_errors_of_their_batch() {
+    fn malformed_records_are_reported_with_their_batch() {
         let mut batch = BatchBuilder::new(5).compression(Compression::Gzip, None);
         batch.append(&NewRecord::new(1, Some(b"a"), Some(b"1")));
         let mut bytes = batch.build();

@@ -4,7 +4,7 @@ use crate::batch::{Batch, BatchError, peek};
 use crate::compress::{DecompressError, Decompressor};
 use crate::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use crate::legacy::{LegacyError, LegacyMessage, LegacyMessages};
-use crate::record::{Passing, Record, RecordError, RecordIter, Unread};
+use crate::record::{Record, RecordError, RecordIter, RecordStream, StreamError};
 use crate::{Compression, TimestampType};
 
 /// A magic 2 batch, or a magic 0 or 1 message (possibly a compressed wrapper). [`Entry::parse`] checks only
@@ -170,7 +170,7 @@ impl Entry<'_> {
     ) -> Result<Option<(TimestampMs, Offset)>, EntryError> {
         match (self.records(decompressor, cap), self) {
             (Err(EntryError::Decompress(DecompressError::TooLarge { .. })), Entry::Batch(batch)) => {
-                find_passing(batch, wanted)
+                find_streaming(batch, wanted)
             }
             (records, _) => {
                 for record in records? {
@@ -185,17 +185,17 @@ impl Entry<'_> {
     }
 }
 
-fn find_passing(
+fn find_streaming(
     batch: &Batch<'_>,
     mut wanted: impl FnMut(TimestampMs, Offset) -> bool,
 ) -> Result<Option<(TimestampMs, Offset)>, EntryError> {
     let codec = batch.compression();
     let codec = codec.ok_or(DecompressError::UnknownCodec { id: batch.attributes.compression_id() })?;
-    let mut passing = Passing::new(batch, codec);
+    let mut stream = RecordStream::new(batch, codec);
     for _ in 0..batch.count {
-        let record = passing.skim().map_err(|unread| match unread {
-            Unread::Record(error) => EntryError::Record(error),
-            Unread::Body(error) => EntryError::Decompress(error),
+        let record = stream.skim().map_err(|stream_error| match stream_error {
+            StreamError::Record(error) => EntryError::Record(error),
+            StreamError::Body(error) => EntryError::Decompress(error),
         })?;
         let timestamp = match batch.timestamp_type() {
             TimestampType::CreateTime => batch.base_timestamp.wrapping_add(record.timestamp_delta),

@@ -7,7 +7,7 @@ use crate::compress::{Compressor, Decompressor};
 use crate::control::ControlRecord;
 use crate::entry::Entry;
 use crate::record::Record;
-use crate::validate::{Rules, produced, sound_records};
+use crate::validate::{Rules, check_stored_records, produced};
 use crate::{Compression, TimestampType, uuid_text};
 
 /// Reads the bytes as a segment file with batches of any format. Returns the number of records and verified
@@ -25,7 +25,7 @@ pub fn log(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> usize {
             }
         }
         if let Some(batch) = entry.as_batch() {
-            let _ = sound_records(batch, decompressor, cap);
+            let _ = check_stored_records(batch, decompressor, cap);
         }
         at += entry.bytes().len();
     }

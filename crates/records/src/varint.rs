@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_off_and_endless_numbers_are_refused_and_do_not_move_the_position() {
+    fn cut_off_and_endless_numbers_are_rejected_and_do_not_move_the_position() {
         for bytes in [&[][..], &[0x80], &[0x80; 4], &[0x80; 5], &[0xff; 20]] {
             let mut at = 0;
             assert_eq!(read_u32(bytes, &mut at), Err(VarintError));

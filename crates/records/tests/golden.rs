@@ -6,7 +6,7 @@ use ottla_records::control::{
     self, Endpoint, KRaftVersion, LeaderChange, LeaderChangeVoter, SnapshotFooter, SnapshotHeader, Voter,
     Voters,
 };
-use ottla_records::validate::{Rules, produced, sound_records};
+use ottla_records::validate::{Rules, check_stored_records, produced};
 use ottla_records::*;
 use uuid::Uuid;
 
@@ -57,7 +57,7 @@ fn batches_of_every_codec_hold_the_records_that_were_written() {
         let bytes = only(&format!("magic2-{codec}"));
         let batch = Batch::parse(&bytes).unwrap();
         batch.verify().unwrap();
-        sound_records(&batch, &mut decompressor, 1 << 20).unwrap();
+        check_stored_records(&batch, &mut decompressor, 1 << 20).unwrap();
         assert_eq!(batch.size_in_bytes(), bytes.len());
         assert_eq!(batch.compression(), Some(codec));
         assert_eq!((batch.base_offset, batch.last_offset(), batch.partition_leader_epoch), (42, 45, 7));
@@ -165,16 +165,16 @@ fn recompressing_keeps_everything_but_the_codec() {
 }
 
 #[test]
-fn recompressing_piece_by_piece_is_the_same() {
+fn streaming_recompression_matches() {
     let plain = only("magic2-none");
     for from in Compression::ALL {
         let bytes = only(&format!("magic2-{from}"));
         let batch = Batch::parse(&bytes).unwrap();
         for to in Compression::ALL {
-            let again = |most| builder::recompress_passing(&batch, to, None, most).unwrap();
+            let again = |most| builder::recompress_streaming(&batch, to, None, most).unwrap();
             let again = again(again(usize::MAX).unwrap().len()).unwrap();
             assert_eq!(
-                builder::recompress_passing(&batch, to, None, again.len() - 1),
+                builder::recompress_streaming(&batch, to, None, again.len() - 1),
                 Ok(None),
                 "{from} {to}"
             );
@@ -193,7 +193,7 @@ fn recompressing_piece_by_piece_is_the_same() {
             let rubbish = [&header.encode()[..], &rubbish[HEADER_SIZE..]].concat();
             let rubbish = Batch::parse(&rubbish).unwrap();
             assert!(
-                builder::recompress_passing(&rubbish, Compression::None, None, usize::MAX).is_err(),
+                builder::recompress_streaming(&rubbish, Compression::None, None, usize::MAX).is_err(),
                 "{from}"
             );
         }

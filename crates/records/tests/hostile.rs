@@ -20,13 +20,13 @@ struct Counting;
 
 thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
-    static MOST: Cell<isize> = const { Cell::new(0) };
+    static MAX_LEN: Cell<isize> = const { Cell::new(0) };
 }
 
 fn count(bytes: isize) {
     HELD.with(|held| {
         held.set(held.get() + bytes);
-        MOST.with(|most| most.set(most.get().max(held.get())));
+        MAX_LEN.with(|most| most.set(most.get().max(held.get())));
     });
 }
 
@@ -63,9 +63,9 @@ static ALLOCATOR: Counting = Counting;
 /// Runs `work` and returns its peak additional memory use.
 fn most_held(work: impl FnOnce()) -> usize {
     let before = HELD.with(Cell::get);
-    MOST.with(|most| most.set(before));
+    MAX_LEN.with(|most| most.set(before));
     work();
-    (MOST.with(Cell::get) - before) as usize
+    (MAX_LEN.with(Cell::get) - before) as usize
 }
 
 /// One to four changes: flipped bits, extreme numbers, bytes cut out, repeated, inserted or taken off the end.
@@ -281,7 +281,7 @@ fn control_records() {
 }
 
 #[test]
-fn checking_a_sound_batch_allocates_nothing() {
+fn checking_a_valid_batch_allocates_nothing() {
     let mut decompressor = warm();
     for bytes in batches() {
         fuzz::log(&bytes, &mut decompressor, CAP);

@@ -1,7 +1,7 @@
 //! Whatever is built is read back the same: records, producer fields, control records, varints.
 
 use ottla_records::control::{self, Endpoint, LeaderChange, LeaderChangeVoter, Voter, Voters};
-use ottla_records::validate::{Rules, produced, sound_records};
+use ottla_records::validate::{Rules, check_stored_records, produced};
 use ottla_records::*;
 use proptest::collection::vec;
 use proptest::option;
@@ -81,7 +81,7 @@ proptest! {
         let mut decompressor = Decompressor::new();
         let batch = Batch::parse(&bytes).unwrap();
         batch.verify().unwrap();
-        sound_records(&batch, &mut decompressor, plain_size).unwrap();
+        check_stored_records(&batch, &mut decompressor, plain_size).unwrap();
         prop_assert_eq!(batch.next_offset(), offset);
         prop_assert_eq!(batch.max_timestamp, records.iter().map(|record| record.timestamp).max().unwrap());
         prop_assert_eq!((batch.producer_id, batch.producer_epoch, batch.base_sequence), producer);
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_client_builds_is_accepted(records in vec(record(), 1..30), codec in proptest::sample::select(&Compression::ALL)) {
+    fn built_batches_pass_validation(records in vec(record(), 1..30), codec in proptest::sample::select(&Compression::ALL)) {
         let mut builder = BatchBuilder::new(0).compression(codec, None);
         for (offset, record) in records.iter().enumerate() {
             append(&mut builder, offset as i64, record);

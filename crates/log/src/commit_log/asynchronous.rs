@@ -72,15 +72,15 @@ impl AsyncCommitLog {
         if let Some(offset) = self.append_in_memory(record) {
             return Ok(offset);
         }
-        let (log, record) = (self.log.clone(), Owned::new(record));
+        let (log, record) = (self.log.clone(), OwnedRecord::new(record));
         self.threads.run(move || record.append_to(&log)).await
     }
 
-    /// Fast path. Returns `None` if the intake is locked or the open batch must be written first.
+    /// Fast path. Returns `None` if the accumulator is locked or the open batch must be written first.
     fn append_in_memory(&self, record: &NewRecord<'_>) -> Option<Offset> {
-        let mut intake = self.log.shared.intake.try_lock()?;
-        let offset = intake.collect(record)?;
-        intake.tell(&self.log.shared.grown);
+        let mut accumulator = self.log.shared.accumulator.try_lock()?;
+        let offset = accumulator.try_push(record)?;
+        accumulator.notify_readers(&self.log.shared.appended_signal);
         Some(offset)
     }
 
@@ -102,9 +102,9 @@ impl AsyncCommitLog {
         self.records(from, true)
     }
 
-    fn records(&self, from: Offset, has_no_end: bool) -> AsyncRecords {
-        let records = Arc::new(Mutex::new(Reading { records: self.log.read(from), untold: None }));
-        AsyncRecords { records, threads: self.threads.clone(), has_no_end }
+    fn records(&self, from: Offset, is_tailing: bool) -> AsyncRecords {
+        let records = Arc::new(Mutex::new(ReaderState { records: self.log.read(from), pending_error: None }));
+        AsyncRecords { records, threads: self.threads.clone(), is_tailing }
     }
 
     /// Flushes and closes the log for all handles.
@@ -121,27 +121,27 @@ impl AsyncCommitLog {
 /// ends after the first error.
 #[derive(Debug)]
 pub struct AsyncRecords {
-    records: Arc<Mutex<Reading>>,
+    records: Arc<Mutex<ReaderState>>,
     threads: Arc<Threads>,
-    has_no_end: bool,
+    is_tailing: bool,
 }
 
 /// A reader and its unreported error, which is kept for the next call if the current one is cancelled.
 #[derive(Debug)]
-struct Reading {
+struct ReaderState {
     records: Records,
-    untold: Option<CommitLogError>,
+    pending_error: Option<CommitLogError>,
 }
 
-impl Reading {
+impl ReaderState {
     fn pop(&mut self) -> Option<Result<CommitLogRecord, CommitLogError>> {
-        self.untold.take().map(Err).or_else(|| self.records.pop())
+        self.pending_error.take().map(Err).or_else(|| self.records.pop())
     }
 
     /// Reads more if needed. Returns whether a record or an error is available.
-    fn read_on(&mut self) -> bool {
-        let has_record = self.records.read_on().map_err(|error| self.untold = Some(error));
-        has_record == Ok(true) || self.untold.is_some()
+    fn ensure_record(&mut self) -> bool {
+        let has_record = self.records.ensure_record().map_err(|error| self.pending_error = Some(error));
+        has_record == Ok(true) || self.pending_error.is_some()
     }
 }
 
@@ -153,26 +153,26 @@ impl AsyncRecords {
         loop {
             // The worker thread may still hold the lock if the previous call was cancelled.
             match self.records.try_lock().and_then(|mut records| records.pop()) {
-                Some(Err(CommitLogError::Closed)) if self.has_no_end => return None,
+                Some(Err(CommitLogError::Closed)) if self.is_tailing => return None,
                 Some(record) => return Some(record),
                 None => {}
             }
             let records = self.records.clone();
-            match self.threads.run(move || Ok(records.lock().read_on())).await {
+            match self.threads.run(move || Ok(records.lock().ensure_record())).await {
                 Ok(true) => {}
                 Ok(false) => {
-                    if !self.has_no_end || !self.has_grown().await {
+                    if !self.is_tailing || !self.wait_for_records().await {
                         return None;
                     }
                 }
-                Err(CommitLogError::Closed) if self.has_no_end => return None,
+                Err(CommitLogError::Closed) if self.is_tailing => return None,
                 Err(error) => return Some(Err(error)),
             }
         }
     }
 
     /// Waits for unread records. Returns `false` if the log is closed or the reader has failed.
-    async fn has_grown(&self) -> bool {
+    async fn wait_for_records(&self) -> bool {
         let (shared, next) = {
             let reading = self.records.lock();
             let records = &reading.records;
@@ -182,24 +182,24 @@ impl AsyncRecords {
             (records.shared.clone(), records.next)
         };
         poll_fn(|context| {
-            let Some(mut intake) = shared.intake.try_lock() else {
+            let Some(mut accumulator) = shared.accumulator.try_lock() else {
                 // The lock holder may be writing to disk, so wait for the lock on the worker thread.
                 let (shared, waker) = (shared.clone(), context.waker().clone());
                 drop(self.threads.run(move || {
-                    drop(shared.intake.lock());
+                    drop(shared.accumulator.lock());
                     waker.wake();
                     Ok(())
                 }));
                 return Poll::Pending;
             };
-            if intake.is_closed() {
+            if accumulator.is_closed() {
                 return Poll::Ready(false);
             }
-            if intake.end() > next {
+            if accumulator.end() > next {
                 return Poll::Ready(true);
             }
-            if !intake.wakers.iter().any(|waker| waker.will_wake(context.waker())) {
-                intake.wakers.push(context.waker().clone());
+            if !accumulator.wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+                accumulator.wakers.push(context.waker().clone());
             }
             Poll::Pending
         })
@@ -208,18 +208,18 @@ impl AsyncRecords {
 }
 
 /// An owned copy of a record, for sending to the worker thread.
-struct Owned {
+struct OwnedRecord {
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-impl Owned {
-    fn new(record: &NewRecord<'_>) -> Owned {
+impl OwnedRecord {
+    fn new(record: &NewRecord<'_>) -> OwnedRecord {
         let own = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let headers = record.headers.iter().map(|header| (header.key.to_vec(), own(header.value)));
-        Owned {
+        OwnedRecord {
             timestamp: record.timestamp,
             key: own(record.key),
             value: own(record.value),
@@ -267,9 +267,9 @@ mod tests {
 
     #[test]
     fn records_come_back_and_a_tail_waits_for_them() {
-        let place = tempdir().unwrap();
+        let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default().buffer_bytes(500);
-        let log = block_on(AsyncCommitLog::open_with(options, place.path())).unwrap();
+        let log = block_on(AsyncCommitLog::open_with(options, temp_dir.path())).unwrap();
         let mut tail = log.tail(0);
         let reader = std::thread::spawn(move || {
             block_on(async move {
@@ -292,7 +292,7 @@ mod tests {
             }
             assert!(records.next().await.is_none());
             // The reader has either finished or finds the log closed.
-            while log.blocking().shared.intake.lock().wakers.is_empty() {
+            while log.blocking().shared.accumulator.lock().wakers.is_empty() {
                 std::thread::yield_now();
             }
             log.close().await.unwrap();
@@ -303,9 +303,9 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_given_up_loses_nothing() {
-        let place = tempdir().unwrap();
-        let log = block_on(AsyncCommitLog::open(place.path())).unwrap();
+    fn cancelled_read_loses_no_record() {
+        let temp_dir = tempdir().unwrap();
+        let log = block_on(AsyncCommitLog::open(temp_dir.path())).unwrap();
         let mut tail = log.tail(0);
         for n in 0..50 {
             {
@@ -318,9 +318,9 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_tells_its_error_once_and_ends() {
-        let place = tempdir().unwrap();
-        let log = block_on(AsyncCommitLog::open(place.path())).unwrap();
+    fn tail_reports_its_error_once_and_ends() {
+        let temp_dir = tempdir().unwrap();
+        let log = block_on(AsyncCommitLog::open(temp_dir.path())).unwrap();
         (0..9).for_each(|_| _ = block_on(log.append("x")).unwrap());
         log.blocking().delete_before(5).unwrap();
         let mut tail = log.tail(0);
@@ -333,10 +333,10 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_wrong_is_said_by_the_call() {
-        let place = tempdir().unwrap();
-        let log = block_on(AsyncCommitLog::open(place.path())).unwrap();
-        assert!(matches!(block_on(AsyncCommitLog::open(place.path())), Err(CommitLogError::Directory(_))));
+    fn errors_are_returned_by_the_failing_call() {
+        let temp_dir = tempdir().unwrap();
+        let log = block_on(AsyncCommitLog::open(temp_dir.path())).unwrap();
+        assert!(matches!(block_on(AsyncCommitLog::open(temp_dir.path())), Err(CommitLogError::Directory(_))));
         block_on(log.clone().close()).unwrap();
         assert!(matches!(block_on(log.append("late")), Err(CommitLogError::Closed)));
         assert!(matches!(block_on(log.flush()), Err(CommitLogError::Closed)));

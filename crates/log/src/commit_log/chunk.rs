@@ -59,9 +59,9 @@ impl Chunk {
         self.filled = 0;
         let source = shared.with_writer(|writer| {
             if writer.log.log_end() <= next {
-                shared.write_if_room(writer)?;
+                shared.write_if_space(writer)?;
             }
-            let is_waiting = writer.has_refused() && writer.log.log_end() <= next;
+            let is_waiting = writer.has_failed_write() && writer.log.log_end() <= next;
             match is_waiting.then(|| shared.unwritten(writer, next)).flatten() {
                 Some(batch) => Ok(Source::Memory(batch)),
                 None => Ok(locate(&writer.log, next)?),
@@ -86,8 +86,9 @@ impl Chunk {
                 if is_placed && next < to {
                     return Ok(());
                 }
-                let why = format!("found a batch with offsets {from}..{to} where offset {next} was expected");
-                Err(self.corrupt(shared, 0, &why))
+                let reason =
+                    format!("found a batch with offsets {from}..{to} where offset {next} was expected");
+                Err(self.corrupt(shared, 0, &reason))
             }
         }
     }
@@ -111,8 +112,8 @@ impl Chunk {
         Ok(first)
     }
 
-    fn read(&mut self, shared: &Shared, slice: &Slice, most: usize) -> Result<(), Error> {
-        let len = most.min(slice.len());
+    fn read(&mut self, shared: &Shared, slice: &Slice, max_bytes: usize) -> Result<(), Error> {
+        let len = max_bytes.min(slice.len());
         if Arc::get_mut(&mut self.bytes).is_none_or(|bytes| bytes.len() < len) {
             self.bytes = Arc::new(vec![0; len.next_power_of_two()]);
         }
@@ -128,7 +129,7 @@ impl Chunk {
         match &self.bytes[first.size_in_bytes()..self.filled] {
             _ if self.position == 0 => first.base_offset == self.segment,
             [] => first.next_offset() == end,
-            behind => peek(behind).is_ok_and(|frame| frame.base_offset == first.next_offset()),
+            next_frame => peek(next_frame).is_ok_and(|frame| frame.base_offset == first.next_offset()),
         }
     }
 
@@ -138,8 +139,8 @@ impl Chunk {
 
     /// Returns a corruption error for the batch that starts at byte `at` of the chunk.
     #[cold]
-    pub(super) fn corrupt(&self, shared: &Shared, at: usize, why: &dyn Display) -> CommitLogError {
-        Error::corrupt(&self.path(shared), self.position + at as u64, why.to_string()).into()
+    pub(super) fn corrupt(&self, shared: &Shared, at: usize, reason: &dyn Display) -> CommitLogError {
+        Error::corrupt(&self.path(shared), self.position + at as u64, reason.to_string()).into()
     }
 }
 

@@ -16,6 +16,7 @@ pub enum CommitLogError {
     Directory(#[from] DirError),
     /// The directory contains unrelated files, a Kafka node's data, or several logs.
     #[error("{} holds {what}; give the log a directory of its own", path.display())]
+    #[doc(alias = "ForeignDirectory")]
     NotItsOwn {
         /// The directory.
         path: PathBuf,
@@ -24,6 +25,7 @@ pub enum CommitLogError {
     },
     /// The configured compression codec is not compiled in.
     #[error("this program was built without {codec}; turn on the feature of that name of ottla-log")]
+    #[doc(alias = "CodecDisabled")]
     CodecLeftOut {
         /// The codec.
         codec: Compression,

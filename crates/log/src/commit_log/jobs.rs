@@ -99,16 +99,16 @@ impl Threads {
         &self,
         job: impl FnOnce() -> Outcome<T> + Send + 'static,
     ) -> JobFuture<T> {
-        let (reply, answer) = promise();
+        let (reply, future) = promise();
         // If the thread has exited, the reply is dropped and the future returns `Closed`.
         let _ = self.jobs.send(Box::new(move || reply.send(job())));
-        answer
+        future
     }
 
     pub(super) fn flush(&self, log: CommitLog) -> JobFuture<Offset> {
-        let (reply, answer) = promise();
+        let (reply, future) = promise();
         let _ = self.flushes.send((log, reply));
-        answer
+        future
     }
 }
 

@@ -1,13 +1,13 @@
 //! [`CommitLog`]: a standalone log that manages its directory lock, checkpoints, high watermark, flushes and
 //! retention.
 
+mod accumulator;
 #[cfg(any(test, feature = "async"))]
 mod asynchronous;
 mod chunk;
 mod directory;
 mod error;
 mod full_disk;
-mod intake;
 #[cfg(any(test, feature = "async"))]
 mod jobs;
 mod options;
@@ -121,9 +121,9 @@ impl CommitLog {
     /// be found on reopening.
     #[inline]
     pub fn append_record(&self, record: &NewRecord<'_>) -> Result<Offset, CommitLogError> {
-        let mut intake = self.shared.intake.lock();
-        let offset = self.shared.append(&mut intake, record, false)?;
-        intake.tell(&self.shared.grown);
+        let mut accumulator = self.shared.accumulator.lock();
+        let offset = self.shared.append(&mut accumulator, record, false)?;
+        accumulator.notify_readers(&self.shared.appended_signal);
         Ok(offset)
     }
 
@@ -139,14 +139,14 @@ impl CommitLog {
     ) -> Result<Range<Offset>, CommitLogError> {
         // Drain the iterator before locking: it is the caller's code, and may be slow or use the log.
         let records: Vec<NewRecord<'a>> = records.into_iter().collect();
-        let (mut intake, mut first) = (self.shared.intake.lock(), None);
+        let (mut accumulator, mut first) = (self.shared.accumulator.lock(), None);
         let appended = records.iter().try_for_each(|record| {
-            let offset = self.shared.append(&mut intake, record, first.is_some())?;
+            let offset = self.shared.append(&mut accumulator, record, first.is_some())?;
             first.get_or_insert(offset);
             Ok(())
         });
-        intake.tell(&self.shared.grown);
-        appended.map(|()| first.unwrap_or(intake.end())..intake.end())
+        accumulator.notify_readers(&self.shared.appended_signal);
+        appended.map(|()| first.unwrap_or(accumulator.end())..accumulator.end())
     }
 
     /// Makes all previously appended records durable, and returns the offset after them.
@@ -189,7 +189,7 @@ impl CommitLog {
     /// (milliseconds since the Unix epoch).
     pub fn read_since(&self, timestamp_ms: TimestampMs) -> Result<Records, CommitLogError> {
         let (found, written) = self.shared.with_writer(|writer| {
-            self.shared.write_if_room(writer)?;
+            self.shared.write_if_space(writer)?;
             let found = writer.log.offset_for_timestamp(timestamp_ms, &mut Decompressor::new())?;
             Ok((found, writer.log.log_end()))
         })?;
@@ -219,8 +219,8 @@ impl CommitLog {
 
     /// Returns the log end offset, which the next record will get.
     pub fn end(&self) -> Result<Offset, CommitLogError> {
-        let intake = self.shared.intake.lock();
-        if intake.is_closed() { Err(CommitLogError::Closed) } else { Ok(intake.end()) }
+        let accumulator = self.shared.accumulator.lock();
+        if accumulator.is_closed() { Err(CommitLogError::Closed) } else { Ok(accumulator.end()) }
     }
 
     /// Deletes the segments that exceed the retention limits of [`CommitLogOptions`], and returns their
@@ -232,7 +232,7 @@ impl CommitLog {
         self.shared.with_writer(|writer| {
             // Free space first, because the write may need it.
             let deleted = writer.retain()?;
-            self.shared.write_if_room(writer)?;
+            self.shared.write_if_space(writer)?;
             Ok(deleted + writer.retain()?)
         })
     }

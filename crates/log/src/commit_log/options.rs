@@ -114,7 +114,7 @@ impl CommitLogOptions {
             }
         };
         // From here until `close`, a crash must trigger recovery on the next open.
-        dir.forget_clean_shutdown()?;
+        dir.remove_clean_shutdown_marker()?;
         let partition = partition.unwrap_or_else(|| PartitionDir::current(NAME, 0));
         let buffer_bytes = self.buffer_bytes.min(self.config.segment_bytes as usize / 2);
         let collect = (buffer_bytes, self.compression);

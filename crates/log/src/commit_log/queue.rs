@@ -4,22 +4,22 @@
 use std::collections::VecDeque;
 use std::thread::JoinHandle;
 
-use super::intake::Full;
+use super::accumulator::ClosedBatch;
 
 /// The queue's capacity in bytes. It always holds at least one batch.
-const MOST_BYTES_WAITING: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 
 /// Closed batches waiting to be written, and the state of the writer thread.
 #[derive(Debug)]
 pub(super) struct Queue {
     /// The oldest first.
-    full: VecDeque<Full>,
-    most_full: usize,
+    full: VecDeque<ClosedBatch>,
+    max_batches: usize,
     /// Buffers of written batches, kept for reuse.
     spare: Vec<Vec<u8>>,
     buffer_bytes: usize,
     /// A write has failed. That batch must be retried before any other.
-    pub(super) has_refused: bool,
+    pub(super) has_failed_write: bool,
     pub(super) is_closed: bool,
     /// Whether the writer thread is running. `thread` is the current or most recent one.
     pub(super) has_thread: bool,
@@ -30,10 +30,10 @@ impl Queue {
     pub(super) fn new(buffer_bytes: usize) -> Queue {
         Queue {
             full: VecDeque::new(),
-            most_full: (MOST_BYTES_WAITING / buffer_bytes.max(1)).clamp(1, 16),
+            max_batches: (MAX_QUEUED_BYTES / buffer_bytes.max(1)).clamp(1, 16),
             spare: Vec::new(),
             buffer_bytes,
-            has_refused: false,
+            has_failed_write: false,
             is_closed: false,
             has_thread: false,
             thread: None,
@@ -45,21 +45,21 @@ impl Queue {
     }
 
     /// Whether another batch can be queued.
-    pub(super) fn has_room(&self) -> bool {
-        self.full.len() < self.most_full
+    pub(super) fn has_space(&self) -> bool {
+        self.full.len() < self.max_batches
     }
 
     /// Whether to wake blocked appenders. Waiting until the queue is half empty avoids a wakeup per batch.
-    pub(super) fn has_much_room(&self) -> bool {
-        self.full.len() <= self.most_full / 2
+    pub(super) fn is_half_empty(&self) -> bool {
+        self.full.len() <= self.max_batches / 2
     }
 
-    pub(super) fn push(&mut self, batch: Full) {
+    pub(super) fn push(&mut self, batch: ClosedBatch) {
         self.full.push_back(batch);
     }
 
     /// Removes the oldest batch, plus following ones up to a total of `bytes`.
-    pub(super) fn pop(&mut self, bytes: usize) -> Vec<Full> {
+    pub(super) fn pop(&mut self, bytes: usize) -> Vec<ClosedBatch> {
         let sums = self.full.iter().scan(0, |sum, batch| {
             *sum += batch.len();
             Some(*sum)
@@ -68,7 +68,7 @@ impl Queue {
         self.full.drain(..count).collect()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Full> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ClosedBatch> {
         self.full.iter()
     }
 
@@ -79,8 +79,8 @@ impl Queue {
 
     /// Keeps a written batch's buffer for reuse.
     pub(super) fn recycle(&mut self, mut buffer: Vec<u8>) {
-        let is_of_use = buffer.capacity() > 0 && buffer.capacity() <= 2 * self.buffer_bytes;
-        if is_of_use && self.spare.len() <= 2 * self.most_full {
+        let is_reusable = buffer.capacity() > 0 && buffer.capacity() <= 2 * self.buffer_bytes;
+        if is_reusable && self.spare.len() <= 2 * self.max_batches {
             // The buffer is in another core's cache. The builder zeroes an empty buffer a page ahead of its
             // records, which fetches the cache lines in bulk instead of stalling on each record.
             buffer.clear();

@@ -12,7 +12,7 @@ use super::chunk::Chunk;
 use super::shared::Handle;
 
 /// The limit on a batch's decompressed size, far above any write buffer.
-const MOST_BYTES: usize = 1 << 30;
+const MAX_DECOMPRESSED_BYTES: usize = 1 << 30;
 
 /// A record read from a [`CommitLog`](crate::CommitLog).
 ///
@@ -132,7 +132,7 @@ impl Records {
     /// ```
     #[inline(always)]
     pub fn next_borrowed(&mut self) -> Option<Result<Record<'_>, CommitLogError>> {
-        match self.read_on() {
+        match self.ensure_record() {
             Ok(true) => self.pop_borrowed(),
             Ok(false) => None,
             Err(error) => Some(Err(error)),
@@ -173,7 +173,7 @@ impl Records {
 
     /// Opens the next batch if the current one is exhausted. Returns whether a record is available.
     #[inline]
-    pub(super) fn read_on(&mut self) -> Result<bool, CommitLogError> {
+    pub(super) fn ensure_record(&mut self) -> Result<bool, CommitLogError> {
         if self.cursor.left() > 0 {
             return Ok(true);
         }
@@ -201,7 +201,7 @@ impl Records {
                     let end = self.position + batch.size_in_bytes();
                     self.body = self.position + HEADER_SIZE..end;
                     if self.is_unpacked {
-                        let body = self.decompressor.body(&batch, MOST_BYTES);
+                        let body = self.decompressor.body(&batch, MAX_DECOMPRESSED_BYTES);
                         let body = body.map_err(|error| corrupt(&error))?;
                         self.body = 0..body.len();
                         match Arc::get_mut(&mut self.unpacked) {
@@ -248,7 +248,7 @@ impl Iterator for Records {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        match self.read_on() {
+        match self.ensure_record() {
             Ok(true) => self.pop(),
             Ok(false) => None,
             Err(error) => Some(Err(error)),

@@ -1,6 +1,6 @@
 //! The state shared by all handles of a log: the append buffer, the log, and the background writer thread.
 //!
-//! Lock order: writer, intake, queue. The writer lock is held during disk I/O. The intake lock is held during
+//! Lock order: writer, accumulator, queue. The writer lock is held during disk I/O. The accumulator lock is held during
 //! I/O only for a record too large to buffer, or one that finds the disk full.
 
 use std::sync::{Arc, LazyLock};
@@ -13,8 +13,8 @@ use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::CommitLogError;
+use super::accumulator::{Accumulator, max_encoded_size};
 use super::directory::NAME;
-use super::intake::{Intake, most};
 use super::queue::Queue;
 use super::writer::Writer;
 use crate::dir::{CheckpointEntry, CheckpointKind, LogDir, PartitionDir};
@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::log::LoadReport;
 
 /// The writer thread exits after this long without work.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Whether there is a second core for a background writer.
 static HAS_CORES: LazyLock<bool> = LazyLock::new(|| available_parallelism().map_or(1, usize::from) > 1);
 
@@ -34,19 +34,19 @@ pub(super) struct Shared {
     segment_bytes: usize,
     /// `None` once the log is closed.
     writer: Mutex<Option<Writer>>,
-    pub(super) intake: Mutex<Intake>,
+    pub(super) accumulator: Mutex<Accumulator>,
     pub(super) queue: Mutex<Queue>,
     /// Signalled when there are new records for a [`Tail`](super::Tail).
-    pub(super) grown: Condvar,
+    pub(super) appended_signal: Condvar,
     /// Signalled when a blocked `append_all` call resumes.
-    through: Condvar,
+    unreserved: Condvar,
     /// Signalled when a batch is queued.
-    full: Condvar,
+    not_empty: Condvar,
     /// Signalled when the queue has space.
-    room: Condvar,
+    has_capacity: Condvar,
 }
 
-type Locked<'a> = MutexGuard<'a, Intake>;
+type Locked<'a> = MutexGuard<'a, Accumulator>;
 
 impl Shared {
     pub(super) fn new(
@@ -61,13 +61,13 @@ impl Shared {
             partition,
             report,
             segment_bytes: writer.log.config().segment_bytes as usize,
-            intake: Mutex::new(Intake::new(writer.log.log_end(), buffer_bytes, codec)),
+            accumulator: Mutex::new(Accumulator::new(writer.log.log_end(), buffer_bytes, codec)),
             queue: Mutex::new(Queue::new(buffer_bytes)),
             writer: Mutex::new(Some(writer)),
-            grown: Condvar::new(),
-            through: Condvar::new(),
-            full: Condvar::new(),
-            room: Condvar::new(),
+            appended_signal: Condvar::new(),
+            unreserved: Condvar::new(),
+            not_empty: Condvar::new(),
+            has_capacity: Condvar::new(),
         }
     }
 
@@ -83,84 +83,89 @@ impl Shared {
         act(self.writer.lock().as_mut().ok_or(CommitLogError::Closed)?)
     }
 
-    /// Appends a record; on error it was not appended. With `in_row`, no other append can come between it and
+    /// Appends a record; on error it was not appended. With `contiguous`, no other append can come between it and
     /// the caller's previous record.
     #[inline(always)]
     pub(super) fn append(
         self: &Arc<Self>,
-        intake: &mut Locked<'_>,
+        accumulator: &mut Locked<'_>,
         record: &NewRecord<'_>,
-        in_row: bool,
+        contiguous: bool,
     ) -> Result<Offset, CommitLogError> {
-        match intake.collect(record) {
+        match accumulator.try_push(record) {
             Some(offset) => Ok(offset),
-            None => self.make_room(intake, record, in_row),
+            None => self.append_slow(accumulator, record, contiguous),
         }
     }
 
     #[cold]
-    fn make_room(
+    fn append_slow(
         self: &Arc<Self>,
-        intake: &mut Locked<'_>,
+        accumulator: &mut Locked<'_>,
         record: &NewRecord<'_>,
-        in_row: bool,
+        contiguous: bool,
     ) -> Result<Offset, CommitLogError> {
-        let (size, max) = (most(record), self.segment_bytes);
+        let (size, max) = (max_encoded_size(record), self.segment_bytes);
         if HEADER_SIZE + size > max {
             return Err(CommitLogError::TooLarge { size, max });
         }
         loop {
-            if intake.is_closed() {
+            if accumulator.is_closed() {
                 return Err(CommitLogError::Closed);
             }
-            if intake.has_row() {
-                self.through.wait(intake);
+            if accumulator.is_reserved() {
+                self.unreserved.wait(accumulator);
                 continue;
             }
-            if let Some(offset) = intake.collect(record) {
+            if let Some(offset) = accumulator.try_push(record) {
                 return Ok(offset);
             }
-            if !intake.fits_behind(record) || !self.has_thread() {
-                let mut writer = self.apart(intake, in_row, || self.writer.lock());
-                if !intake.has_row() {
+            if !accumulator.fits_next_batch(record) || !self.has_thread() {
+                let mut writer = self.wait_unlocked(accumulator, contiguous, || self.writer.lock());
+                if !accumulator.is_reserved() {
                     let writer = writer.as_mut().ok_or(CommitLogError::Closed)?;
-                    return self.append_through(writer, intake, record);
+                    return self.append_through(writer, accumulator, record);
                 }
-            } else if self.queue.lock().has_room() {
-                self.turn(intake);
-                self.full.notify_one();
+            } else if self.queue.lock().has_space() {
+                self.rotate(accumulator);
+                self.not_empty.notify_one();
             } else {
-                self.apart(intake, in_row, || self.wait_for_room());
+                self.wait_unlocked(accumulator, contiguous, || self.wait_for_space());
             }
         }
     }
 
-    /// Runs `wait` with the intake unlocked. With `in_row`, other appends stay blocked meanwhile.
-    fn apart<T>(&self, intake: &mut Locked<'_>, in_row: bool, wait: impl FnOnce() -> T) -> T {
-        if !in_row {
-            return MutexGuard::unlocked(intake, wait);
+    /// Runs `wait` with the accumulator unlocked. With `contiguous`, other appends stay blocked meanwhile.
+    fn wait_unlocked<T>(
+        &self,
+        accumulator: &mut Locked<'_>,
+        contiguous: bool,
+        wait: impl FnOnce() -> T,
+    ) -> T {
+        if !contiguous {
+            return MutexGuard::unlocked(accumulator, wait);
         }
-        intake.set_row(true);
-        let result = MutexGuard::unlocked(intake, wait);
-        intake.set_row(false);
+        accumulator.set_reserved(true);
+        let result = MutexGuard::unlocked(accumulator, wait);
+        accumulator.set_reserved(false);
         // The waiters proceed once this thread releases the lock.
-        self.through.notify_all();
+        self.unreserved.notify_all();
         result
     }
 
-    fn wait_for_room(&self) {
+    fn wait_for_space(&self) {
         let mut queue = self.queue.lock();
-        while !queue.has_much_room() && !queue.has_refused && !queue.is_closed && queue.has_thread {
-            self.room.wait(&mut queue);
+        while !queue.is_half_empty() && !queue.has_failed_write && !queue.is_closed && queue.has_thread {
+            self.has_capacity.wait(&mut queue);
         }
     }
 
     /// Closes the open batch and queues it.
-    fn turn(&self, intake: &mut Intake) {
+    fn rotate(&self, accumulator: &mut Accumulator) {
         let mut queue = self.queue.lock();
         let (buffer, is_writer_behind) = (queue.buffer(), !queue.is_empty());
         drop(queue);
-        let batch = intake.turn(buffer, is_writer_behind);
+        let batch = accumulator.rotate(buffer, is_writer_behind);
         self.queue.lock().push(batch);
     }
 
@@ -169,45 +174,49 @@ impl Shared {
     fn append_through(
         &self,
         writer: &mut Writer,
-        intake: &mut Intake,
+        accumulator: &mut Accumulator,
         record: &NewRecord<'_>,
     ) -> Result<Offset, CommitLogError> {
-        self.write_held(writer, intake)?;
-        let offset = intake.collect_anyway(record);
-        if !intake.is_due() {
+        self.write_exclusive(writer, accumulator)?;
+        let offset = accumulator.push(record);
+        if !accumulator.is_due() {
             return Ok(offset);
         }
-        self.write_held(writer, intake).map(|()| offset).inspect_err(|_| {
+        self.write_exclusive(writer, accumulator).map(|()| offset).inspect_err(|_| {
             // The failed batch holds only this record, so roll it back and return the error.
-            writer.give_up();
-            intake.take_back(offset);
-            self.queue.lock().has_refused = false;
+            writer.discard_failed();
+            accumulator.roll_back(offset);
+            self.queue.lock().has_failed_write = false;
         })
     }
 
-    /// Writes all pending records with the intake locked, which blocks other appends.
-    fn write_held(&self, writer: &mut Writer, intake: &mut Intake) -> Result<(), CommitLogError> {
+    /// Writes all pending records with the accumulator locked, which blocks other appends.
+    fn write_exclusive(
+        &self,
+        writer: &mut Writer,
+        accumulator: &mut Accumulator,
+    ) -> Result<(), CommitLogError> {
         // Write the queue before closing the open batch, or failed attempts on a full disk would pile up
         // batches.
-        self.write_to(writer, intake.first())?;
-        self.turn_before(intake, intake.end());
-        self.write_to(writer, intake.end())
+        self.write_to(writer, accumulator.first())?;
+        self.rotate_before(accumulator, accumulator.end());
+        self.write_to(writer, accumulator.end())
     }
 
     /// Writes all previously appended records.
     pub(super) fn write_all(&self, writer: &mut Writer) -> Result<(), CommitLogError> {
-        let intake = self.intake.lock();
-        let (first, end) = (intake.first(), intake.end());
-        drop(intake);
+        let accumulator = self.accumulator.lock();
+        let (first, end) = (accumulator.first(), accumulator.end());
+        drop(accumulator);
         self.write_to(writer, first)?;
-        self.turn_before(&mut self.intake.lock(), end);
+        self.rotate_before(&mut self.accumulator.lock(), end);
         self.write_to(writer, end)
     }
 
     /// Queues the open batch if it has records below `end`.
-    fn turn_before(&self, intake: &mut Intake, end: Offset) {
-        if intake.first() < end {
-            self.turn(intake);
+    fn rotate_before(&self, accumulator: &mut Accumulator, end: Offset) {
+        if accumulator.first() < end {
+            self.rotate(accumulator);
         }
     }
 
@@ -222,15 +231,15 @@ impl Shared {
     /// Retries a failed batch if there is one. Otherwise writes the oldest queued batch, plus more up to
     /// `bytes`.
     fn write_some(&self, writer: &mut Writer, bytes: usize) -> Result<(), CommitLogError> {
-        let batches = if writer.has_refused() { Vec::new() } else { self.queue.lock().pop(bytes) };
+        let batches = if writer.has_failed_write() { Vec::new() } else { self.queue.lock().pop(bytes) };
         if batches.len() > 1 {
-            self.room.notify_all();
+            self.has_capacity.notify_all();
         }
         let written = writer.write(batches);
         let mut queue = self.queue.lock();
-        queue.has_refused = writer.has_refused();
-        if queue.has_refused || queue.has_much_room() {
-            self.room.notify_all();
+        queue.has_failed_write = writer.has_failed_write();
+        if queue.has_failed_write || queue.is_half_empty() {
+            self.has_capacity.notify_all();
         }
         written.map(|buffers| buffers.into_iter().for_each(|buffer| queue.recycle(buffer)))
     }
@@ -239,11 +248,11 @@ impl Shared {
     /// write it pauses: appenders retry the batch themselves, so that they see the error.
     fn has_thread(self: &Arc<Self>) -> bool {
         let mut queue = self.queue.lock();
-        if !queue.has_thread && !queue.has_refused && *HAS_CORES {
+        if !queue.has_thread && !queue.has_failed_write && *HAS_CORES {
             let shared = self.clone();
             let started = Builder::new().name("log-write".to_owned()).spawn(move || {
-                let _gone = Gone(&shared);
-                shared.write_behind();
+                let _guard = PanicGuard(&shared);
+                shared.run_writer();
             });
             if let Ok(thread) = started {
                 // The previous thread is already exiting.
@@ -252,16 +261,16 @@ impl Shared {
                 queue.has_thread = true;
             }
         }
-        queue.has_thread && !queue.has_refused
+        queue.has_thread && !queue.has_failed_write
     }
 
     /// The writer thread: writes queued batches until the log is closed or the queue stays idle.
-    fn write_behind(&self) {
+    fn run_writer(&self) {
         loop {
             let mut queue = self.queue.lock();
-            while queue.is_empty() || queue.has_refused {
-                let is_over =
-                    queue.is_closed || (self.full.wait_for(&mut queue, IDLE).timed_out() && queue.is_empty());
+            while queue.is_empty() || queue.has_failed_write {
+                let is_over = queue.is_closed
+                    || (self.not_empty.wait_for(&mut queue, IDLE_TIMEOUT).timed_out() && queue.is_empty());
                 if is_over {
                     queue.has_thread = false;
                     return;
@@ -275,7 +284,7 @@ impl Shared {
             if is_there {
                 // One large write is faster than several small ones. Halve the limit because incompressible
                 // data grows slightly.
-                let _ = self.write_some(writer, writer.room_bytes() / 2);
+                let _ = self.write_some(writer, writer.segment_bytes_left() / 2);
             }
         }
     }
@@ -291,44 +300,44 @@ impl Shared {
     pub(super) fn close(&self) -> Result<(), CommitLogError> {
         let mut guard = self.writer.lock();
         let Some(writer) = guard.as_mut() else { return Ok(self.dir.check()?) };
-        let mut intake = self.intake.lock();
-        if let Err(error) = self.write_held(writer, &mut intake) {
+        let mut accumulator = self.accumulator.lock();
+        if let Err(error) = self.write_exclusive(writer, &mut accumulator) {
             // Keep the unwritten records for a retry. Sync the written ones, which needs no free space.
-            drop(intake);
+            drop(accumulator);
             return self.dir.sync_closed_logs().map_err(Into::into).and(Err(error));
         }
-        let end = intake.end();
+        let end = accumulator.end();
         let writer = guard.take().expect("LOG-30: the writer was checked above");
-        self.end(intake);
+        self.end(accumulator);
         let closed = writer.log.close().and_then(|()| self.dir.mark_clean_shutdown(0));
         let closed = match closed.and_then(|()| self.checkpoint(CheckpointKind::RecoveryPoint, end)) {
             // Only derived files failed to be written. The next open rebuilds them from the records.
             Err(Error::DiskFull { .. }) => self.dir.sync_closed_logs(),
             closed => closed,
         };
-        Ok(closed.inspect_err(|error| self.dir.poison(|| error.to_string()))?)
+        Ok(closed.inspect_err(|error| self.dir.mark_offline(|| error.to_string()))?)
     }
 
     /// Marks the log closed and wakes all waiters.
-    fn end(&self, mut intake: Locked<'_>) {
-        intake.close();
-        intake.wakers.drain(..).for_each(std::task::Waker::wake);
-        drop(intake);
+    fn end(&self, mut accumulator: Locked<'_>) {
+        accumulator.close();
+        accumulator.wakers.drain(..).for_each(std::task::Waker::wake);
+        drop(accumulator);
         self.queue.lock().is_closed = true;
-        for waited_for in [&self.grown, &self.through, &self.full, &self.room] {
+        for waited_for in [&self.appended_signal, &self.unreserved, &self.not_empty, &self.has_capacity] {
             waited_for.notify_all();
         }
     }
 }
 
 /// Wakes blocked appenders if the writer thread panics.
-struct Gone<'a>(&'a Shared);
+struct PanicGuard<'a>(&'a Shared);
 
-impl Drop for Gone<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if panicking() {
             self.0.queue.lock().has_thread = false;
-            self.0.room.notify_all();
+            self.0.has_capacity.notify_all();
         }
     }
 }
@@ -350,8 +359,8 @@ impl Drop for Handle {
     fn drop(&mut self) {
         // If this fails, the next open runs recovery.
         let _ = self.close();
-        let intake = self.intake.lock();
-        self.end(intake);
+        let accumulator = self.accumulator.lock();
+        self.end(accumulator);
         // The thread holds the directory lock until it exits.
         let thread = self.queue.lock().thread.take();
         let _ = thread.map(JoinHandle::join);

@@ -19,8 +19,8 @@ impl Tail {
     }
 
     /// Returns the next record. Returns `None` on timeout, if the log is closed, or after an earlier error.
-    pub fn next_within(&mut self, patience: Duration) -> Result<Option<CommitLogRecord>, CommitLogError> {
-        self.next_until(Instant::now().checked_add(patience))
+    pub fn next_within(&mut self, timeout: Duration) -> Result<Option<CommitLogRecord>, CommitLogError> {
+        self.next_until(Instant::now().checked_add(timeout))
     }
 
     fn next_until(&mut self, deadline: Option<Instant>) -> Result<Option<CommitLogRecord>, CommitLogError> {
@@ -31,22 +31,24 @@ impl Tail {
                 record => return record,
             }
             let shared = &self.records.shared;
-            let mut intake = shared.intake.lock();
-            while !intake.is_closed() && intake.end() <= self.records.next {
-                intake.waiting += 1;
-                let is_late = match deadline {
-                    Some(deadline) => shared.grown.wait_until(&mut intake, deadline).timed_out(),
+            let mut accumulator = shared.accumulator.lock();
+            while !accumulator.is_closed() && accumulator.end() <= self.records.next {
+                accumulator.waiting += 1;
+                let timed_out = match deadline {
+                    Some(deadline) => {
+                        shared.appended_signal.wait_until(&mut accumulator, deadline).timed_out()
+                    }
                     None => {
-                        shared.grown.wait(&mut intake);
+                        shared.appended_signal.wait(&mut accumulator);
                         false
                     }
                 };
-                intake.waiting -= 1;
-                if is_late {
+                accumulator.waiting -= 1;
+                if timed_out {
                     return Ok(None);
                 }
             }
-            if intake.is_closed() {
+            if accumulator.is_closed() {
                 return Ok(None);
             }
         }

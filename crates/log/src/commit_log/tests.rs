@@ -1,8 +1,8 @@
 //! Tests of the public API: appended records are read back, by any reader and after any kind of shutdown.
 
 mod damage;
+mod faults;
 mod full;
-mod trouble;
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ fn values(log: &CommitLog, from: Offset) -> Vec<String> {
 #[test]
 fn records_come_back_with_all_their_parts_in_every_codec() {
     for codec in Compression::ALL {
-        let place = tempdir().unwrap();
+        let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default().compression(codec);
-        let log = options.open(place.path().join("deep/down")).unwrap();
+        let log = options.open(temp_dir.path().join("deep/down")).unwrap();
         let headers = [Header { key: b"a", value: None }, Header { key: b"a", value: Some(b"1") }];
         let record = NewRecord { timestamp: 5, key: Some(b"k"), value: None, headers: &headers };
         assert_eq!(log.append("zero").unwrap(), 0);
@@ -45,21 +45,21 @@ fn records_come_back_with_all_their_parts_in_every_codec() {
 }
 
 #[test]
-fn any_mix_of_calls_gives_back_what_was_appended() {
+fn random_operations_read_back_all_records() {
     for seed in 0..8 {
         let mut random = Random::new(seed);
-        let place = tempdir().unwrap();
+        let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default()
             .segment_bytes(2000 + random.below(3000) as u32)
             .buffer_bytes(random.below(1500) as usize);
-        let mut log = options.open(place.path()).unwrap();
+        let mut log = options.open(temp_dir.path()).unwrap();
         let mut expected: Vec<String> = Vec::new();
         for step in 0..200 {
             match random.below(12) {
                 0 => assert_eq!(log.flush().unwrap(), expected.len() as i64),
                 1 => {
                     drop(log);
-                    log = options.open(place.path()).unwrap();
+                    log = options.open(temp_dir.path()).unwrap();
                     assert_eq!(log.report(), &LoadReport::default(), "it was closed");
                 }
                 2 => {
@@ -78,19 +78,19 @@ fn any_mix_of_calls_gives_back_what_was_appended() {
 }
 
 #[test]
-fn what_was_flushed_is_there_after_a_crash() {
-    let place = tempdir().unwrap();
+fn flushed_records_survive_a_crash() {
+    let temp_dir = tempdir().unwrap();
     let options = CommitLogOptions::default().segment_bytes(4000);
-    let log = options.open(place.path().join("log")).unwrap();
+    let log = options.open(temp_dir.path().join("log")).unwrap();
     for n in 0..500 {
         log.append(format!("record {n}")).unwrap();
     }
     assert_eq!(log.flush().unwrap(), 500);
     log.append("never written").unwrap();
     // The state after a kill: the log was not closed.
-    let copy = place.path().join("copy");
+    let copy = temp_dir.path().join("copy");
     for (from, to) in [("log", "copy"), ("log/log-0", "copy/log-0")]
-        .map(|(a, b)| (place.path().join(a), place.path().join(b)))
+        .map(|(a, b)| (temp_dir.path().join(a), temp_dir.path().join(b)))
     {
         std::fs::create_dir_all(&to).unwrap();
         for file in std::fs::read_dir(from).unwrap().flatten().filter(|file| file.path().is_file()) {
@@ -104,8 +104,8 @@ fn what_was_flushed_is_there_after_a_crash() {
 
 #[test]
 fn a_tail_gets_everything_from_writers_that_share_their_flushes() {
-    let place = tempdir().unwrap();
-    let log = CommitLog::open(place.path()).unwrap();
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
     let mut tail = log.tail(0);
     assert!(tail.next_within(Duration::from_millis(5)).unwrap().is_none());
     std::thread::scope(|scope| {
@@ -135,10 +135,10 @@ fn a_tail_gets_everything_from_writers_that_share_their_flushes() {
 }
 
 #[test]
-fn old_segments_go_by_size_and_on_request() {
-    let place = tempdir().unwrap();
+fn segments_are_deleted_by_size_and_on_request() {
+    let temp_dir = tempdir().unwrap();
     let options = CommitLogOptions::default().segment_bytes(10_000).retain_bytes(30_000).buffer_bytes(0);
-    let log = options.open(place.path()).unwrap();
+    let log = options.open(temp_dir.path()).unwrap();
     for _ in 0..1000 {
         log.append([7; 100]).unwrap();
     }
@@ -147,17 +147,17 @@ fn old_segments_go_by_size_and_on_request() {
     assert!(matches!(log.read(0).next(), Some(Err(CommitLogError::Storage(Error::OffsetOutOfRange { .. })))));
     log.delete_before(950).unwrap();
     drop(log);
-    let log = options.open(place.path()).unwrap();
+    let log = options.open(temp_dir.path()).unwrap();
     assert_eq!((log.start().unwrap(), log.read(950).count()), (950, 50));
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_its_reason() {
-    let place = tempdir().unwrap();
-    let log = CommitLogOptions::default().segment_bytes(1000).open(place.path()).unwrap();
+fn invalid_operations_fail_with_clear_errors() {
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLogOptions::default().segment_bytes(1000).open(temp_dir.path()).unwrap();
     let error = log.append([0; 1000]).unwrap_err().to_string();
     assert!(error.starts_with("a record of 10") && error.ends_with("raise segment_bytes"), "{error}");
-    let error = CommitLog::open(place.path()).unwrap_err().to_string();
+    let error = CommitLog::open(temp_dir.path()).unwrap_err().to_string();
     assert!(error.contains("a process using this directory is running"), "{error}");
     assert_eq!(log.append("it goes on").unwrap(), 0);
 
@@ -168,14 +168,14 @@ fn what_cannot_be_is_refused_with_its_reason() {
 }
 
 #[test]
-fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
+fn directory_with_other_files_is_rejected_unchanged() {
     for (directory, file) in [("", "letter.txt"), ("photos-2024", "photos-2024/sea.jpg")] {
-        let place = tempdir().unwrap();
-        std::fs::create_dir_all(place.path().join(directory)).unwrap();
-        std::fs::write(place.path().join(file), "mine").unwrap();
-        let error = CommitLog::open(place.path()).unwrap_err();
+        let temp_dir = tempdir().unwrap();
+        std::fs::create_dir_all(temp_dir.path().join(directory)).unwrap();
+        std::fs::write(temp_dir.path().join(file), "mine").unwrap();
+        let error = CommitLog::open(temp_dir.path()).unwrap_err();
         assert!(matches!(error, CommitLogError::NotItsOwn { .. }), "{error}");
-        assert_eq!(std::fs::read_dir(place.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(temp_dir.path()).unwrap().count(), 1);
     }
     let volume = tempdir().unwrap();
     std::fs::create_dir(volume.path().join("lost+found")).unwrap();
@@ -186,11 +186,11 @@ fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn what_gives_the_records_of_a_row_may_use_the_log() {
-    let place = tempdir().unwrap();
-    let log = CommitLog::open(place.path()).unwrap();
+fn append_all_iterator_may_use_the_log() {
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
     let records = (0..3).map(|_| {
-        assert!(!log.shared.intake.is_locked());
+        assert!(!log.shared.accumulator.is_locked());
         NewRecord::new(log.end().unwrap(), None, None)
     });
     assert_eq!(log.append_all(records).unwrap(), 0..3);
@@ -198,9 +198,9 @@ fn what_gives_the_records_of_a_row_may_use_the_log() {
 
 #[cfg(not(feature = "zstd"))]
 #[test]
-fn a_codec_that_is_left_out_is_refused_before_anything_is_written() {
-    let place = tempdir().unwrap();
-    let path = place.path().join("log");
+fn disabled_codec_is_rejected_before_any_write() {
+    let temp_dir = tempdir().unwrap();
+    let path = temp_dir.path().join("log");
     let error =
         CommitLogOptions::default().compression(Compression::Zstd).open(&path).unwrap_err().to_string();
     assert!(error.starts_with("this program was built without zstd"), "{error}");
@@ -208,18 +208,18 @@ fn a_codec_that_is_left_out_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn room_that_is_found_ahead_is_no_part_of_the_log_and_ends_with_its_segment() {
+fn preallocation_is_invisible_and_bounded_by_the_segment() {
     use std::os::unix::fs::MetadataExt;
 
     const SEGMENT_BYTES: u32 = 16 << 20;
-    let place = tempdir().unwrap();
+    let temp_dir = tempdir().unwrap();
     let options = CommitLogOptions::default().segment_bytes(SEGMENT_BYTES);
-    let log = options.open(place.path()).unwrap();
+    let log = options.open(temp_dir.path()).unwrap();
     for _ in 0..2_600 {
         log.append([7; 10_000]).unwrap();
     }
     log.close().unwrap();
-    let log = options.open(place.path()).unwrap();
+    let log = options.open(temp_dir.path()).unwrap();
     assert_eq!((log.report(), log.read(0).map(Result::unwrap).count()), (&LoadReport::default(), 2_600));
     for file in std::fs::read_dir(log.shared.dir.partition_path(&log.shared.partition)).unwrap() {
         let file = file.unwrap().metadata().unwrap();

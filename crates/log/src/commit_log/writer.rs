@@ -8,7 +8,7 @@ use ottla_records::validate::Accepted;
 use ottla_records::{Batch, TimestampType};
 use smallvec::SmallVec;
 
-use super::intake::Full;
+use super::accumulator::ClosedBatch;
 use super::{CommitLogError, now_ms};
 use crate::config::LogConfig;
 use crate::log::{LeaderAppend, Log};
@@ -17,8 +17,8 @@ use crate::log::{LeaderAppend, Log};
 const BULK_BYTES: usize = 128 << 10;
 /// Bounds on how far past the segment end to preallocate. Smaller extents would fragment the file, and every
 /// fsync would then have to journal them.
-const LEAST_AHEAD_BYTES: u64 = 2 << 20;
-const MOST_AHEAD_BYTES: u64 = 8 << 20;
+const MIN_PREALLOCATE_BYTES: u64 = 2 << 20;
+const MAX_PREALLOCATE_BYTES: u64 = 8 << 20;
 
 /// The log and its write state.
 #[derive(Debug)]
@@ -26,97 +26,97 @@ pub(super) struct Writer {
     pub(super) log: Log,
     /// The batches being written. After a failed write they stay here and are retried one by one, before any
     /// other.
-    held: Vec<Vec<u8>>,
+    unwritten: Vec<Vec<u8>>,
     compressor: Compressor,
     /// The base offset of the active segment when the recovery point was last checkpointed.
     pub(super) checkpointed: Offset,
     /// The checkpointed log start offset.
     pub(super) durable_start: Offset,
     /// The base offset of the active segment when retention last ran after a roll.
-    swept: Offset,
+    retention_segment: Offset,
     /// The segment that was last preallocated, and the end of its preallocated range.
-    announced: (Offset, u64),
+    preallocated: (Offset, u64),
 }
 
 impl Writer {
     pub(super) fn new(log: Log) -> Writer {
-        let swept = last_segment(&log);
+        let retention_segment = last_segment(&log);
         Writer {
             log,
-            held: Vec::new(),
+            unwritten: Vec::new(),
             compressor: Compressor::new(),
             checkpointed: 0,
             durable_start: 0,
-            swept,
-            announced: (0, 0),
+            retention_segment,
+            preallocated: (0, 0),
         }
     }
 
     /// Returns the batches whose write failed.
-    pub(super) fn refused(&self) -> &[Vec<u8>] {
-        &self.held
+    pub(super) fn failed_batches(&self) -> &[Vec<u8>] {
+        &self.unwritten
     }
 
     /// Whether a failed write awaits a retry.
-    pub(super) fn has_refused(&self) -> bool {
-        !self.held.is_empty()
+    pub(super) fn has_failed_write(&self) -> bool {
+        !self.unwritten.is_empty()
     }
 
     /// Discards the batches whose write failed.
-    pub(super) fn give_up(&mut self) {
-        self.held.clear();
+    pub(super) fn discard_failed(&mut self) {
+        self.unwritten.clear();
     }
 
     /// Returns the bytes left in the active segment.
-    pub(super) fn room_bytes(&self) -> usize {
+    pub(super) fn segment_bytes_left(&self) -> usize {
         let size = self.log.segments().last().map_or(0, |(_, size)| size);
         self.log.config().segment_bytes.saturating_sub(size) as usize
     }
 
     /// Writes `batches` with one call, or retries the first failed batch, in which case `batches` must be
     /// empty. Returns the buffers of the written batches for reuse.
-    pub(super) fn write(&mut self, batches: Vec<Full>) -> Result<Vec<Vec<u8>>, CommitLogError> {
+    pub(super) fn write(&mut self, batches: Vec<ClosedBatch>) -> Result<Vec<Vec<u8>>, CommitLogError> {
         assert!(
-            batches.is_empty() || !self.has_refused(),
+            batches.is_empty() || !self.has_failed_write(),
             "LOG-32: a new batch was written before a failed one was retried"
         );
         let count = batches.len().max(1);
-        self.held.extend(batches.into_iter().map(|batch| batch.seal(&mut self.compressor)));
-        match self.append_held(count) {
-            Err(error) if error.is_disk_full() && self.retain().is_ok_and(|gone| gone > 0) => {
-                self.append_held(count)?
+        self.unwritten.extend(batches.into_iter().map(|batch| batch.seal(&mut self.compressor)));
+        match self.append_unwritten(count) {
+            Err(error) if error.is_disk_full() && self.retain().is_ok_and(|deleted| deleted > 0) => {
+                self.append_unwritten(count)?
             }
             appended => appended?,
         }
         let segment = last_segment(&self.log);
-        if std::mem::replace(&mut self.swept, segment) != segment {
+        if std::mem::replace(&mut self.retention_segment, segment) != segment {
             // The write succeeded, so ignore a retention error. Retention runs again at the next roll.
             let _ = self.retain();
         }
-        if self.held[..count].iter().map(Vec::len).sum::<usize>() >= BULK_BYTES {
-            self.announce();
+        if self.unwritten[..count].iter().map(Vec::len).sum::<usize>() >= BULK_BYTES {
+            self.preallocate();
         }
-        Ok(self.held.drain(..count).collect())
+        Ok(self.unwritten.drain(..count).collect())
     }
 
     /// Preallocates space for many batches at once, which cuts the cost of writing them by a third. The extra
     /// space is at most a quarter of the segment's size, and never exceeds `segment.bytes`.
-    fn announce(&mut self) {
+    fn preallocate(&mut self) {
         let Some((segment, size)) = self.log.segments().last() else { return };
         let size = u64::from(size);
-        let ahead = (size / 4).min(MOST_AHEAD_BYTES);
-        let told = if self.announced.0 == segment { self.announced.1.max(size) } else { size };
+        let ahead = (size / 4).min(MAX_PREALLOCATE_BYTES);
+        let allocated = if self.preallocated.0 == segment { self.preallocated.1.max(size) } else { size };
         let end = (size + ahead).min(self.log.config().segment_bytes.into());
-        if ahead >= LEAST_AHEAD_BYTES && told < size + ahead / 4 && told < end {
-            self.log.will_write(told..end);
-            self.announced = (segment, end);
+        if ahead >= MIN_PREALLOCATE_BYTES && allocated < size + ahead / 4 && allocated < end {
+            self.log.will_write(allocated..end);
+            self.preallocated = (segment, end);
         }
     }
 
-    fn append_held(&mut self, count: usize) -> Result<(), CommitLogError> {
-        let held = self.held.get(..count).expect("LOG-33: unwritten records are queued");
+    fn append_unwritten(&mut self, count: usize) -> Result<(), CommitLogError> {
+        let unwritten = self.unwritten.get(..count).expect("LOG-33: unwritten records are queued");
         let (mut batches, mut next) = (SmallVec::<[Accepted<'_>; 4]>::new(), self.log.log_end());
-        for bytes in held {
+        for bytes in unwritten {
             // The batch was built locally, so it needs no validation.
             let batch = Batch::parse(bytes).ok().filter(|batch| batch.base_offset == next);
             let batch = batch.expect("LOG-34: a batch follows the one before it");
@@ -147,7 +147,7 @@ impl Writer {
     pub(super) fn retain(&mut self) -> Result<usize, CommitLogError> {
         let now_ms = now_ms();
         let deleted = self.log.apply_retention(now_ms)?;
-        self.log.dir().remove_doomed(now_ms)?;
+        self.log.dir().remove_deleted_files(now_ms)?;
         Ok(deleted.segments())
     }
 }

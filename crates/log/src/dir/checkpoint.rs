@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_files_are_refused_with_the_place() {
+    fn corrupt_files_are_rejected_with_the_position() {
         let disk = SimDisk::new();
         let path = Path::new("/recovery-point-offset-checkpoint");
         let cases: [(&[u8], u64); 6] = [

@@ -144,8 +144,8 @@ impl ClosedLogs {
         let mut head = Cursor(&bytes[MAGIC.len()..]);
         let found = Stamp { inode: head.u64()?, changed_ns: head.i64()? };
         let count = usize::try_from(head.u32()?).ok()?;
-        let is_there = count.checked_mul(4)?.checked_add(HEAD)? <= bytes.len();
-        (found == marker && is_there).then_some(ClosedLogs { bytes, count })
+        let exists = count.checked_mul(4)?.checked_add(HEAD)? <= bytes.len();
+        (found == marker && exists).then_some(ClosedLogs { bytes, count })
     }
 
     /// Returns the number of logs.
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn every_log_is_found_and_no_damage_is_believed() {
+    fn every_log_is_found_and_corruption_is_detected() {
         let marker = Stamp { inode: 9, changed_ns: -5 };
         let logs: Vec<ClosedLog> =
             ["a-0", "a-1", "b-10", "c-7"].iter().zip(3..).map(|(name, end)| closed(name, end)).collect();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn another_layout_is_not_read_and_what_does_not_fit_is_left_out() {
+    fn other_formats_are_ignored_and_oversized_logs_omitted() {
         let marker = Stamp { inode: 1, changed_ns: 2 };
         let (small, mut large) = (closed("a-0", 8), closed("b-0", 9));
         large.snapshots = vec![1; usize::from(u16::MAX) + 1];
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_sum_over_nonsense_is_no_panic() {
+    fn garbage_with_a_valid_crc_does_not_panic() {
         let marker = Stamp { inode: 1, changed_ns: 2 };
         let log = closed("a-0", 8);
         let whole = encode(marker, &[(&log, marker)]);

@@ -12,7 +12,7 @@ use crate::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp,
 use crate::handles::Handles;
 
 /// The pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 20 });
+const RETRY_INTERVAL: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 20 });
 /// Attempts before a call fails, 10 s in all. The wait has a bound because the caller itself may hold the descriptors.
 const ATTEMPTS: u32 = 500;
 
@@ -36,7 +36,7 @@ impl RetryingDisk {
             match call() {
                 Err(error) if is_out_of_descriptors(&error) => {
                     if !self.handles.close_all() {
-                        std::thread::sleep(PAUSE);
+                        std::thread::sleep(RETRY_INTERVAL);
                     }
                 }
                 result => return result,
@@ -171,7 +171,7 @@ mod tests {
             dir.sync_dir(dir.path()).expect("the open directory is enough for a sync");
 
             fail(3 * ATTEMPTS);
-            write(&dir.patient()).expect("the metadata log waits as long as it takes");
+            write(&dir.blocking_when_full()).expect("the metadata log waits as long as it takes");
             assert!(dir.offline().is_none());
         }
     }

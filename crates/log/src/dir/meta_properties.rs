@@ -202,7 +202,7 @@ mod tests {
     use crate::fs::SimDisk;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn properties_round_trip() {
         let disk = SimDisk::new();
         assert_eq!(MetaProperties::read(&disk, Path::new("/")).unwrap(), None);
         let id = Uuid::from_u128(0x1234_5678_9abc_4ef0_9234_5678_9abc_def0);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_properties_are_rejected() {
         for (text, reason) in [
             ("version=1\nnode.id=1\n", "cluster.id was not found"),
             ("version=1\ncluster.id=x\n", "failed to find node.id"),

@@ -3,10 +3,10 @@
 mod checkpoint;
 pub(crate) mod closed;
 mod descriptors;
+mod full_disk;
 mod meta_properties;
 mod names;
-mod poison;
-mod room;
+mod offline;
 mod shutdown;
 
 use std::collections::HashSet;
@@ -16,22 +16,22 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::disk_space::Level;
 use crate::error::Error;
 use crate::flush::Flusher;
 use crate::fs::{Disk, DiskFile, LockError, LockGuard, OpenMode, RealDisk, temporary_name};
 use crate::handles::Handles;
 use crate::map::Windows;
-use crate::room::Level;
 
 pub use checkpoint::{CheckpointEntry, CheckpointKind};
 pub(crate) use checkpoint::{decode_pairs, encode_pairs};
 pub use closed::{ClosedLog, ClosedLogs};
 use descriptors::RetryingDisk;
 pub(crate) use descriptors::is_out_of_descriptors;
+use full_disk::{BlockingDisk, SpaceState, is_full};
 pub use meta_properties::{MetaProperties, MetaPropertiesError};
 pub use names::{DirKind, NameError, PartitionDir};
-use poison::Poison;
-use room::{PatientDisk, Room, is_full};
+use offline::OfflineState;
 pub use shutdown::CleanShutdown;
 
 /// The lock file of a log directory.
@@ -117,8 +117,8 @@ fn held_by(pid: &Option<u32>) -> String {
 ///
 /// 1. [`LogDir::open`], then [`LogDir::clean_shutdown`] and [`LogDir::read_checkpoint`].
 /// 2. Open the logs listed by [`LogDir::partitions`].
-/// 3. [`LogDir::forget_clean_shutdown`], before the first write.
-/// 4. Periodically, [`LogDir::write_checkpoint`] and [`LogDir::remove_doomed`].
+/// 3. [`LogDir::remove_clean_shutdown_marker`], before the first write.
+/// 4. Periodically, [`LogDir::write_checkpoint`] and [`LogDir::remove_deleted_files`].
 /// 5. At shutdown, close every log, then call [`LogDir::mark_clean_shutdown`].
 ///
 /// # Errors
@@ -130,36 +130,36 @@ fn held_by(pid: &Option<u32>) -> String {
 pub struct LogDir {
     shared: Arc<Shared>,
     /// Whether writes block on a full disk instead of failing.
-    is_patient: bool,
+    blocks_when_full: bool,
 }
 
 struct Shared {
     path: PathBuf,
     disk: Arc<dyn Disk>,
-    patient: Arc<dyn Disk>,
-    room: Arc<Room>,
+    blocking_disk: Arc<dyn Disk>,
+    space: Arc<SpaceState>,
     handles: Arc<Handles>,
     windows: Arc<Windows>,
-    poison: Poison,
-    doomed: Mutex<Vec<Doomed>>,
+    offline: OfflineState,
+    pending_deletions: Mutex<Vec<PendingDeletion>>,
     flusher: Flusher,
     /// The directory itself, opened before any write so that `syncfs` on it reports all write errors.
     handle: Arc<dyn DiskFile>,
     /// Files written under their temporary name, to be renamed once they are durable.
-    unnamed: Mutex<Vec<PathBuf>>,
+    pending_renames: Mutex<Vec<PathBuf>>,
     lock: Mutex<Option<LockGuard>>,
 }
 
 /// A `.deleted` file that is scheduled for removal.
 #[derive(Debug)]
-struct Doomed {
+struct PendingDeletion {
     due_ms: i64,
     path: PathBuf,
 }
 
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LogDir").field("path", &self.path).field("poison", &self.poison).finish()
+        f.debug_struct("LogDir").field("path", &self.path).field("poison", &self.offline).finish()
     }
 }
 
@@ -183,20 +183,20 @@ impl LogDir {
         let handle = disk.open(path, OpenMode::Read).map_err(io_error)?;
         let disk: Arc<dyn Disk> =
             Arc::new(RetryingDisk { disk, handles: handles.clone(), dir: handle.clone() });
-        let room = Arc::new(Room::new(disk.clone(), path));
+        let space = Arc::new(SpaceState::new(disk.clone(), path));
         Ok(LogDir {
-            is_patient: false,
+            blocks_when_full: false,
             shared: Arc::new(Shared {
                 path: path.to_owned(),
                 handle,
-                unnamed: Mutex::default(),
+                pending_renames: Mutex::default(),
                 disk,
-                patient: Arc::new(PatientDisk(room.clone())),
-                room,
+                blocking_disk: Arc::new(BlockingDisk(space.clone())),
+                space,
                 handles,
                 windows,
-                poison: Poison::default(),
-                doomed: Mutex::default(),
+                offline: OfflineState::default(),
+                pending_deletions: Mutex::default(),
                 flusher: Flusher::default(),
                 lock: Mutex::new(lock),
             }),
@@ -215,49 +215,49 @@ impl LogDir {
 
     /// Returns the file system.
     pub fn disk(&self) -> &Arc<dyn Disk> {
-        if self.is_patient { &self.shared.patient } else { &self.shared.disk }
+        if self.blocks_when_full { &self.shared.blocking_disk } else { &self.shared.disk }
     }
 
     /// Returns a handle whose writes block on a full disk instead of failing, for logs that cannot tolerate a
     /// failed write. Writes wait until there is space or [`LogDir::stop_waiting`] is called. They wait for a
     /// file descriptor in the same way.
     #[must_use]
-    pub fn patient(&self) -> LogDir {
-        LogDir { is_patient: true, ..self.clone() }
+    pub fn blocking_when_full(&self) -> LogDir {
+        LogDir { blocks_when_full: true, ..self.clone() }
     }
 
     /// Whether writes through this handle block on a full disk.
-    pub(crate) fn is_patient(&self) -> bool {
-        self.is_patient
+    pub(crate) fn blocks_when_full(&self) -> bool {
+        self.blocks_when_full
     }
 
     /// Returns a handle whose writes fail with [`Error::DiskFull`] on a full disk, which is the default.
     #[must_use]
-    pub fn impatient(&self) -> LogDir {
-        LogDir { is_patient: false, ..self.clone() }
+    pub fn failing_when_full(&self) -> LogDir {
+        LogDir { blocks_when_full: false, ..self.clone() }
     }
 
     /// Makes current and future writes that would block on a full disk fail instead. Call it at shutdown.
     pub fn stop_waiting(&self) {
-        self.shared.room.close();
+        self.shared.space.close();
     }
 
     /// Returns the disk space level. This crate does not reject writes because of it; enforcing it is up to
     /// the caller.
     #[inline]
     pub fn level(&self) -> Level {
-        self.shared.room.level()
+        self.shared.space.level()
     }
 
     /// Sets the disk space level. A write that hits a full disk sets [`Level::Hold`] automatically.
     pub fn set_level(&self, level: Level) {
-        self.shared.room.set_level(level);
+        self.shared.space.set_level(level);
     }
 
     /// Allocates a reserve file of `bytes`, which is deleted to free space when a write hits a full disk; 0
     /// removes it. Returns whether anything changed. Not every file system supports this.
     pub fn keep_reserve(&self, bytes: u64) -> io::Result<bool> {
-        self.shared.room.keep_reserve(bytes)
+        self.shared.space.keep_reserve(bytes)
     }
 
     /// Returns the cache of open files.
@@ -278,7 +278,7 @@ impl LogDir {
     /// Returns [`Error::Offline`] with the first write or fsync failure, or `None` if the directory is
     /// online.
     pub fn offline(&self) -> Option<Error> {
-        let reason = self.shared.poison.reason()?;
+        let reason = self.shared.offline.reason()?;
         Some(Error::Offline { dir: self.shared.path.clone(), reason: reason.to_owned() })
     }
 
@@ -288,8 +288,8 @@ impl LogDir {
     }
 
     /// Takes the directory offline permanently. Only the first reason is kept.
-    pub fn poison(&self, reason: impl FnOnce() -> String) {
-        self.shared.poison.set(reason);
+    pub fn mark_offline(&self, reason: impl FnOnce() -> String) {
+        self.shared.offline.set(reason);
     }
 
     /// Reads `meta.properties`. Returns `None` if the directory is not formatted.
@@ -323,7 +323,7 @@ impl LogDir {
     }
 
     /// Reads the clean shutdown marker; `None` means an unclean shutdown. The marker stays until
-    /// [`LogDir::forget_clean_shutdown`].
+    /// [`LogDir::remove_clean_shutdown_marker`].
     pub fn clean_shutdown(&self) -> Result<Option<CleanShutdown>, Error> {
         let path = self.path().join(shutdown::FILE);
         shutdown::read(&**self.disk(), &path).map_err(|source| Error::io("read", &path, source))
@@ -331,7 +331,7 @@ impl LogDir {
 
     /// Durably removes the clean shutdown marker, so that a crash triggers recovery. Call it after opening
     /// all logs and before the first write.
-    pub fn forget_clean_shutdown(&self) -> Result<(), Error> {
+    pub fn remove_clean_shutdown_marker(&self) -> Result<(), Error> {
         self.check()?;
         let path = self.path().join(shutdown::FILE);
         let removed = shutdown::remove(&**self.disk(), self.path(), &path);
@@ -355,9 +355,9 @@ impl LogDir {
         self.check()?;
         let disk = &**self.disk();
         self.changed("sync", self.path(), disk.sync_all(self.path()))?;
-        let unnamed = std::mem::take(&mut *self.shared.unnamed.lock());
-        if !unnamed.is_empty() {
-            for path in unnamed {
+        let pending_renames = std::mem::take(&mut *self.shared.pending_renames.lock());
+        if !pending_renames.is_empty() {
+            for path in pending_renames {
                 self.rename_file(&temporary_name(&path), &path)?;
             }
             self.changed("sync", self.path(), disk.sync_all(self.path()))?;
@@ -370,20 +370,20 @@ impl LogDir {
     pub fn write_closed_logs(&self, mut logs: Vec<ClosedLog>) -> Result<(), Error> {
         // Omit logs with `.deleted` files, so that the next startup lists their directories and removes those
         // files.
-        let doomed: HashSet<PathBuf> = self
+        let pending_deletions: HashSet<PathBuf> = self
             .shared
-            .doomed
+            .pending_deletions
             .lock()
             .iter()
             .filter_map(|file| Some(file.path.parent()?.to_owned()))
             .collect();
-        logs.retain(|log| !doomed.contains(&self.path().join(&log.name)));
+        logs.retain(|log| !pending_deletions.contains(&self.path().join(&log.name)));
         let path = self.path().join(closed::FILE);
         closed::write(&**self.disk(), self.path(), &logs).map_err(|source| Error::io("write", &path, source))
     }
 
     /// Reads the summaries saved by [`LogDir::write_closed_logs`], unless the directory has been used since.
-    /// Call it before [`LogDir::forget_clean_shutdown`].
+    /// Call it before [`LogDir::remove_clean_shutdown_marker`].
     pub fn closed_logs(&self) -> Option<ClosedLogs> {
         closed::read(&**self.disk(), self.path())
     }
@@ -446,23 +446,23 @@ impl LogDir {
     ///
     /// Call it from a timer; it is cheap when nothing is due. Missing files are ignored, because their
     /// partition may have been removed.
-    pub fn remove_doomed(&self, now_ms: i64) -> Result<Option<i64>, Error> {
-        let due: Vec<Doomed> = {
-            let mut doomed = self.shared.doomed.lock();
-            let (due, later) = doomed.drain(..).partition(|file| file.due_ms <= now_ms);
-            *doomed = later;
+    pub fn remove_deleted_files(&self, now_ms: i64) -> Result<Option<i64>, Error> {
+        let due: Vec<PendingDeletion> = {
+            let mut pending_deletions = self.shared.pending_deletions.lock();
+            let (due, later) = pending_deletions.drain(..).partition(|file| file.due_ms <= now_ms);
+            *pending_deletions = later;
             due
         };
         for file in due {
             self.check()?;
             self.remove_file(&file.path)?;
         }
-        Ok(self.shared.doomed.lock().iter().map(|file| file.due_ms).min())
+        Ok(self.shared.pending_deletions.lock().iter().map(|file| file.due_ms).min())
     }
 
-    /// Schedules `path` for removal by [`LogDir::remove_doomed`] at `due_ms`.
-    pub(crate) fn doom(&self, path: PathBuf, due_ms: i64) {
-        self.shared.doomed.lock().push(Doomed { due_ms, path });
+    /// Schedules `path` for removal by [`LogDir::remove_deleted_files`] at `due_ms`.
+    pub(crate) fn schedule_removal(&self, path: PathBuf, due_ms: i64) {
+        self.shared.pending_deletions.lock().push(PendingDeletion { due_ms, path });
     }
 
     /// Writes a file under its temporary name, for [`LogDir::mark_clean_shutdown`] to rename. A crash before
@@ -471,7 +471,7 @@ impl LogDir {
         let file = self.open_file(&temporary_name(&path), OpenMode::Replace)?;
         let written = file.write_at(&mut [io::IoSlice::new(bytes)], 0);
         self.changed("write", &path, written)?;
-        self.shared.unnamed.lock().push(path);
+        self.shared.pending_renames.lock().push(path);
         Ok(())
     }
 
@@ -523,12 +523,12 @@ impl LogDir {
     ) -> Result<T, Error> {
         result.map_err(|source| {
             if is_full(&source) && action != "sync" {
-                self.shared.room.met_full();
+                self.shared.space.on_disk_full();
                 return Error::DiskFull { path: path.to_owned() };
             }
             let error = Error::io(action, path, source);
             if !error.is_out_of_descriptors() {
-                self.poison(|| error.to_string());
+                self.mark_offline(|| error.to_string());
             }
             error
         })

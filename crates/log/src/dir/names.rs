@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_refused() {
+    fn other_names_are_rejected() {
         let long_id = "x-0.0123456789abcdef0123456789abcdef0-delete";
         for bad in
             ["", "topic", "topic-", "-1", "topic-x", "topic-+1", "t-99999999999", "x-0.12-delete", long_id]
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn long_topics_are_cut_to_what_a_file_system_takes() {
+    fn long_topics_are_truncated_to_the_file_name_limit() {
         let dir = PartitionDir::current("t".repeat(249), 100).with_kind(DirKind::Delete(Uuid::max()));
         assert_eq!(dir.to_string().len(), MAX_NAME);
         assert_eq!(PartitionDir::parse(&dir.to_string()), Ok(dir));

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_epoch_is_found_or_left_open() {
+    fn broker_epoch_is_parsed_or_unknown() {
         assert_eq!(broker_epoch(br#"{"version":0,"brokerEpoch":17}"#), Some(17));
         assert_eq!(broker_epoch(br#"{ "brokerEpoch" : -1 , "version": 0 }"#), Some(-1));
         for bad in [&b""[..], b"{}", b"\"brokerEpoch\":x", b"\xff", b"\"brokerEpoch\" 7"] {

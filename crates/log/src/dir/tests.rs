@@ -10,7 +10,7 @@ fn open(path: &Path) -> Result<LogDir, DirError> {
 }
 
 #[test]
-fn what_is_no_directory_is_refused() {
+fn missing_or_non_directory_path_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("file");
     std::fs::write(&file, b"").unwrap();
@@ -55,8 +55,8 @@ fn the_process_that_holds_the_lock_is_named() {
         Ok(child) => child,
         Err(error) => return eprintln!("not run: python3 cannot be started: {error}"),
     };
-    let mut said = [0; 4];
-    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut said).unwrap();
+    let mut output = [0; 4];
+    std::io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut output).unwrap();
     let error = open(temp.path()).unwrap_err();
     child.kill().unwrap();
     let pid = child.id();
@@ -66,7 +66,7 @@ fn the_process_that_holds_the_lock_is_named() {
 }
 
 #[test]
-fn partitions_are_listed_and_strangers_skipped_or_refused() {
+fn partitions_are_listed_and_other_entries_skipped_or_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let dir = open(temp.path()).unwrap();
     let plain = PartitionDir::current("orders", 3);
@@ -89,18 +89,18 @@ fn partitions_are_listed_and_strangers_skipped_or_refused() {
 }
 
 #[test]
-fn the_marker_of_a_clean_shutdown_comes_and_goes() {
+fn clean_shutdown_marker_is_written_and_removed() {
     let temp = tempfile::tempdir().unwrap();
     let dir = open(temp.path()).unwrap();
     assert_eq!(dir.clean_shutdown().unwrap(), None);
-    dir.forget_clean_shutdown().unwrap();
+    dir.remove_clean_shutdown_marker().unwrap();
     dir.mark_clean_shutdown(42).unwrap();
     let text = std::fs::read_to_string(temp.path().join(".kafka_cleanshutdown")).unwrap();
     assert_eq!(text, r#"{"version":0,"brokerEpoch":42}"#);
     assert_eq!(dir.clean_shutdown().unwrap(), Some(CleanShutdown { broker_epoch: Some(42) }));
     std::fs::write(temp.path().join(".kafka_cleanshutdown"), b"").unwrap();
     assert_eq!(dir.clean_shutdown().unwrap(), Some(CleanShutdown { broker_epoch: None }));
-    dir.forget_clean_shutdown().unwrap();
+    dir.remove_clean_shutdown_marker().unwrap();
     assert_eq!(dir.clean_shutdown().unwrap(), None);
 }
 

@@ -32,7 +32,7 @@ fn append(log: &mut Log) {
 }
 
 #[test]
-fn what_is_queued_together_is_served_together_and_becomes_durable() {
+fn queued_flushes_share_a_round_and_are_durable() {
     let disk = SimDisk::new();
     let dir = dir(&disk);
     let mut logs = logs(&dir, 20);
@@ -84,7 +84,7 @@ fn threads_that_wait_share_rounds() {
 }
 
 #[test]
-fn a_failed_fsync_fails_everybody_and_the_directory() {
+fn failed_fsync_fails_the_round_and_the_directory() {
     let disk = SimDisk::new();
     let dir = dir(&disk);
     let mut logs = logs(&dir, 3);
@@ -106,7 +106,7 @@ fn a_failed_fsync_fails_everybody_and_the_directory() {
 }
 
 #[test]
-fn a_flush_from_before_a_truncation_says_nothing() {
+fn flush_prepared_before_a_truncation_is_ignored() {
     let disk = SimDisk::new();
     let dir = dir(&disk);
     let mut log = logs(&dir, 1).pop().unwrap();
@@ -119,17 +119,17 @@ fn a_flush_from_before_a_truncation_says_nothing() {
 }
 
 #[test]
-fn the_cheaper_way_is_found() {
+fn cheaper_of_fsync_and_syncfs_is_chosen() {
     let mut costs = Costs::default();
-    assert!(!costs.at_once_is_cheaper(3));
-    assert!(costs.at_once_is_cheaper(100));
+    assert!(!costs.syncfs_is_cheaper(3));
+    assert!(costs.syncfs_is_cheaper(100));
     let ms = Duration::from_millis;
     for _ in 0..20 {
-        costs.learn(100, true, ms(500));
+        costs.record(100, true, ms(500));
     }
-    assert!(!costs.at_once_is_cheaper(100), "syncfs is slow because of other writers");
+    assert!(!costs.syncfs_is_cheaper(100), "syncfs is slow because of other writers");
     for _ in 0..200 {
-        costs.learn(100, false, ms(20));
+        costs.record(100, false, ms(20));
     }
-    assert!(costs.at_once_is_cheaper(100), "it is tried again");
+    assert!(costs.syncfs_is_cheaper(100), "it is tried again");
 }

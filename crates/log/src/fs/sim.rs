@@ -194,7 +194,7 @@ impl SimDisk {
     }
 
     /// Cancels the injected faults that have not fired yet.
-    pub fn forgive(&self) {
+    pub fn clear_faults(&self) {
         self.state.lock().faults.clear();
     }
 
@@ -204,9 +204,9 @@ impl SimDisk {
     }
 
     /// Limits the disk to its current usage plus this many bytes. `None` removes the limit.
-    pub fn set_room(&self, room: Option<u64>) {
+    pub fn set_free_space(&self, free_bytes: Option<u64>) {
         let mut state = self.state.lock();
-        state.size = room.map(|room| state.used() + room);
+        state.size = free_bytes.map(|free_bytes| state.used() + free_bytes);
     }
 
     /// Cuts the power now: every call fails until [`SimDisk::power_on`].
@@ -222,20 +222,20 @@ impl SimDisk {
 
     /// Calls the closure with the bytes of a file that are certain to survive a power loss. Returns `None` if
     /// the file's entry, or that of a parent directory, is not durable.
-    pub fn durable<T>(&self, path: &Path, look: impl FnOnce(&[u8]) -> T) -> Option<T> {
+    pub fn durable<T>(&self, path: &Path, inspect: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let state = self.state.lock();
         if !state.is_durable(path.parent()?) {
             return None;
         }
         match state.durable_target(path)? {
-            Target::File(inode) => Some(look(state.files.get(&inode)?.durable())),
+            Target::File(inode) => Some(inspect(state.files.get(&inode)?.durable())),
             Target::Dir => None,
         }
     }
 
     /// Calls the closure with each entry of `dir` and its durable bytes. The bytes are `None` for
     /// directories, and where [`SimDisk::durable`] returns `None`.
-    pub fn durable_files(&self, dir: &Path, mut look: impl FnMut(&OsStr, Option<&[u8]>)) {
+    pub fn durable_files(&self, dir: &Path, mut inspect: impl FnMut(&OsStr, Option<&[u8]>)) {
         let state = self.state.lock();
         let Some(names) = state.dirs.get(dir) else { return };
         let is_kept = state.is_durable(dir);
@@ -244,7 +244,7 @@ impl SimDisk {
                 Some(Target::File(inode)) if is_kept => state.files.get(inode).map(Node::durable),
                 _ => None,
             };
-            look(name, bytes);
+            inspect(name, bytes);
         }
     }
 
@@ -367,7 +367,7 @@ impl State {
     }
 
     /// Returns the largest size this file can grow to.
-    fn longest(&self, inode: u64) -> usize {
+    fn max_len(&self, inode: u64) -> usize {
         let Some(size) = self.size else { return usize::MAX };
         let len = self.files.get(&inode).map_or(0, |node| node.now.len());
         len + usize::try_from(size.saturating_sub(self.used())).unwrap_or(usize::MAX)
@@ -600,7 +600,7 @@ impl DiskFile for SimFile {
             bytes.truncate(bytes.len() / 2);
         }
         // On a full disk, write as much as fits.
-        let fits = state.longest(self.inode).saturating_sub(position as usize);
+        let fits = state.max_len(self.inode).saturating_sub(position as usize);
         let is_full = fits < bytes.len();
         bytes.truncate(fits);
         state.change_file(self.inode, Change::Write { position: position as usize, bytes })?;
@@ -611,7 +611,7 @@ impl DiskFile for SimFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        if self.state.lock().longest(self.inode) < usize::try_from(len).unwrap_or(usize::MAX) {
+        if self.state.lock().max_len(self.inode) < usize::try_from(len).unwrap_or(usize::MAX) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.truncate(len)

@@ -63,14 +63,14 @@ pub(crate) struct AbortedIndex {
 
 impl AbortedIndex {
     /// Loads and validates the index. Returns `None` if the file is corrupt.
-    pub(crate) fn load(place: SegmentFiles<'_>) -> Result<Option<AbortedIndex>, Error> {
-        let Some(len) = place.len(KIND)? else { return Ok(Some(AbortedIndex::default())) };
+    pub(crate) fn load(files: SegmentFiles<'_>) -> Result<Option<AbortedIndex>, Error> {
+        let Some(len) = files.len(KIND)? else { return Ok(Some(AbortedIndex::default())) };
         if len % SIZE != 0 || len / SIZE > i32::MAX as u64 {
             return Ok(None);
         }
         let index = AbortedIndex { entries: (len / SIZE) as u32, ..AbortedIndex::default() };
-        let mut previous = place.base - 1;
-        let sound = index.visit(place, |txn| {
+        let mut previous = files.base - 1;
+        let sound = index.visit(files, |txn| {
             let ascending = txn.last_offset > previous && txn.first_offset <= txn.last_offset;
             previous = txn.last_offset;
             ascending
@@ -86,9 +86,9 @@ impl AbortedIndex {
         self.entries == 0 && self.pending.is_empty()
     }
 
-    pub(crate) fn push(&mut self, place: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
+    pub(crate) fn push(&mut self, files: SegmentFiles<'_>, txn: &AbortedTxn) -> Result<(), Error> {
         self.pending.push(*txn);
-        match self.write(place) {
+        match self.write(files) {
             // The marker is already in the log, so keep the entry in memory, as the other indexes do.
             Err(error) if error.is_transient() => Ok(()),
             result => result,
@@ -96,15 +96,15 @@ impl AbortedIndex {
     }
 
     /// Writes the pending entries.
-    pub(crate) fn write(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());
         }
         if self.entries == 0 && self.stale == 0 {
-            place.create(KIND)?;
+            files.create(KIND)?;
         }
         let bytes: Vec<u8> = self.pending.iter().flat_map(AbortedTxn::encode).collect();
-        place.write(KIND, &bytes, u64::from(self.entries) * SIZE)?;
+        files.write(KIND, &bytes, u64::from(self.entries) * SIZE)?;
         let written = self.pending.len() as u32;
         self.entries += written;
         self.stale = self.stale.saturating_sub(written);
@@ -114,32 +114,32 @@ impl AbortedIndex {
 
     /// Starts rebuilding the index. The old entries stay in the file until [`AbortedIndex::finish`], so that
     /// a power loss meanwhile cannot make aborted records visible.
-    pub(crate) fn restart(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
-        let len = place.len(KIND)?.unwrap_or(0);
+    pub(crate) fn restart(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
+        let len = files.len(KIND)?.unwrap_or(0);
         let stale = u32::try_from(len.div_ceil(SIZE)).unwrap_or(u32::MAX);
         *self = AbortedIndex { stale, ..AbortedIndex::default() };
         Ok(())
     }
 
     /// Truncates the old entries that the rebuild did not overwrite.
-    pub(crate) fn finish(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
+    pub(crate) fn finish(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         match std::mem::take(&mut self.stale) {
             0 => Ok(()),
-            _ => place.truncate(KIND, u64::from(self.entries) * SIZE),
+            _ => files.truncate(KIND, u64::from(self.entries) * SIZE),
         }
     }
 
     /// Removes the transactions whose marker is at or after `offset`.
-    pub(crate) fn truncate_to(&mut self, place: SegmentFiles<'_>, offset: Offset) -> Result<(), Error> {
+    pub(crate) fn truncate_to(&mut self, files: SegmentFiles<'_>, offset: Offset) -> Result<(), Error> {
         self.pending.retain(|txn| txn.last_offset < offset);
         let mut keep = 0;
-        self.visit(place, |txn| {
+        self.visit(files, |txn| {
             let before = txn.last_offset < offset;
             keep += u32::from(before);
             before
         })?;
         if keep < self.entries {
-            place.truncate(KIND, u64::from(keep) * SIZE)?;
+            files.truncate(KIND, u64::from(keep) * SIZE)?;
             self.entries = keep;
         }
         Ok(())
@@ -149,12 +149,12 @@ impl AbortedIndex {
     /// it.
     pub(crate) fn collect(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         from: Offset,
         to: Offset,
         into: &mut Vec<AbortedTxn>,
     ) -> Result<bool, Error> {
-        let go_on = self.visit(place, |txn| {
+        let go_on = self.visit(files, |txn| {
             if txn.last_offset >= from && txn.first_offset < to {
                 into.push(*txn);
             }
@@ -166,7 +166,7 @@ impl AbortedIndex {
     /// Calls `each` with the entries in order until it returns false. Returns whether it never did.
     fn visit(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         mut each: impl FnMut(&AbortedTxn) -> bool,
     ) -> Result<bool, Error> {
         let mut bytes = [0; CHUNK * SIZE as usize];
@@ -175,12 +175,12 @@ impl AbortedIndex {
             let count = (self.entries - at).min(CHUNK as u32);
             let page = &mut bytes[..count as usize * SIZE as usize];
             let position = u64::from(at) * SIZE;
-            if place.read(KIND, page, position)? < page.len() {
-                return Err(place.corrupt(KIND, position, "the index file was truncated while in use"));
+            if files.read(KIND, page, position)? < page.len() {
+                return Err(files.corrupt(KIND, position, "the index file was truncated while in use"));
             }
             for (n, entry) in page.chunks_exact(SIZE as usize).enumerate() {
                 let txn = AbortedTxn::decode(entry)
-                    .map_err(|reason| place.corrupt(KIND, position + n as u64 * SIZE, reason))?;
+                    .map_err(|reason| files.corrupt(KIND, position + n as u64 * SIZE, reason))?;
                 if !each(&txn) {
                     return Ok(false);
                 }

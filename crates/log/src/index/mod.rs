@@ -156,8 +156,8 @@ impl<E> Default for Index<E> {
 
 impl<E: Entry> Index<E> {
     /// Loads the index. Returns `None` if the file is missing or has an invalid length.
-    pub(crate) fn load(place: SegmentFiles<'_>) -> Result<Option<Index<E>>, Error> {
-        Ok(match place.len(E::KIND)? {
+    pub(crate) fn load(files: SegmentFiles<'_>) -> Result<Option<Index<E>>, Error> {
+        Ok(match files.len(E::KIND)? {
             Some(len) if len % E::SIZE as u64 == 0 && len <= i32::MAX as u64 => {
                 Some(Index { written: (len / E::SIZE as u64) as u32, pending: Vec::new() })
             }
@@ -174,12 +174,12 @@ impl<E: Entry> Index<E> {
         self.written + self.pending.len() as u32
     }
 
-    pub(crate) fn push(&mut self, place: SegmentFiles<'_>, entry: E) -> Result<(), Error> {
+    pub(crate) fn push(&mut self, files: SegmentFiles<'_>, entry: E) -> Result<(), Error> {
         self.pending.push(entry);
         if self.pending.len() < BUFFERED {
             return Ok(());
         }
-        match self.write(place) {
+        match self.write(files) {
             // Keep the entries for the next attempt, so that a full disk never leaves the index inconsistent
             // with the log.
             Err(error) if error.is_transient() => Ok(()),
@@ -188,49 +188,49 @@ impl<E: Entry> Index<E> {
     }
 
     /// Writes the buffered entries and frees the buffer.
-    pub(crate) fn write(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         if self.pending.is_empty() {
             return Ok(());
         }
         let mut bytes = Vec::with_capacity(self.pending.len() * E::SIZE);
         self.pending.iter().for_each(|entry| entry.encode(&mut bytes));
-        place.write(E::KIND, &bytes, u64::from(self.written) * E::SIZE as u64)?;
+        files.write(E::KIND, &bytes, u64::from(self.written) * E::SIZE as u64)?;
         self.written += self.pending.len() as u32;
         self.pending = Vec::new();
         Ok(())
     }
 
     /// Removes all entries and truncates the file.
-    pub(crate) fn reset(&mut self, place: SegmentFiles<'_>) -> Result<(), Error> {
+    pub(crate) fn reset(&mut self, files: SegmentFiles<'_>) -> Result<(), Error> {
         *self = Index::default();
-        place.create(E::KIND).map(drop)
+        files.create(E::KIND).map(drop)
     }
 
     /// Keeps the first `len` entries.
-    pub(crate) fn truncate(&mut self, place: SegmentFiles<'_>, len: u32) -> Result<(), Error> {
+    pub(crate) fn truncate(&mut self, files: SegmentFiles<'_>, len: u32) -> Result<(), Error> {
         if len >= self.written {
             self.pending.truncate((len - self.written) as usize);
             return Ok(());
         }
         self.pending = Vec::new();
         self.written = len;
-        place.truncate(E::KIND, u64::from(len) * E::SIZE as u64)
+        files.truncate(E::KIND, u64::from(len) * E::SIZE as u64)
     }
 
-    pub(crate) fn get(&self, place: SegmentFiles<'_>, at: u32) -> Result<E, Error> {
+    pub(crate) fn get(&self, files: SegmentFiles<'_>, at: u32) -> Result<E, Error> {
         if at >= self.written {
             return Ok(self.pending[(at - self.written) as usize]);
         }
         let mut bytes = [0; 16];
         let bytes = &mut bytes[..E::SIZE];
-        self.read_page(place, at, bytes)?;
+        self.read_page(files, at, bytes)?;
         Ok(E::decode(bytes))
     }
 
-    pub(crate) fn last(&self, place: SegmentFiles<'_>) -> Result<Option<E>, Error> {
+    pub(crate) fn last(&self, files: SegmentFiles<'_>) -> Result<Option<E>, Error> {
         match self.len() {
             0 => Ok(None),
-            len => self.get(place, len - 1).map(Some),
+            len => self.get(files, len - 1).map(Some),
         }
     }
 
@@ -238,7 +238,7 @@ impl<E: Entry> Index<E> {
     /// index.
     pub(crate) fn partition_point(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         before: impl Fn(&E) -> bool,
     ) -> Result<u32, Error> {
         if self.written == 0 || self.pending.first().is_some_and(&before) {
@@ -247,16 +247,16 @@ impl<E: Entry> Index<E> {
         let per_page = (PAGE / E::SIZE) as u32;
         let (mut low, mut high) = (0, self.written);
         // Most lookups are near the end, so check the last page before the binary search.
-        if high > per_page && before(&self.get(place, high - per_page)?) {
+        if high > per_page && before(&self.get(files, high - per_page)?) {
             low = high - per_page;
         }
         while high - low > per_page {
             let middle = low + (high - low) / 2;
-            if before(&self.get(place, middle)?) { low = middle + 1 } else { high = middle }
+            if before(&self.get(files, middle)?) { low = middle + 1 } else { high = middle }
         }
         let mut bytes = [0; PAGE];
         let page = &mut bytes[..(high - low) as usize * E::SIZE];
-        self.read_page(place, low, page)?;
+        self.read_page(files, low, page)?;
         let entries: &[u8] = page;
         let mut found = low;
         for entry in entries.chunks_exact(E::SIZE) {
@@ -271,19 +271,19 @@ impl<E: Entry> Index<E> {
     /// The last entry that satisfies `before`, which must hold for a prefix of them.
     pub(crate) fn last_before(
         &self,
-        place: SegmentFiles<'_>,
+        files: SegmentFiles<'_>,
         before: impl Fn(&E) -> bool,
     ) -> Result<Option<E>, Error> {
-        match self.partition_point(place, before)? {
+        match self.partition_point(files, before)? {
             0 => Ok(None),
-            found => self.get(place, found - 1).map(Some),
+            found => self.get(files, found - 1).map(Some),
         }
     }
 
-    fn read_page(&self, place: SegmentFiles<'_>, at: u32, page: &mut [u8]) -> Result<(), Error> {
+    fn read_page(&self, files: SegmentFiles<'_>, at: u32, page: &mut [u8]) -> Result<(), Error> {
         let position = u64::from(at) * E::SIZE as u64;
-        if place.read(E::KIND, page, position)? < page.len() {
-            return Err(place.corrupt(E::KIND, position, "the index file was truncated while in use"));
+        if files.read(E::KIND, page, position)? < page.len() {
+            return Err(files.corrupt(E::KIND, position, "the index file was truncated while in use"));
         }
         Ok(())
     }

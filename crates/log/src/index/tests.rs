@@ -15,7 +15,7 @@ fn dir() -> LogDir {
     LogDir::open(Path::new("/"), options).unwrap()
 }
 
-fn place(dir: &LogDir) -> SegmentFiles<'_> {
+fn files(dir: &LogDir) -> SegmentFiles<'_> {
     SegmentFiles { dir, path: Path::new("/p"), base: 1000, key: 4, suffix: "", swapped: 0 }
 }
 
@@ -38,14 +38,14 @@ fn entries_have_kafkas_bytes() {
 }
 
 #[test]
-fn every_entry_is_found_whether_written_or_waiting() {
+fn written_and_buffered_entries_are_found() {
     let dir = dir();
-    let place = place(&dir);
+    let files = files(&dir);
     for count in [0, 1, 63, 64, 65, 512, 513, 5000] {
         let mut index = Index::default();
-        index.reset(place).unwrap();
+        index.reset(files).unwrap();
         for n in 0..count {
-            index.push(place, entry(n)).unwrap();
+            index.push(files, entry(n)).unwrap();
         }
         for round in 0..2 {
             assert_eq!(index.len(), count);
@@ -55,33 +55,33 @@ fn every_entry_is_found_whether_written_or_waiting() {
                     (target * 10 + 9, Some(entry(target))),
                     (target * 10 + 10, Some(entry(target))),
                 ] {
-                    let found = index.last_before(place, |entry| entry.offset <= offset).unwrap();
+                    let found = index.last_before(files, |entry| entry.offset <= offset).unwrap();
                     assert_eq!(found, expected, "{offset} of {count}, round {round}");
                 }
             }
-            index.write(place).unwrap();
-            assert_eq!(place.len(FileKind::OffsetIndex).unwrap(), Some(u64::from(count) * 8));
+            index.write(files).unwrap();
+            assert_eq!(files.len(FileKind::OffsetIndex).unwrap(), Some(u64::from(count) * 8));
         }
-        let loaded = Index::<OffsetEntry>::load(place).unwrap().unwrap();
-        assert_eq!((loaded.len(), loaded.last(place).unwrap()), (count, count.checked_sub(1).map(entry)));
+        let loaded = Index::<OffsetEntry>::load(files).unwrap().unwrap();
+        assert_eq!((loaded.len(), loaded.last(files).unwrap()), (count, count.checked_sub(1).map(entry)));
     }
 }
 
 #[test]
-fn a_file_that_cannot_be_an_index_is_none() {
+fn invalid_index_file_is_not_loaded() {
     let dir = dir();
-    let place = place(&dir);
-    assert!(Index::<OffsetEntry>::load(place).unwrap().is_none(), "missing");
-    place.create(FileKind::OffsetIndex).unwrap();
-    assert!(Index::<OffsetEntry>::load(place).unwrap().is_some(), "empty");
-    place.write(FileKind::OffsetIndex, &[0; 9], 0).unwrap();
-    assert!(Index::<OffsetEntry>::load(place).unwrap().is_none(), "9 bytes");
+    let files = files(&dir);
+    assert!(Index::<OffsetEntry>::load(files).unwrap().is_none(), "missing");
+    files.create(FileKind::OffsetIndex).unwrap();
+    assert!(Index::<OffsetEntry>::load(files).unwrap().is_some(), "empty");
+    files.write(FileKind::OffsetIndex, &[0; 9], 0).unwrap();
+    assert!(Index::<OffsetEntry>::load(files).unwrap().is_none(), "9 bytes");
     // A file that is truncated while in use causes an error, not a panic.
-    place.write(FileKind::OffsetIndex, &[0; 16], 0).unwrap();
-    let index = Index::<OffsetEntry>::load(place).unwrap().unwrap();
-    place.truncate(FileKind::OffsetIndex, 3).unwrap();
-    assert!(matches!(index.get(place, 1), Err(Error::Corrupt { position: 8, .. })));
-    assert!(index.partition_point(place, |_| true).is_err());
+    files.write(FileKind::OffsetIndex, &[0; 16], 0).unwrap();
+    let index = Index::<OffsetEntry>::load(files).unwrap().unwrap();
+    files.truncate(FileKind::OffsetIndex, 3).unwrap();
+    assert!(matches!(index.get(files, 1), Err(Error::Corrupt { position: 8, .. })));
+    assert!(index.partition_point(files, |_| true).is_err());
 }
 
 fn aborted(n: i64) -> AbortedTxn {
@@ -96,36 +96,36 @@ fn aborted(n: i64) -> AbortedTxn {
 #[test]
 fn aborted_transactions_are_kept_found_and_cut() {
     let dir = dir();
-    let place = place(&dir);
-    assert!(AbortedIndex::load(place).unwrap().unwrap().is_empty());
+    let files = files(&dir);
+    assert!(AbortedIndex::load(files).unwrap().unwrap().is_empty());
     let mut index = AbortedIndex::default();
     for n in 0..300 {
-        index.push(place, &aborted(n)).unwrap();
+        index.push(files, &aborted(n)).unwrap();
     }
     let collect = |index: &AbortedIndex, from, to| {
         let mut found = Vec::new();
-        let complete = index.collect(place, from, to, &mut found).unwrap();
+        let complete = index.collect(files, from, to, &mut found).unwrap();
         (found.iter().map(|txn| (txn.first_offset - 1000) / 10).collect::<Vec<_>>(), complete)
     };
-    let index = AbortedIndex::load(place).unwrap().unwrap();
+    let index = AbortedIndex::load(files).unwrap().unwrap();
     assert_eq!(collect(&index, 1000, 1010), (vec![0], true));
     assert_eq!(collect(&index, 2205, 2221), (vec![120, 121, 122], true));
     assert_eq!(collect(&index, 3980, 9999), (vec![298, 299], false));
     let mut index = index;
-    index.truncate_to(place, 2209).unwrap();
+    index.truncate_to(files, 2209).unwrap();
     assert_eq!(collect(&index, 2100, 9999).0, (110..120).collect::<Vec<_>>());
-    assert_eq!(place.len(FileKind::TxnIndex).unwrap(), Some(120 * 34));
-    index.push(place, &aborted(120)).unwrap();
+    assert_eq!(files.len(FileKind::TxnIndex).unwrap(), Some(120 * 34));
+    index.push(files, &aborted(120)).unwrap();
     assert_eq!(collect(&index, 2200, 9999).0, [120]);
     // Corruption: an unknown version, entries out of order, a partial entry.
     for (position, bytes) in [(34, &[0, 1][..]), (34 + 18, &[0; 8]), (121 * 34, &[0; 5])] {
         let mut copy = vec![0; 121 * 34];
-        place.read(FileKind::TxnIndex, &mut copy, 0).unwrap();
-        place.write(FileKind::TxnIndex, bytes, position).unwrap();
-        assert!(AbortedIndex::load(place).unwrap().is_none(), "{position}");
-        place.create(FileKind::TxnIndex).unwrap();
-        place.write(FileKind::TxnIndex, &copy, 0).unwrap();
-        assert!(AbortedIndex::load(place).unwrap().is_some());
+        files.read(FileKind::TxnIndex, &mut copy, 0).unwrap();
+        files.write(FileKind::TxnIndex, bytes, position).unwrap();
+        assert!(AbortedIndex::load(files).unwrap().is_none(), "{position}");
+        files.create(FileKind::TxnIndex).unwrap();
+        files.write(FileKind::TxnIndex, &copy, 0).unwrap();
+        assert!(AbortedIndex::load(files).unwrap().is_some());
     }
 }
 
@@ -135,26 +135,26 @@ proptest! {
     #[test]
     fn cutting_and_growing_keeps_the_entries(steps in proptest::collection::vec((0..900u32, 0..200u32, any::<bool>()), 1..12)) {
         let dir = dir();
-        let place = place(&dir);
+        let files = files(&dir);
         let mut index = Index::default();
-        index.reset(place).unwrap();
+        index.reset(files).unwrap();
         let mut model: Vec<OffsetEntry> = Vec::new();
         for (grow, cut, write) in steps {
             for _ in 0..grow {
                 let next = entry(model.last().map_or(0, |last| last.offset / 10 + 1));
-                index.push(place, next).unwrap();
+                index.push(files, next).unwrap();
                 model.push(next);
             }
             if write {
-                index.write(place).unwrap();
+                index.write(files).unwrap();
             }
             let keep = (model.len() as u32).saturating_sub(cut);
-            index.truncate(place, keep).unwrap();
+            index.truncate(files, keep).unwrap();
             model.truncate(keep as usize);
             prop_assert_eq!(index.len() as usize, model.len());
             for target in [0, 9, 500, 3333, u32::MAX] {
                 let expected = model.partition_point(|entry| entry.offset <= target) as u32;
-                prop_assert_eq!(index.partition_point(place, |entry| entry.offset <= target).unwrap(), expected);
+                prop_assert_eq!(index.partition_point(files, |entry| entry.offset <= target).unwrap(), expected);
             }
         }
     }

@@ -68,7 +68,7 @@ pub struct Replicated {
 
 /// The fields of a batch that the indexes and the epoch cache need.
 #[derive(Debug, Clone, Copy)]
-struct Written {
+struct BatchSummary {
     size: u32,
     base_offset: Offset,
     last_offset: Offset,
@@ -97,7 +97,7 @@ impl Log {
         let mut next = self.end;
         let mut headers: SmallVec<[[u8; HEADER_SIZE]; 2]> = SmallVec::new();
         let mut incoming: SmallVec<[Incoming<'_>; 2]> = SmallVec::new();
-        let mut written: SmallVec<[Written; 2]> = SmallVec::new();
+        let mut written: SmallVec<[BatchSummary; 2]> = SmallVec::new();
         let mut max_timestamp = TimestampMs::MIN;
         for accepted in batches {
             let batch = accepted.batch;
@@ -107,7 +107,7 @@ impl Log {
                 .ok_or(AppendError::OffsetsExhausted)?;
             headers.push(batch.patched_header(&accepted.leader_fields(next, append.leader_epoch)));
             incoming.push(Incoming { batch, base_offset: next, max_timestamp: accepted.timestamp.1 });
-            written.push(Written {
+            written.push(BatchSummary {
                 size: batch.size_in_bytes() as u32,
                 base_offset: next,
                 last_offset,
@@ -162,12 +162,12 @@ impl Log {
         leader_epoch: LeaderEpoch,
         bytes: &[u8],
     ) -> Result<Replicated, AppendError> {
-        self.append_numbered(now_ms, bytes, |entry| {
+        self.append_with_offsets(now_ms, bytes, |entry| {
             if let Err(error) = entry.verify() {
-                return Err(Verdict::Corrupt(error));
+                return Err(BatchRejection::Corrupt(error));
             }
             let epoch = entry.leader_epoch();
-            if epoch != NO_LEADER_EPOCH && epoch > leader_epoch { Err(Verdict::Stop) } else { Ok(()) }
+            if epoch != NO_LEADER_EPOCH && epoch > leader_epoch { Err(BatchRejection::Stop) } else { Ok(()) }
         })
     }
 
@@ -179,28 +179,28 @@ impl Log {
         leader_epoch: LeaderEpoch,
         bytes: &[u8],
     ) -> Result<Replicated, AppendError> {
-        self.append_numbered(now_ms, bytes, |entry| match entry.leader_epoch() {
+        self.append_with_offsets(now_ms, bytes, |entry| match entry.leader_epoch() {
             epoch if epoch == leader_epoch => Ok(()),
-            epoch => Err(Verdict::WrongEpoch { epoch, expected: leader_epoch }),
+            epoch => Err(BatchRejection::WrongEpoch { epoch, expected: leader_epoch }),
         })
     }
 
     /// Hints that this range of the active segment will be written, so that it can be preallocated.
     pub(crate) fn will_write(&self, bytes: std::ops::Range<u64>) {
-        if let Ok(file) = self.active().place(&self.dir, &self.path).file(FileKind::Log) {
+        if let Ok(file) = self.active().files(&self.dir, &self.path).file(FileKind::Log) {
             file.will_write(bytes);
         }
     }
 
-    fn append_numbered(
+    fn append_with_offsets(
         &mut self,
         now_ms: i64,
         bytes: &[u8],
-        judge: impl Fn(&Entry<'_>) -> Result<(), Verdict>,
+        check_entry: impl Fn(&Entry<'_>) -> Result<(), BatchRejection>,
     ) -> Result<Replicated, AppendError> {
         self.dir.check()?;
         let mut incoming: Vec<Incoming<'_>> = Vec::new();
-        let mut written: Vec<Written> = Vec::new();
+        let mut written: Vec<BatchSummary> = Vec::new();
         let mut at = 0;
         while at < bytes.len() {
             let corrupt = |error| AppendError::Corrupt { position: at, error };
@@ -208,11 +208,11 @@ impl Log {
                 Err(error) if error.is_torn() => break,
                 entry => entry.map_err(corrupt)?,
             };
-            match judge(&entry) {
+            match check_entry(&entry) {
                 Ok(()) => {}
-                Err(Verdict::Stop) => break,
-                Err(Verdict::Corrupt(error)) => return Err(corrupt(error)),
-                Err(Verdict::WrongEpoch { epoch, expected }) => {
+                Err(BatchRejection::Stop) => break,
+                Err(BatchRejection::Corrupt(error)) => return Err(corrupt(error)),
+                Err(BatchRejection::WrongEpoch { epoch, expected }) => {
                     return Err(AppendError::WrongEpoch { epoch, expected });
                 }
             }
@@ -233,7 +233,7 @@ impl Log {
                     false => AppendError::OffsetsOutOfOrder { offset: last_offset, previous },
                 });
             }
-            written.push(Written {
+            written.push(BatchSummary {
                 size: size as u32,
                 base_offset,
                 last_offset,
@@ -248,16 +248,16 @@ impl Log {
         }
         let offsets =
             written.first().zip(written.last()).map(|(first, last)| (first.base_offset, last.last_offset));
-        let rolled = self.write_numbered(now_ms, &bytes[..at], &written, &incoming)?;
+        let rolled = self.write_with_offsets(now_ms, &bytes[..at], &written, &incoming)?;
         Ok(Replicated { offsets, bytes: at, flush_due: self.flush_messages_due(), rolled })
     }
 
     /// Writes batches with one write per segment, rolling as needed.
-    fn write_numbered(
+    fn write_with_offsets(
         &mut self,
         now_ms: i64,
         mut bytes: &[u8],
-        mut written: &[Written],
+        mut written: &[BatchSummary],
         mut incoming: &[Incoming<'_>],
     ) -> Result<bool, AppendError> {
         let mut any_rolled = false;
@@ -296,19 +296,19 @@ impl Log {
         &mut self,
         now_ms: i64,
         bytes: &mut [IoSlice<'_>],
-        written: &[Written],
+        written: &[BatchSummary],
         update: Update,
     ) -> Result<(), Error> {
         let Some(last) = written.last() else { return Ok(()) };
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-16: a log has a segment");
-        let place = active.place(dir, path);
-        let file = place.file(FileKind::Log)?;
+        let files = active.files(dir, path);
+        let file = files.file(FileKind::Log)?;
         if let Err(error) = file.write_at(bytes, active.size.into()) {
-            let failed = dir.changed("write", &place.path_of(FileKind::Log), Err::<(), _>(error));
+            let failed = dir.changed("write", &files.path_of(FileKind::Log), Err::<(), _>(error));
             // A full disk can leave a partial write. Truncate it to restore the log.
             if matches!(failed, Err(Error::DiskFull { .. })) {
-                place.truncate(FileKind::Log, active.size.into())?;
+                files.truncate(FileKind::Log, active.size.into())?;
             }
             return failed;
         }
@@ -324,7 +324,7 @@ impl Log {
             }
             self.recent.push(batch.base_offset, active.size);
             active.appended(
-                place,
+                files,
                 self.config.index_interval_bytes,
                 batch.size,
                 batch.last_offset,
@@ -340,10 +340,10 @@ impl Log {
                 last_offset: completed.last_offset,
                 last_stable_offset,
             };
-            self.names_changed += u32::from(active.aborted.is_empty());
-            if let Err(error) = active.aborted.push(place, &aborted) {
+            self.dir_changes += u32::from(active.aborted.is_empty());
+            if let Err(error) = active.aborted.push(files, &aborted) {
                 // The marker is in the log but not in the index. Only recovery can repair that.
-                dir.poison(|| error.to_string());
+                dir.mark_offline(|| error.to_string());
                 return Err(error);
             }
         }
@@ -353,7 +353,7 @@ impl Log {
 }
 
 /// The reason why a batch with preassigned offsets is not appended.
-enum Verdict {
+enum BatchRejection {
     Corrupt(EntryError),
     WrongEpoch {
         epoch: LeaderEpoch,

@@ -75,7 +75,7 @@ impl Log {
             return Ok(());
         }
         let segment = &self.segments[previous];
-        let end = segment.next_offset(segment.place(&self.dir, &self.path))?;
+        let end = segment.next_offset(segment.files(&self.dir, &self.path))?;
         self.create_boundary(Boundary { base, previous_end: Some(end) })
     }
 
@@ -92,7 +92,7 @@ impl Log {
 
     fn create_boundary(&mut self, boundary: Boundary) -> Result<(), Error> {
         self.dir.open_file(&self.path.join(boundary.file_name()), OpenMode::Replace)?;
-        self.names_changed += 1;
+        self.dir_changes += 1;
         self.boundaries.push(boundary);
         Ok(())
     }
@@ -112,7 +112,7 @@ impl Log {
         let unverified = self.boundaries.iter().filter(|boundary| boundary.previous_end.is_none());
         if let Some(base) = unverified.map(|boundary| boundary.base).min() {
             let previous = &self.segments[self.segment_at(base - 1)];
-            let end = previous.next_offset(previous.place(&self.dir, &self.path))?;
+            let end = previous.next_offset(previous.files(&self.dir, &self.path))?;
             self.unverified_gap = Some(end);
             self.unconfirmed = self.unconfirmed.min(end);
         }
@@ -127,7 +127,7 @@ impl Log {
     pub(super) fn remove_boundaries(&mut self, is_removed: impl Fn(&Boundary) -> bool) -> Result<(), Error> {
         for boundary in self.boundaries.iter().filter(|boundary| is_removed(boundary)) {
             self.dir.remove_file(&self.path.join(boundary.file_name()))?;
-            self.names_changed += 1;
+            self.dir_changes += 1;
         }
         self.boundaries.retain(|boundary| !is_removed(boundary));
         Ok(())

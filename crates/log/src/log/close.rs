@@ -37,11 +37,11 @@ impl Log {
     }
 
     /// Like [`Log::flush_work`], but only for rolled segments. Run it in the background after a roll.
-    pub fn flush_work_of_completed(&mut self) -> Result<Option<FlushWork>, Error> {
+    pub fn flush_work_for_rolled_segments(&mut self) -> Result<Option<FlushWork>, Error> {
         self.flush_work_to(self.active().base, false)
     }
 
-    /// Whether a rolled segment is not durable yet, so that [`Log::flush_work_of_completed`] has work.
+    /// Whether a rolled segment is not durable yet, so that [`Log::flush_work_for_rolled_segments`] has work.
     #[inline]
     pub fn has_unflushed_segments(&self) -> bool {
         let [.., previous, active] = &self.segments[..] else { return false };
@@ -51,7 +51,7 @@ impl Log {
     fn flush_work_to(&mut self, up_to: Offset, active: bool) -> Result<Option<FlushWork>, Error> {
         self.dir.check()?;
         let epochs = self.epochs.unwritten();
-        let names = self.names_changed != self.names_synced || self.topic_id_unsynced;
+        let names = self.dir_changes != self.dir_changes_synced || self.topic_id_unsynced;
         let first = self.segment_at(self.recovery_point);
         // A segment that was rolled exactly at the recovery point has durable records, but its indexes may
         // not be.
@@ -63,21 +63,21 @@ impl Log {
         {
             return Ok(None);
         }
-        let mut files: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]> = SmallVec::new();
+        let mut to_sync: SmallVec<[(FlushFile, Arc<dyn DiskFile>); 1]> = SmallVec::new();
         let mut segments = SmallVec::new();
         let last = self.segments.len() - 1;
         let looked_at = before.unwrap_or(first);
         for (at, segment) in self.segments.iter_mut().enumerate().skip(looked_at) {
-            let place = segment.place(&self.dir, &self.path);
+            let files = segment.files(&self.dir, &self.path);
             // Write the index entries that a full disk left in memory.
             match at == last {
-                true => segment.aborted.write(place)?,
+                true => segment.aborted.write(files)?,
                 false if segment.synced => {}
-                false => segment.write_indexes(place)?,
+                false => segment.write_indexes(files)?,
             }
         }
         for (at, segment) in self.segments.iter().enumerate().skip(looked_at) {
-            let place = segment.place(&self.dir, &self.path);
+            let files = segment.files(&self.dir, &self.path);
             let kinds: &[FileKind] = match at == last {
                 // Recovery rebuilds the active segment's offset and time indexes. Sync its transaction index
                 // anyway: the segment may be rolled next and then trusted, and a missing entry would expose
@@ -91,7 +91,7 @@ impl Log {
                 if *kind == FileKind::TxnIndex && segment.aborted.is_empty() {
                     continue;
                 }
-                files.push((FlushFile::Segment(segment.base, *kind), place.file(*kind)?));
+                to_sync.push((FlushFile::Segment(segment.base, *kind), files.file(*kind)?));
             }
             if at < last && !segment.synced {
                 segments.push(segment.base);
@@ -99,11 +99,11 @@ impl Log {
         }
         if self.topic_id_unsynced {
             let path = self.path.join(super::partition_metadata::FILE);
-            files.push((FlushFile::PartitionMetadata, self.dir.open_file(&path, OpenMode::Write)?));
+            to_sync.push((FlushFile::PartitionMetadata, self.dir.open_file(&path, OpenMode::Write)?));
         }
         for offset in &self.unsynced_snapshots {
             let path = snapshot_path(&self.path, *offset);
-            files.push((FlushFile::Snapshot(*offset), self.dir.open_file(&path, OpenMode::Write)?));
+            to_sync.push((FlushFile::Snapshot(*offset), self.dir.open_file(&path, OpenMode::Write)?));
         }
         let location = self.location.get_or_insert_with(|| Arc::new(Some(self.path.clone()).into()));
         Ok(Some(FlushWork {
@@ -114,10 +114,10 @@ impl Log {
                 up_to,
                 segments,
                 epochs,
-                names: self.names_changed,
+                names: self.dir_changes,
                 truncations: self.truncations,
             },
-            files,
+            files: to_sync,
             epochs: self.epochs.replacement(),
             names,
             new_dir: self.new_dir,
@@ -142,7 +142,7 @@ impl Log {
         if let Some(version) = flushed.epochs {
             self.epochs.set_written(version);
         }
-        self.names_synced = flushed.names;
+        self.dir_changes_synced = flushed.names;
         self.topic_id_unsynced = false;
         self.new_dir = false;
         self.recovery_point
@@ -219,13 +219,13 @@ impl Log {
     fn complete_files(&mut self) -> Result<(), Error> {
         self.dir.check()?;
         // If the disk is still full, the next startup finishes the renames.
-        self.finish_names()?;
+        self.retry_swap_renames()?;
         let Log { dir, path, segments, .. } = self;
         for segment in segments.iter_mut() {
-            segment.write_indexes(segment.place(dir, path))?;
+            segment.write_indexes(segment.files(dir, path))?;
         }
         if let Some(active) = segments.last_mut() {
-            active.finish(active.place(dir, path))?;
+            active.finish(active.files(dir, path))?;
         }
         self.write_snapshot()
     }
@@ -235,7 +235,7 @@ impl Drop for Log {
     /// Closes the files without flushing. Unwritten state is left to recovery, as after a crash.
     fn drop(&mut self) {
         for segment in &self.segments {
-            segment.close(segment.place(&self.dir, &self.path));
+            segment.close(segment.files(&self.dir, &self.path));
             self.dir.windows().forget(segment.key);
         }
     }

@@ -139,10 +139,10 @@ fn resolve_swaps(dir: &LogDir, path: &Path, files: &[String], report: &mut LoadR
 
 /// Returns the end offset of a `.swap` segment.
 fn end_of_swap(dir: &LogDir, path: &Path, base: Offset) -> Result<Offset, Error> {
-    let place = SegmentFiles { dir, path, base, key: dir.handles().new_keys(4), suffix: ".swap", swapped: 0 };
-    let len = place.len(FileKind::Log)?.unwrap_or(0);
-    let size = u32::try_from(len).map_err(|_| place.corrupt(FileKind::Log, 0, "larger than 4 GiB"))?;
-    let end = Segment::unchecked(place, size, 0).next_offset(place);
-    place.close(FileKind::Log);
+    let files = SegmentFiles { dir, path, base, key: dir.handles().new_keys(4), suffix: ".swap", swapped: 0 };
+    let len = files.len(FileKind::Log)?.unwrap_or(0);
+    let size = u32::try_from(len).map_err(|_| files.corrupt(FileKind::Log, 0, "larger than 4 GiB"))?;
+    let end = Segment::unchecked(files, size, 0).next_offset(files);
+    files.close(FileKind::Log);
     end
 }

@@ -9,9 +9,9 @@ mod open;
 mod partition_metadata;
 mod read;
 mod recover;
-mod retain;
+mod retention;
 mod roll;
-mod succeed;
+mod take_over;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -25,12 +25,12 @@ use uuid::Uuid;
 
 pub use append::{Appended, LeaderAppend, Replicated};
 pub use compact::{
-    Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness, Pace, Replaced,
-    Rewritten,
+    Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle, Compactor, Dirtiness,
+    Replaced, Rewritten,
 };
 pub use open::{LoadReport, OpenOptions, Repair};
 pub use read::{Fetched, ReadUpTo};
-pub use retain::Deleted;
+pub use retention::Deleted;
 pub use times::TimestampOffset;
 
 use self::boundaries::Boundary;
@@ -83,14 +83,14 @@ pub struct Log {
     first_dirty: Offset,
     /// The first offset that may not match the leader's log; see [`Log::confirm`].
     unconfirmed: Offset,
-    recent: Recent,
+    recent: RecentBatches,
     /// The append time of the oldest unflushed record. Meaningless if there is none.
     unflushed_since_ms: i64,
     /// Counts truncations, to detect flushes and compactions that started before one.
     truncations: u32,
-    /// Counts changes to the partition directory's entries. `names_synced` is the count that is durable.
-    names_changed: u32,
-    names_synced: u32,
+    /// Counts changes to the partition directory's entries. `dir_changes_synced` is the count that is durable.
+    dir_changes: u32,
+    dir_changes_synced: u32,
     /// Whether the partition's directory itself may not be durable.
     new_dir: bool,
     /// Snapshots written but not synced.
@@ -105,16 +105,16 @@ pub struct Log {
 
 /// The positions of the last few batches. Most fetches are for one of them, and need no index lookup.
 #[derive(Debug, Default)]
-struct Recent {
-    batches: [(Offset, u32); Recent::MANY],
+struct RecentBatches {
+    batches: [(Offset, u32); RecentBatches::CAPACITY],
     count: u8,
 }
 
-impl Recent {
-    const MANY: usize = 8;
+impl RecentBatches {
+    const CAPACITY: usize = 8;
 
     fn push(&mut self, base: Offset, position: u32) {
-        if usize::from(self.count) == Self::MANY {
+        if usize::from(self.count) == Self::CAPACITY {
             self.batches.rotate_left(1);
             self.count -= 1;
         }
@@ -304,7 +304,7 @@ impl Log {
         self.dir.check()?;
         let Log { dir, path, segments, .. } = self;
         for segment in segments.iter_mut() {
-            segment.release(segment.place(dir, path))?;
+            segment.release(segment.files(dir, path))?;
         }
         self.segments.shrink_to_fit();
         self.epochs.shrink();
@@ -319,7 +319,7 @@ impl Log {
     pub fn rename(&mut self, to: &PartitionDir) -> Result<(), Error> {
         self.dir.check()?;
         let new = self.dir.partition_path(to);
-        self.segments.iter().for_each(|segment| segment.close(segment.place(&self.dir, &self.path)));
+        self.segments.iter().for_each(|segment| segment.close(segment.files(&self.dir, &self.path)));
         let location = self.location.as_ref().map(|location| location.lock());
         self.dir.rename_file(&self.path, &new)?;
         if let Some(mut location) = location.filter(|location| location.is_some()) {
@@ -332,7 +332,7 @@ impl Log {
     /// Closes a log that is being deleted, and durably renames its directory to `to` for later removal. If
     /// the disk is too full for the rename, removes the directory immediately. Returns whether it still
     /// exists.
-    pub fn put_aside(mut self, to: &PartitionDir) -> Result<bool, Error> {
+    pub fn rename_for_deletion(mut self, to: &PartitionDir) -> Result<bool, Error> {
         if let Some(location) = &self.location {
             *location.lock() = None;
         }

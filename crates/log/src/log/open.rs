@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ottla_records::ids::Offset;
 use uuid::Uuid;
 
-use super::{Log, Recent, leftovers, partition_metadata};
+use super::{Log, RecentBatches, leftovers, partition_metadata};
 use crate::config::LogConfig;
 use crate::dir::closed::ClosedSegment;
 use crate::dir::{ClosedLogs, LogDir, PartitionDir};
@@ -81,6 +81,7 @@ pub enum Repair {
         reason: &'static str,
     },
     /// A segment was truncated at its first invalid batch.
+    #[doc(alias = "Truncated")]
     CutOff {
         /// The log file.
         file: PathBuf,
@@ -127,6 +128,7 @@ pub enum Repair {
     },
     /// The log end offset was below the log start offset, probably because files were deleted externally. The
     /// log restarts empty at the log start offset.
+    #[doc(alias = "RestartedAtLogStart")]
     StartedAnew {
         /// The log start.
         log_start: Offset,
@@ -212,17 +214,17 @@ impl Log {
         partition: &PartitionDir,
         options: &OpenOptions,
     ) -> Result<(Log, LoadReport), Error> {
-        if !dir.is_patient() {
+        if !dir.blocks_when_full() {
             return Log::open_in(dir, partition, options);
         }
         // First try without blocking on a full disk: a node that cannot start cannot free space. Index
         // entries can stay in memory.
-        match Log::open_in(&dir.impatient(), partition, options) {
+        match Log::open_in(&dir.failing_when_full(), partition, options) {
             Err(error) if error.is_transient() => Log::open_in(dir, partition, options),
             opened => {
                 let (mut log, report) = opened?;
                 log.dir = dir.clone();
-                log.segments.iter().for_each(|segment| segment.close(segment.place(dir, &log.path)));
+                log.segments.iter().for_each(|segment| segment.close(segment.files(dir, &log.path)));
                 Ok((log, report))
             }
         }
@@ -250,9 +252,9 @@ impl Log {
         log.segments.reserve_exact(names.logs.len().max(1));
         log.snapshots = names.snapshots;
         log.boundaries = names.boundaries;
-        log.names_changed = u32::from(!report.repairs.is_empty());
+        log.dir_changes = u32::from(!report.repairs.is_empty());
         for base in names.logs {
-            let place = SegmentFiles {
+            let files = SegmentFiles {
                 dir,
                 path: &log.path,
                 base,
@@ -260,10 +262,10 @@ impl Log {
                 suffix: "",
                 swapped: 0,
             };
-            let len = place.len(FileKind::Log)?.unwrap_or(0);
+            let len = files.len(FileKind::Log)?.unwrap_or(0);
             let size = u32::try_from(len).ok().filter(|size| *size <= MAX_SIZE);
-            let size = size.ok_or_else(|| place.corrupt(FileKind::Log, len, "larger than 2 GiB"))?;
-            log.segments.push(Segment::unchecked(place, size, options.now_ms));
+            let size = size.ok_or_else(|| files.corrupt(FileKind::Log, len, "larger than 2 GiB"))?;
+            log.segments.push(Segment::unchecked(files, size, options.now_ms));
         }
         log.load(&names.transaction_indexes, options, &mut report)?;
         Ok((log, report))
@@ -291,7 +293,7 @@ impl Log {
         log.segments.reserve_exact(known.segments.len());
         log.snapshots = known.snapshots;
         for ClosedSegment { base, size, offsets, times } in known.segments {
-            let place = SegmentFiles {
+            let files = SegmentFiles {
                 dir,
                 path: &log.path,
                 base,
@@ -299,19 +301,19 @@ impl Log {
                 suffix: "",
                 swapped: 0,
             };
-            let mut segment = Segment::unchecked(place, size, options.now_ms);
+            let mut segment = Segment::unchecked(files, size, options.now_ms);
             (segment.offsets, segment.times) = (Index::in_file(offsets), Index::in_file(times));
             log.segments.push(segment);
         }
         // Skip the file checks for a log without records. Otherwise the file lengths must match the summary.
         let has_records = log.segments.iter().any(|segment| segment.size > 0);
         for segment in log.segments.iter().filter(|_| has_records) {
-            if !segment.has_known_lengths(segment.place(dir, &log.path))? {
+            if !segment.has_known_lengths(segment.files(dir, &log.path))? {
                 return Ok(None);
             }
         }
         let mut report = LoadReport::default();
-        log.settle(Some(known.end), None, options, &mut report)?;
+        log.init_state(Some(known.end), None, options, &mut report)?;
         Ok(Some(log))
     }
 
@@ -339,11 +341,11 @@ impl Log {
             recovery_point: options.recovery_point,
             first_dirty: 0,
             unconfirmed: Offset::MAX,
-            recent: Recent::default(),
+            recent: RecentBatches::default(),
             unflushed_since_ms: options.now_ms,
             truncations: 0,
-            names_changed: 0,
-            names_synced: 0,
+            dir_changes: 0,
+            dir_changes_synced: 0,
             new_dir: false,
             unsynced_snapshots: Vec::new(),
             boundaries: Vec::new(),
@@ -363,14 +365,14 @@ impl Log {
             Some(producers) => Some(producers.end_offset),
             None => self.end_of_last(options, report)?,
         };
-        self.settle(known_end, recovered, options, report)?;
+        self.init_state(known_end, recovered, options, report)?;
         self.load_boundaries()?;
         if options.clean { self.prune_boundaries(self.recovery_point) } else { Ok(()) }
     }
 
     /// Initializes the offsets, leader epochs and producer state, once the segments are loaded and end at
     /// `known_end`.
-    fn settle(
+    fn init_state(
         &mut self,
         known_end: Option<Offset>,
         recovered: Option<Producers>,
@@ -379,7 +381,7 @@ impl Log {
     ) -> Result<(), Error> {
         match known_end {
             Some(end) if end >= self.start => self.end = end,
-            Some(end) => self.start_anew(end, options, report)?,
+            Some(end) => self.restart_at_log_start(end, options, report)?,
             None => {
                 let segment = self.new_segment(self.start, options.now_ms)?;
                 self.segments.push(segment);
@@ -408,10 +410,10 @@ impl Log {
         report: &mut LoadReport,
     ) -> Result<Option<Offset>, Error> {
         let Some(last) = self.segments.last() else { return Ok(None) };
-        match last.next_offset(last.place(&self.dir, &self.path)) {
+        match last.next_offset(last.files(&self.dir, &self.path)) {
             Err(Error::Corrupt { .. }) => {
                 let at = self.segments.len() - 1;
-                let file = last.place(&self.dir, &self.path).path_of(FileKind::Log);
+                let file = last.files(&self.dir, &self.path).path_of(FileKind::Log);
                 let reason = "the offset index does not lead to the end of the log file";
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
                 let producers = self.recover_segment(at, None, options, report)?;
@@ -421,15 +423,15 @@ impl Log {
         }
     }
 
-    fn start_anew(
+    fn restart_at_log_start(
         &mut self,
         end: Offset,
         options: &OpenOptions,
         report: &mut LoadReport,
     ) -> Result<(), Error> {
         report.repairs.push(Repair::StartedAnew { log_start: self.start, log_end: end });
-        let doomed = std::mem::take(&mut self.segments);
-        self.delete_segments(doomed, options.now_ms)?;
+        let to_delete = std::mem::take(&mut self.segments);
+        self.delete_segments(to_delete, options.now_ms)?;
         self.remove_snapshots(|_| true)?;
         self.epochs.clear();
         let segment = self.new_segment(self.start, options.now_ms)?;
@@ -456,6 +458,6 @@ impl Log {
             _ => self.producers_from_snapshot(end, options.now_ms, report)?,
         };
         self.producers.on_high_watermark(self.high_watermark);
-        self.write_snapshot_if_room()
+        self.write_snapshot_if_space()
     }
 }

@@ -63,7 +63,7 @@ impl Log {
         let file = self.dir.open_file(&path, OpenMode::Replace)?;
         let written = file.write_at(&mut [io::IoSlice::new(encode(&id).as_bytes())], 0);
         self.dir.changed("write", &path, written)?;
-        self.names_changed += 1;
+        self.dir_changes += 1;
         self.topic_id_unsynced = true;
         self.topic_id = Some(id);
         Ok(())
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_kafkas() {
+    fn file_format_matches_kafka() {
         let id = Uuid::from_u128(0x1234_5678_9abc_4ef0_9234_5678_9abc_def0);
         let text = encode(&id);
         assert_eq!(text, "version: 0\ntopic_id: EjRWeJq8TvCSNFZ4mrze8A");

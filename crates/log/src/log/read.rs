@@ -79,13 +79,13 @@ impl Log {
         if len == 0 {
             return Ok(Fetched::nothing());
         }
-        let file = segment.place(&self.dir, &self.path).file(FileKind::Log)?;
+        let file = segment.files(&self.dir, &self.path).file(FileKind::Log)?;
         let slice = Slice::new(segment.key, file, self.dir.windows().clone(), located.position, len);
         let mut aborted = Vec::new();
         if up_to == ReadUpTo::LastStableOffset && self.segments[at..].iter().any(|s| !s.aborted.is_empty()) {
-            let place = segment.place(&self.dir, &self.path);
+            let files = segment.files(&self.dir, &self.path);
             let next_base = self.segments.get(at + 1).map_or(self.end, |next| next.base);
-            let upper = segment.offset_from_position(place, located.position + len)?.unwrap_or(next_base);
+            let upper = segment.offset_from_position(files, located.position + len)?.unwrap_or(next_base);
             self.collect_aborted(at, offset, upper, &mut aborted)?;
         }
         Ok(Fetched { slice, aborted, first_incomplete: wanted < located.size })
@@ -107,7 +107,7 @@ impl Log {
     ) -> Result<(), Error> {
         for segment in &self.segments[first_segment..] {
             if !segment.aborted.is_empty()
-                && segment.aborted.collect(segment.place(&self.dir, &self.path), from, to, into)?
+                && segment.aborted.collect(segment.files(&self.dir, &self.path), from, to, into)?
             {
                 break;
             }
@@ -123,7 +123,7 @@ impl Log {
         {
             return Ok(Some(Located { position, size }));
         }
-        found.locate(found.place(&self.dir, &self.path), offset)
+        found.locate(found.files(&self.dir, &self.path), offset)
     }
 
     /// Returns the position in the segment at which a read limited to `bound` must stop.

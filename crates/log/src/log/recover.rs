@@ -31,10 +31,10 @@ impl Log {
         let mut at = 0;
         while at < trusted {
             let segment = &mut self.segments[at];
-            let place = segment.place(&self.dir, &self.path);
+            let files = segment.files(&self.dir, &self.path);
             let transactions = transaction_indexes.contains(&segment.base);
-            if let Some(reason) = segment.load_indexes(place, transactions, !options.clean)? {
-                let file = place.path_of(FileKind::Log);
+            if let Some(reason) = segment.load_indexes(files, transactions, !options.clean)? {
+                let file = files.path_of(FileKind::Log);
                 report.repairs.push(Repair::RebuiltIndexes { file, reason });
                 let recovered = self.recover_segment(at, None, options, report)?;
                 if at + 1 == self.segments.len() {
@@ -50,15 +50,15 @@ impl Log {
         }
         // Snapshots after the first unverified offset may describe records that were truncated before the
         // crash.
-        let doubtful = self.segments[at].base;
-        self.remove_snapshots(|offset| offset > doubtful)?;
+        let unverified = self.segments[at].base;
+        self.remove_snapshots(|offset| offset > unverified)?;
         while at < self.segments.len() {
             let follows = match (&producers, at.checked_sub(1)) {
                 (Some(recovered), _) => self.follows(at, recovered.end_offset, report)?,
                 // The previous segment is below the recovery point, so a gap after it was left by compaction.
                 (None, Some(previous)) => {
                     let previous = &self.segments[previous];
-                    previous.next_offset(previous.place(&self.dir, &self.path))? <= doubtful
+                    previous.next_offset(previous.files(&self.dir, &self.path))? <= unverified
                 }
                 (None, None) => true,
             };
@@ -83,7 +83,7 @@ impl Log {
     /// missing records were removed by compaction. The boundary file tells these two apart.
     fn follows(&mut self, at: usize, end: Offset, report: &mut LoadReport) -> Result<bool, Error> {
         let base = self.segments[at].base;
-        let file = |log: &Log, at: usize| log.segments[at].place(&log.dir, &log.path).path_of(FileKind::Log);
+        let file = |log: &Log, at: usize| log.segments[at].files(&log.dir, &log.path).path_of(FileKind::Log);
         if end > base {
             return Ok(false);
         }
@@ -109,20 +109,20 @@ impl Log {
     fn snapshot_before(&mut self, at: usize, mut producers: Producers) -> Result<Producers, Error> {
         producers.end_offset = producers.end_offset.max(self.segments[at].base);
         self.producers = producers;
-        self.write_snapshot_if_room()?;
+        self.write_snapshot_if_space()?;
         Ok(std::mem::take(&mut self.producers))
     }
 
     fn remove_segments_from(&mut self, at: usize, now_ms: i64, report: &mut LoadReport) -> Result<(), Error> {
-        let doomed = self.segments.split_off(at);
-        for segment in &doomed {
-            let file = segment.place(&self.dir, &self.path).path_of(FileKind::Log);
+        let to_delete = self.segments.split_off(at);
+        for segment in &to_delete {
+            let file = segment.files(&self.dir, &self.path).path_of(FileKind::Log);
             report.repairs.push(Repair::RemovedSegment { file });
         }
-        if doomed.is_empty() {
+        if to_delete.is_empty() {
             return Ok(());
         }
-        self.delete_segments(doomed, now_ms)?;
+        self.delete_segments(to_delete, now_ms)?;
         // Make the deletion durable. Otherwise another power loss could restore records of an older epoch
         // after newer ones.
         self.dir.sync_dir(&self.path)
@@ -148,25 +148,26 @@ impl Log {
         // Between two segments of a compacted log there may be a gap.
         producers.end_offset = base;
         let is_last = at + 1 == self.segments.len();
-        let place = self.segments[at].place(&self.dir, &self.path);
-        if is_last && self.segments[at].recover_blank(place)? {
+        let files = self.segments[at].files(&self.dir, &self.path);
+        if is_last && self.segments[at].recover_blank(files)? {
             report.segments_checked += 1;
             return Ok(producers);
         }
-        let may_cut = !options.clean && base >= self.first_doubtful(options) || at + 1 == self.segments.len();
+        let may_cut =
+            !options.clean && base >= self.first_unverified(options) || at + 1 == self.segments.len();
         let Log { dir, path, segments, epochs, config, .. } = self;
         let segment = &mut segments[at];
-        let place = segment.place(dir, path);
-        let file = place.file(FileKind::Log)?;
+        let files = segment.files(dir, path);
+        let file = files.file(FileKind::Log)?;
         let end = u64::from(segment.size);
-        segment.start_recovery(place)?;
-        let mut batches = Batches::new(place, &*file, 0, end);
-        let mut unsound = None;
+        segment.start_recovery(files)?;
+        let mut batches = Batches::new(files, &*file, 0, end);
+        let mut invalid = None;
         while let Some((position, entry)) = batches.next()? {
             let entry = match entry.and_then(|entry| entry.verify().map(|()| entry)) {
                 Ok(entry) => entry,
                 Err(error) => {
-                    unsound = Some((position, error.to_string()));
+                    invalid = Some((position, error.to_string()));
                     break;
                 }
             };
@@ -177,29 +178,29 @@ impl Log {
             let fits = relative <= i64::from(i32::MAX) && position + size <= MAX_SIZE;
             if base_offset < producers.end_offset || last_offset < base_offset || !fits {
                 let expected = producers.end_offset;
-                unsound = Some((position, format!("batch at offset {base_offset}, expected {expected}")));
+                invalid = Some((position, format!("batch at offset {base_offset}, expected {expected}")));
                 break;
             }
-            segment.appended(place, config.index_interval_bytes, size, last_offset, entry.max_timestamp())?;
+            segment.appended(files, config.index_interval_bytes, size, last_offset, entry.max_timestamp())?;
             if let Some(batch) = entry.as_batch() {
                 epochs.found(batch.partition_leader_epoch, base_offset);
                 let incoming = Incoming { batch: *batch, base_offset, max_timestamp: batch.max_timestamp };
-                replay(&mut producers, &incoming, Some((place, segment)))?;
+                replay(&mut producers, &incoming, Some((files, segment)))?;
             }
             producers.end_offset = last_offset.saturating_add(1);
         }
         report.segments_checked += 1;
         report.bytes_checked += u64::from(segment.size);
-        if let Some((position, reason)) = unsound {
+        if let Some((position, reason)) = invalid {
             if !may_cut {
-                return Err(place.corrupt(FileKind::Log, position.into(), reason));
+                return Err(files.corrupt(FileKind::Log, position.into(), reason));
             }
-            place.truncate(FileKind::Log, position.into())?;
-            let file = place.path_of(FileKind::Log);
+            files.truncate(FileKind::Log, position.into())?;
+            let file = files.path_of(FileKind::Log);
             let bytes = end - u64::from(position);
             report.repairs.push(Repair::CutOff { file, position: position.into(), bytes, reason });
         }
-        match segment.finish(place) {
+        match segment.finish(files) {
             // On a full disk the index entries stay in memory. The log can still be read, and its segments
             // deleted.
             Err(Error::DiskFull { .. }) => {}
@@ -208,7 +209,7 @@ impl Log {
         Ok(producers)
     }
 
-    fn first_doubtful(&self, options: &OpenOptions) -> Offset {
+    fn first_unverified(&self, options: &OpenOptions) -> Offset {
         self.segments[self.segment_at(options.recovery_point)].base
     }
 
@@ -257,13 +258,13 @@ impl Log {
         }
         let first = self.segment_at(from);
         for segment in self.segments[first..].iter().take_while(|segment| segment.base < offset) {
-            let place = segment.place(&self.dir, &self.path);
-            let Some(located) = segment.locate(place, producers.end_offset)? else { continue };
-            let file = place.file(FileKind::Log)?;
-            let mut batches = Batches::new(place, &*file, located.position.into(), segment.size.into());
+            let files = segment.files(&self.dir, &self.path);
+            let Some(located) = segment.locate(files, producers.end_offset)? else { continue };
+            let file = files.file(FileKind::Log)?;
+            let mut batches = Batches::new(files, &*file, located.position.into(), segment.size.into());
             while let Some((position, entry)) = batches.next()? {
                 let entry = entry
-                    .map_err(|error| place.corrupt(FileKind::Log, position.into(), error.to_string()))?;
+                    .map_err(|error| files.corrupt(FileKind::Log, position.into(), error.to_string()))?;
                 if entry.last_offset() >= offset {
                     break;
                 }
@@ -295,14 +296,14 @@ fn replay(
         unreachable!("LOG-23: a replayed batch is never rejected or a duplicate");
     };
     for (completed, last_stable_offset) in producers.apply(update).aborted {
-        if let Some((place, segment)) = &mut recovered {
+        if let Some((files, segment)) = &mut recovered {
             let aborted = AbortedTxn {
                 producer_id: completed.producer_id,
                 first_offset: completed.first_offset,
                 last_offset: completed.last_offset,
                 last_stable_offset,
             };
-            segment.aborted.push(*place, &aborted)?;
+            segment.aborted.push(*files, &aborted)?;
         }
     }
     Ok(())

@@ -18,8 +18,8 @@ impl Log {
     ) -> Result<bool, Error> {
         let Log { dir, path, segments, config, .. } = self;
         let active = segments.last_mut().expect("LOG-17: a log has a segment");
-        let place = active.place(dir, path);
-        active.should_roll(place, config, now_ms, bytes, max_timestamp, last_offset)
+        let files = active.files(dir, path);
+        active.should_roll(files, config, now_ms, bytes, max_timestamp, last_offset)
     }
 
     /// Rolls if the incoming batches need a new segment. Returns whether it rolled.
@@ -58,7 +58,7 @@ impl Log {
         }
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-18: a log has a segment");
-        active.finish(active.place(dir, path))?;
+        active.finish(active.files(dir, path))?;
         self.record_boundary(self.segments.len() - 1, base)?;
         self.begin_segment(base, now_ms)
     }
@@ -69,7 +69,7 @@ impl Log {
         self.segments.push(segment);
         self.recent.clear();
         self.producers.end_offset = base;
-        self.write_snapshot_if_room()
+        self.write_snapshot_if_space()
     }
 
     fn replace_empty_segment(&mut self, now_ms: i64, base: Offset) -> Result<(), Error> {
@@ -88,7 +88,7 @@ impl Log {
     }
 
     pub(super) fn new_segment(&mut self, base: Offset, now_ms: i64) -> Result<Segment, Error> {
-        self.names_changed += 1;
+        self.dir_changes += 1;
         let key = self.dir.handles().new_keys(4);
         Segment::create(
             SegmentFiles { dir: &self.dir, path: &self.path, base, key, suffix: "", swapped: 0 },
@@ -112,7 +112,7 @@ impl Log {
             self.dir.remove_file(&path)?;
             return Err(error);
         }
-        self.names_changed += 1;
+        self.dir_changes += 1;
         self.producers.snapshot_offset = offset;
         if let Err(at) = self.snapshots.binary_search(&offset) {
             self.snapshots.insert(at, offset);
@@ -123,7 +123,7 @@ impl Log {
 
     /// Writes a snapshot, ignoring transient errors. Without it, rebuilding the producer state replays more
     /// of the log.
-    pub(super) fn write_snapshot_if_room(&mut self) -> Result<(), Error> {
+    pub(super) fn write_snapshot_if_space(&mut self) -> Result<(), Error> {
         match self.write_snapshot() {
             Err(error) if error.is_transient() => Ok(()),
             result => result,
@@ -138,13 +138,13 @@ impl Log {
     }
 
     /// Removes the snapshots at these offsets.
-    pub(super) fn remove_snapshots(&mut self, doomed: impl Fn(Offset) -> bool) -> Result<(), Error> {
-        for offset in self.snapshots.iter().copied().filter(|offset| doomed(*offset)) {
+    pub(super) fn remove_snapshots(&mut self, to_delete: impl Fn(Offset) -> bool) -> Result<(), Error> {
+        for offset in self.snapshots.iter().copied().filter(|offset| to_delete(*offset)) {
             self.dir.remove_file(&self.snapshot_path(offset))?;
-            self.names_changed += 1;
+            self.dir_changes += 1;
         }
-        self.snapshots.retain(|offset| !doomed(*offset));
-        self.unsynced_snapshots.retain(|offset| !doomed(*offset));
+        self.snapshots.retain(|offset| !to_delete(*offset));
+        self.unsynced_snapshots.retain(|offset| !to_delete(*offset));
         Ok(())
     }
 }

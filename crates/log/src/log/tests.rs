@@ -3,7 +3,6 @@
 mod closed;
 mod compact;
 mod crash;
-mod cut;
 mod full;
 mod hostile;
 mod kafka_files;
@@ -12,6 +11,7 @@ mod pending_flush;
 mod recovery;
 mod retention;
 mod transactions;
+mod truncation;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -229,7 +229,7 @@ fn a_slice_outlives_its_segment() {
     let mut slice = log.read(0, usize::MAX, true, ReadUpTo::LogEnd).unwrap().slice;
     let before = slice.to_vec().unwrap();
     log.truncate_fully(500, NOW).unwrap();
-    log.dir().remove_doomed(i64::MAX).unwrap();
+    log.dir().remove_deleted_files(i64::MAX).unwrap();
     assert_eq!(bench.names().iter().filter(|name| name.ends_with(".log")).count(), 1);
     assert_eq!(slice.to_vec().unwrap(), before);
     assert!(slice.read_at(before.len(), &mut [0]).is_err());
@@ -241,7 +241,7 @@ fn a_slice_outlives_its_segment() {
 }
 
 #[test]
-fn batches_a_leader_has_numbered_keep_their_numbers() {
+fn replicated_batches_keep_their_offsets() {
     let bench = Bench::new(LogConfig { segment_bytes: 3000, ..LogConfig::default() });
     let mut log = bench.create();
     let numbered = |base: Offset, epoch| build(BatchBuilder::new(base).leader_epoch(epoch), 4, NOW + base);
@@ -278,7 +278,7 @@ fn batches_a_leader_has_numbered_keep_their_numbers() {
 }
 
 #[test]
-fn a_gap_beyond_an_indexs_reach_begins_a_segment() {
+fn offset_gap_beyond_the_index_range_rolls_a_segment() {
     let bench = Bench::new(LogConfig::default());
     let mut log = bench.create();
     let far = 3_000_000_000;
@@ -321,7 +321,7 @@ fn segments_are_rolled_by_size_age_and_index() {
 }
 
 #[test]
-fn the_index_has_an_entry_when_more_than_the_interval_lies_behind() {
+fn index_entry_is_added_after_index_interval_bytes() {
     let size = batch(5, NOW).len() as u32;
     let bench = Bench::new(LogConfig { index_interval_bytes: size, ..LogConfig::default() });
     let mut log = bench.create();
@@ -366,7 +366,7 @@ fn offsets_are_found_by_time() {
 }
 
 #[test]
-fn times_are_found_in_batches_that_become_more_than_is_held() {
+fn timestamp_lookup_streams_large_compressed_batches() {
     let mut log = Bench::new(LogConfig::default()).create();
     let value = vec![0; 5 << 20];
     let mut builder = BatchBuilder::new(0).compression(Compression::Zstd, None);
@@ -401,7 +401,7 @@ fn truncation_removes_the_end() {
     fill(&mut log, 1, 5);
     assert_eq!(records(&log, 0).last().unwrap().0, 27);
     assert_eq!(log.max_timestamp(&mut Decompressor::new()).unwrap().unwrap().offset, 27);
-    log.dir().remove_doomed(i64::MAX).unwrap();
+    log.dir().remove_deleted_files(i64::MAX).unwrap();
     log.close().unwrap();
     let (mut log, report) = bench.open(true, 0);
     assert_eq!(report, LoadReport::default());

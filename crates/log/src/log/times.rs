@@ -34,11 +34,11 @@ impl Log {
         for at in 0..self.segments.len() {
             let Log { dir, path, segments, .. } = self;
             let segment = &mut segments[at];
-            let place = segment.place(dir, path);
-            if segment.age_timestamp(place)? < timestamp {
+            let files = segment.files(dir, path);
+            if segment.age_timestamp(files)? < timestamp {
                 continue;
             }
-            let position = segment.floor_of_time(place, timestamp, from)?;
+            let position = segment.floor_of_time(files, timestamp, from)?;
             let found = self.find_record(at, position, decompressor, |record| {
                 record.timestamp >= timestamp && record.offset >= from
             })?;
@@ -58,14 +58,14 @@ impl Log {
         let mut latest: Option<(TimestampMs, Offset, usize)> = None;
         let Log { dir, path, segments, .. } = self;
         for (at, segment) in segments.iter_mut().enumerate() {
-            let (timestamp, offset) = segment.max_timestamp(segment.place(dir, path))?;
+            let (timestamp, offset) = segment.max_timestamp(segment.files(dir, path))?;
             if timestamp >= 0 && latest.is_none_or(|(known, _, _)| timestamp > known) {
                 latest = Some((timestamp, offset, at));
             }
         }
         let Some((timestamp, offset, at)) = latest else { return Ok(None) };
         let segment = &self.segments[at];
-        let position = segment.floor(segment.place(&self.dir, &self.path), offset)?;
+        let position = segment.floor(segment.files(&self.dir, &self.path), offset)?;
         self.find_record(at, position, decompressor, |record| record.timestamp == timestamp)
     }
 
@@ -78,12 +78,12 @@ impl Log {
         mut wanted: impl FnMut(&TimestampOffset) -> bool,
     ) -> Result<Option<TimestampOffset>, Error> {
         let segment = &self.segments[segment];
-        let place = segment.place(&self.dir, &self.path);
-        let file = place.file(FileKind::Log)?;
-        let mut batches = Batches::new(place, &*file, position.into(), segment.size.into());
+        let files = segment.files(&self.dir, &self.path);
+        let file = files.file(FileKind::Log)?;
+        let mut batches = Batches::new(files, &*file, position.into(), segment.size.into());
         while let Some((position, entry)) = batches.next()? {
             let corrupt = |error: ottla_records::EntryError| {
-                place.corrupt(FileKind::Log, position.into(), error.to_string())
+                files.corrupt(FileKind::Log, position.into(), error.to_string())
             };
             let entry = entry.map_err(corrupt)?;
             let leader_epoch = Some(entry.leader_epoch()).filter(|epoch| *epoch != NO_LEADER_EPOCH);

@@ -33,15 +33,15 @@ impl Log {
         self.truncations += 1;
         self.recent.clear();
         let keep = self.segment_at(offset) + 1;
-        let doomed = self.segments.split_off(keep);
-        if !doomed.is_empty() {
-            self.delete_segments(doomed, now_ms)?;
+        let to_delete = self.segments.split_off(keep);
+        if !to_delete.is_empty() {
+            self.delete_segments(to_delete, now_ms)?;
             // Make the deletion durable, so that the segments cannot reappear after newly appended records.
             self.dir.sync_dir(&self.path)?;
         }
         let Log { dir, path, segments, .. } = self;
         let active = segments.last_mut().expect("LOG-21: one segment at least was kept");
-        active.truncate_to(active.place(dir, path), offset, now_ms)?;
+        active.truncate_to(active.files(dir, path), offset, now_ms)?;
         let base = active.base;
         self.end = offset;
         self.start = self.start.min(offset);
@@ -65,16 +65,16 @@ impl Log {
         self.dir.check()?;
         self.truncations += 1;
         self.recent.clear();
-        let doomed = std::mem::take(&mut self.segments);
+        let to_delete = std::mem::take(&mut self.segments);
         self.epochs.clear();
         let removed = self
-            .delete_segments(doomed, now_ms)
+            .delete_segments(to_delete, now_ms)
             .and_then(|()| self.dir.sync_dir(&self.path))
             // Otherwise a power loss could restore the epochs of deleted records.
             .and_then(|()| match self.write_epochs() {
                 // Free space by removing the segments that were just deleted.
                 Err(Error::DiskFull { .. }) => {
-                    self.dir.remove_doomed(i64::MAX)?;
+                    self.dir.remove_deleted_files(i64::MAX)?;
                     self.write_epochs()
                 }
                 written => written,
@@ -85,12 +85,12 @@ impl Log {
             (Ok(()), Ok(segment)) => self.segments.push(segment),
             (Err(error), _) | (_, Err(error)) => {
                 // The old segments' files may or may not exist. Only recovery at startup can resolve that.
-                self.dir.poison(|| error.to_string());
+                self.dir.mark_offline(|| error.to_string());
                 let key = self.dir.handles().new_keys(4);
                 let (dir, path) = (&self.dir, &*self.path);
-                let place =
+                let files =
                     crate::index::SegmentFiles { dir, path, base: offset, key, suffix: "", swapped: 0 };
-                self.segments.push(crate::segment::Segment::unchecked(place, 0, now_ms));
+                self.segments.push(crate::segment::Segment::unchecked(files, 0, now_ms));
                 return Err(error);
             }
         }
@@ -117,6 +117,6 @@ impl Log {
         }
         self.producers = Producers::default();
         self.producers = self.producers_at(end, now_ms)?;
-        self.write_snapshot_if_room()
+        self.write_snapshot_if_space()
     }
 }

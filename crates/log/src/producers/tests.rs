@@ -74,7 +74,7 @@ fn a_marker_without_a_transaction_only_moves_the_epoch() {
 }
 
 #[test]
-fn what_replication_brings_is_never_refused() {
+fn replicated_batches_are_never_rejected() {
     let mut producers = Producers::default();
     take(&mut producers, &[(0, data(1, 5, 100, true)), (2, data(1, 5, 7, false)), (4, data(1, 3, 0, true))]);
     take(&mut producers, &[(6, marker(1, 2, true))]);
@@ -120,7 +120,7 @@ fn snapshots_bring_producers_and_transactions_back() {
 }
 
 #[test]
-fn control_batches_without_a_marker_are_nothing() {
+fn empty_control_batches_are_ignored() {
     let mut producers = Producers::default();
     take(&mut producers, &[(0, data(1, 0, 0, true))]);
     // The empty batch that compaction leaves of an obsolete marker.

@@ -35,7 +35,7 @@ fn header_round_trips_and_derives_its_fields() {
 }
 
 #[test]
-fn every_flipped_bit_behind_the_crc_is_noticed() {
+fn every_flipped_bit_covered_by_the_crc_is_detected() {
     let bytes = sample(0, b"some records");
     for at in CRC_AT..bytes.len() {
         for bit in 0..8 {
@@ -73,7 +73,7 @@ fn leader_fields_do_not_touch_the_crc_unless_the_timestamp_changes() {
 }
 
 #[test]
-fn a_walk_ends_at_the_torn_or_corrupt_batch_and_says_where() {
+fn iteration_reports_the_position_of_a_torn_or_corrupt_batch() {
     let one = sample(0, b"first");
     let mut run = [&one[..], &sample(5, b"second")].concat();
     assert_eq!(BatchIter::verified(&run).map(|b| b.unwrap().base_offset).collect::<Vec<_>>(), [0, 5]);
@@ -112,7 +112,7 @@ fn bad_lengths_and_magics_are_corruption_not_a_torn_tail() {
 }
 
 #[test]
-fn headers_that_contradict_themselves_are_refused() {
+fn headers_that_contradict_themselves_are_rejected() {
     let sound = *Batch::parse(&sample(0, b"")).unwrap().header();
     sound.check_offsets().unwrap();
     BatchHeader { count: 0, ..sound }.check_offsets().unwrap();

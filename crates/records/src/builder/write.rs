@@ -56,17 +56,21 @@ impl Out<'_> {
 
 /// The encoded fields before the value, for a record with short varints and no key or headers. They are
 /// assembled in a register and written with one store.
-pub(super) struct Front {
+pub(super) struct RecordPrefix {
     pub(super) bytes: u128,
     pub(super) len: u32,
 }
 
-impl Front {
+impl RecordPrefix {
     /// The number of bytes stored, regardless of the prefix's length.
-    pub(super) const MOST: usize = size_of::<u128>();
+    pub(super) const MAX_LEN: usize = size_of::<u128>();
 
     #[inline]
-    pub(super) fn of(record: &NewRecord<'_>, timestamp_delta: i64, offset_delta: i32) -> Option<Front> {
+    pub(super) fn of(
+        record: &NewRecord<'_>,
+        timestamp_delta: i64,
+        offset_delta: i32,
+    ) -> Option<RecordPrefix> {
         // Zig-zag numbers of three bytes.
         const SHORT: u64 = 1 << 21;
         let zigzag = |number: i64| (number << 1) as u64 ^ (number >> 63) as u64;
@@ -77,16 +81,16 @@ impl Front {
             return None;
         }
         // Attributes are 0.
-        let mut behind = Front { bytes: 0, len: 1 };
-        behind.put(timestamp);
-        behind.put(offset);
+        let mut after = RecordPrefix { bytes: 0, len: 1 };
+        after.put(timestamp);
+        after.put(offset);
         // No key.
-        behind.put(1);
-        behind.put(value);
-        let mut front = Front { bytes: 0, len: 0 };
-        front.put(2 * (u64::from(behind.len) + value / 2 + 1));
-        front.bytes |= behind.bytes << (8 * front.len);
-        front.len += behind.len;
+        after.put(1);
+        after.put(value);
+        let mut front = RecordPrefix { bytes: 0, len: 0 };
+        front.put(2 * (u64::from(after.len) + value / 2 + 1));
+        front.bytes |= after.bytes << (8 * front.len);
+        front.len += after.len;
         Some(front)
     }
 
@@ -108,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_record_has_the_bytes_that_it_has_field_by_field() {
+    fn fast_path_matches_the_general_encoding() {
         let long = vec![7; 1 << 20];
         let (mut short, mut all) = (0, 0);
         for value in
@@ -119,7 +123,7 @@ mod tests {
                 for offset in [0, 63, 64, 8_191, 8_192, (1 << 20) - 1, 1 << 20, i32::MAX] {
                     all += 1;
                     let record = NewRecord::new(timestamp, None, value);
-                    let Some(front) = Front::of(&record, timestamp, offset) else { continue };
+                    let Some(front) = RecordPrefix::of(&record, timestamp, offset) else { continue };
                     short += 1;
                     let mut written = front.bytes.to_le_bytes()[..front.len as usize].to_vec();
                     written.extend(value.unwrap_or_default());

@@ -5,7 +5,7 @@ use crate::builder::NewRecord;
 use crate::record::Header;
 use crate::{Compression, legacy::LegacyMessage};
 
-const HORIZON: Horizon = Horizon { at: 90_000, always: false };
+const HORIZON: DeleteHorizon = DeleteHorizon { at: 90_000, always: false };
 
 /// Records with keys `k0`, `k1` ... and values as given, one per offset from 100 on.
 fn batch(codec: Compression, values: &[Option<&str>]) -> Vec<u8> {
@@ -23,12 +23,16 @@ fn batch(codec: Compression, values: &[Option<&str>]) -> Vec<u8> {
     builder.build()
 }
 
-fn sift(bytes: &[u8], horizon: Horizon, keep: impl FnMut(&Record<'_>) -> bool) -> (Sifted, Vec<u8>) {
+fn filter(
+    bytes: &[u8],
+    horizon: DeleteHorizon,
+    keep: impl FnMut(&Record<'_>) -> bool,
+) -> (FilterResult, Vec<u8>) {
     let mut out = b"before".to_vec();
     let entry = Entry::parse(bytes).unwrap();
-    let sifted = Sieve::new().sift(&entry, 1 << 20, horizon, keep, &mut out).unwrap();
+    let filtered = RecordFilter::new().filter(&entry, 1 << 20, horizon, keep, &mut out).unwrap();
     assert_eq!(&out[..6], b"before");
-    (sifted, out.split_off(6))
+    (filtered, out.split_off(6))
 }
 
 /// Offset, timestamp, sequence, key and value of each record.
@@ -49,13 +53,13 @@ fn records(bytes: &[u8]) -> Seen {
 }
 
 #[test]
-fn what_stays_keeps_its_place_and_the_batch_its_bounds() {
+fn retained_records_and_the_batch_keep_their_offsets() {
     for codec in Compression::ALL {
         let bytes = batch(codec, &[Some("a"), Some("b"), Some("c"), Some("d")]);
         let all = records(&bytes);
         for kept in [vec![1], vec![0, 2], vec![3], vec![1, 2, 3]] {
-            let (sifted, out) = sift(&bytes, HORIZON, |record| kept.contains(&(record.offset - 100)));
-            assert_eq!(sifted, Sifted::Rebuilt);
+            let (filtered, out) = filter(&bytes, HORIZON, |record| kept.contains(&(record.offset - 100)));
+            assert_eq!(filtered, FilterResult::Rebuilt);
             let expected: Seen = kept.iter().map(|at| all[*at as usize].clone()).collect();
             assert_eq!(records(&out), expected, "{codec} {kept:?}");
             let (old, new) = (Batch::parse(&bytes).unwrap(), Batch::parse(&out).unwrap());
@@ -69,37 +73,37 @@ fn what_stays_keeps_its_place_and_the_batch_its_bounds() {
 }
 
 #[test]
-fn a_batch_of_which_nothing_goes_is_copied() {
+fn unchanged_batch_is_copied() {
     for codec in Compression::ALL {
         let bytes = batch(codec, &[Some("a"), Some("b")]);
-        assert_eq!(sift(&bytes, HORIZON, |_| true), (Sifted::Unchanged, bytes.clone()));
-        assert_eq!(sift(&bytes, HORIZON, |_| false), (Sifted::Empty, vec![]));
+        assert_eq!(filter(&bytes, HORIZON, |_| true), (FilterResult::Unchanged, bytes.clone()));
+        assert_eq!(filter(&bytes, HORIZON, |_| false), (FilterResult::Empty, vec![]));
     }
 }
 
 #[test]
-fn the_first_tombstone_that_stays_sets_the_horizon_for_good() {
+fn first_retained_tombstone_sets_the_delete_horizon_once() {
     let bytes = batch(Compression::None, &[Some("a"), None, Some("c")]);
-    let (sifted, dated) = sift(&bytes, HORIZON, |_| true);
-    assert_eq!(sifted, Sifted::Rebuilt);
+    let (filtered, dated) = filter(&bytes, HORIZON, |_| true);
+    assert_eq!(filtered, FilterResult::Rebuilt);
     assert_eq!(records(&dated), records(&bytes), "the records' times stay");
     assert_eq!(Batch::parse(&dated).unwrap().delete_horizon(), Some(90_000));
-    let later = Horizon { at: 120_000, always: true };
-    assert_eq!(sift(&dated, later, |_| true), (Sifted::Unchanged, dated.clone()));
-    let (_, fewer) = sift(&dated, later, |record| record.offset != 100);
+    let later = DeleteHorizon { at: 120_000, always: true };
+    assert_eq!(filter(&dated, later, |_| true), (FilterResult::Unchanged, dated.clone()));
+    let (_, fewer) = filter(&dated, later, |record| record.offset != 100);
     assert_eq!(Batch::parse(&fewer).unwrap().delete_horizon(), Some(90_000));
     assert_eq!(records(&fewer), records(&bytes)[1..]);
     // The tombstone itself is removed, so no horizon is needed.
-    let (_, without) = sift(&bytes, HORIZON, |record| record.value.is_some());
+    let (_, without) = filter(&bytes, HORIZON, |record| record.value.is_some());
     assert_eq!(Batch::parse(&without).unwrap().delete_horizon(), None);
 }
 
 #[test]
-fn a_marker_gets_a_horizon_when_it_is_asked_for() {
+fn marker_gets_a_delete_horizon_on_request() {
     let marker = crate::control::end_transaction_batch(9, 1, 5000, (7, 1), true, 3);
-    assert_eq!(sift(&marker, HORIZON, |_| true), (Sifted::Unchanged, marker.clone()));
-    let (sifted, dated) = sift(&marker, Horizon { always: true, ..HORIZON }, |_| true);
-    assert_eq!(sifted, Sifted::Rebuilt);
+    assert_eq!(filter(&marker, HORIZON, |_| true), (FilterResult::Unchanged, marker.clone()));
+    let (filtered, dated) = filter(&marker, DeleteHorizon { always: true, ..HORIZON }, |_| true);
+    assert_eq!(filtered, FilterResult::Rebuilt);
     let batch = Batch::parse(&dated).unwrap();
     assert_eq!((batch.delete_horizon(), batch.max_timestamp, batch.is_control()), (Some(90_000), 5000, true));
 }
@@ -110,7 +114,7 @@ fn append_time_stays() {
     for key in [b"a", b"b"] {
         builder.append(&NewRecord::new(12, Some(key), Some(b"v")));
     }
-    let (_, out) = sift(&builder.build(), HORIZON, |record| record.offset == 1);
+    let (_, out) = filter(&builder.build(), HORIZON, |record| record.offset == 1);
     let batch = Batch::parse(&out).unwrap();
     assert_eq!((batch.max_timestamp, batch.timestamp_type()), (7777, TimestampType::LogAppendTime));
     assert_eq!(records(&out)[0].1, 7777);
@@ -135,27 +139,27 @@ fn message(offset: i64, attributes: u8, key: Option<&[u8]>, value: &[u8]) -> Vec
 #[test]
 fn old_messages_stay_as_they_are_or_become_a_batch() {
     let plain = message(40, 0, Some(b"k"), b"v");
-    assert_eq!(sift(&plain, HORIZON, |_| true), (Sifted::Unchanged, plain.clone()));
-    assert_eq!(sift(&plain, HORIZON, |_| false), (Sifted::Empty, vec![]));
+    assert_eq!(filter(&plain, HORIZON, |_| true), (FilterResult::Unchanged, plain.clone()));
+    assert_eq!(filter(&plain, HORIZON, |_| false), (FilterResult::Empty, vec![]));
     let inner: Vec<u8> = (0..3).flat_map(|n| message(n, 0, Some(&[b'a' + n as u8]), b"v")).collect();
     let mut packed = Vec::new();
     Compressor::new().compress(Compression::Gzip, None, &inner, &mut packed);
     let wrapper = message(42, 1, None, &packed);
     LegacyMessage::parse(&wrapper).unwrap().verify().unwrap();
-    assert_eq!(sift(&wrapper, HORIZON, |_| true).0, Sifted::Unchanged);
-    let (sifted, out) = sift(&wrapper, HORIZON, |record| record.offset != 40);
-    assert_eq!(sifted, Sifted::Rebuilt);
+    assert_eq!(filter(&wrapper, HORIZON, |_| true).0, FilterResult::Unchanged);
+    let (filtered, out) = filter(&wrapper, HORIZON, |record| record.offset != 40);
+    assert_eq!(filtered, FilterResult::Rebuilt);
     let found = records(&out);
     assert_eq!(found.iter().map(|r| (r.0, r.3[0])).collect::<Vec<_>>(), [(41, b'b'), (42, b'c')]);
     assert_eq!(Batch::parse(&out).unwrap().compression(), Some(Compression::Gzip));
 }
 
 #[test]
-fn damaged_records_are_refused_and_leave_nothing() {
+fn damaged_records_are_rejected_and_leave_nothing() {
     let mut bytes = batch(Compression::None, &[Some("a"), Some("b")]);
     bytes[HEADER_SIZE] = 0x7e;
     let mut out = vec![1];
     let entry = Entry::parse(&bytes).unwrap();
-    Sieve::new().sift(&entry, 1 << 20, HORIZON, |_| true, &mut out).unwrap_err();
+    RecordFilter::new().filter(&entry, 1 << 20, HORIZON, |_| true, &mut out).unwrap_err();
     assert_eq!(out, [1]);
 }

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use super::{DecompressError, Output};
 
-fn refusal(output: &Output<'_>) -> DecompressError {
+fn unknown_codec(output: &Output<'_>) -> DecompressError {
     DecompressError::UnknownCodec { id: output.codec.id() }
 }
 
@@ -17,7 +17,7 @@ pub(super) struct Reader;
 
 impl Reader {
     pub(super) fn decompress(&mut self, _: &[u8], output: &mut Output<'_>) -> Result<(), DecompressError> {
-        Err(refusal(output))
+        Err(unknown_codec(output))
     }
 }
 
@@ -38,11 +38,11 @@ impl Read for Nothing {
     }
 }
 
-pub(super) fn pieces(_: &[u8]) -> Box<dyn Read + '_> {
+pub(super) fn streaming(_: &[u8]) -> Box<dyn Read + '_> {
     Box::new(Nothing)
 }
 
-pub(super) fn compress_pieces(_: Option<i32>, _: &mut dyn Read, _: impl Write) -> io::Result<()> {
+pub(super) fn compress_streaming(_: Option<i32>, _: &mut dyn Read, _: impl Write) -> io::Result<()> {
     Err(unsupported())
 }
 
@@ -53,7 +53,7 @@ mod tests {
     };
 
     #[test]
-    fn a_codec_that_is_left_out_is_refused_as_an_unknown_one() {
+    fn disabled_codec_is_rejected_as_unknown() {
         let left_out = Err(DecompressError::UnknownCodec { id: 4 });
         let (mut decompressor, mut compressor) = (Decompressor::new(), Compressor::new());
         assert!(!Compression::Zstd.is_built_in());
@@ -62,8 +62,8 @@ mod tests {
         batch.append(&NewRecord::new(0, None, Some(b"value")));
         let bytes = batch.build();
         let batch = Batch::parse(&bytes).unwrap();
-        let told =
+        let result =
             builder::recompress(&batch, Compression::Zstd, None, &mut decompressor, &mut compressor, 100);
-        assert_eq!(told.map(drop), left_out.map(drop));
+        assert_eq!(result.map(drop), left_out.map(drop));
     }
 }

@@ -15,7 +15,7 @@ const FNAME: u8 = 8;
 const FCOMMENT: u8 = 16;
 const RESERVED: u8 = 0xe0;
 /// Deflate cannot make more than 1032 bytes out of one.
-const MOST_PER_BYTE: usize = 1032;
+const MAX_EXPANSION: usize = 1032;
 
 #[derive(Default)]
 pub(super) struct Reader {
@@ -43,7 +43,7 @@ impl Reader {
         let inflate = self.inflate.get_or_insert_with(|| Decompress::new(false));
         inflate.reset(false);
         let start = output.used;
-        let possible = input.len().saturating_mul(MOST_PER_BYTE);
+        let possible = input.len().saturating_mul(MAX_EXPANSION);
         // The last four bytes are usually the decompressed size. It is only a hint, so a wrong value is
         // harmless.
         let hint = input.last_chunk::<4>().map_or(0, |size| u32::from_le_bytes(*size) as usize);
@@ -51,10 +51,10 @@ impl Reader {
         let mut probe = [0];
         loop {
             let full = output.left() == 0;
-            let room = if full { &mut probe[..] } else { output.room(wanted) };
+            let spare = if full { &mut probe[..] } else { output.spare(wanted) };
             let (consumed, produced) = (inflate.total_in(), inflate.total_out());
             let status = inflate
-                .decompress(input, room, FlushDecompress::None)
+                .decompress(input, spare, FlushDecompress::None)
                 .map_err(|_| output.corrupt("invalid deflate data"))?;
             let consumed = (inflate.total_in() - consumed) as usize;
             let produced = (inflate.total_out() - produced) as usize;
@@ -92,8 +92,8 @@ fn skip_header(input: &[u8]) -> Option<&[u8]> {
         return None;
     }
     if flags & FEXTRA != 0 {
-        let (length, behind) = rest.split_first_chunk::<2>()?;
-        rest = behind.get(usize::from(u16::from_le_bytes(*length))..)?;
+        let (length, after) = rest.split_first_chunk::<2>()?;
+        rest = after.get(usize::from(u16::from_le_bytes(*length))..)?;
     }
     for flag in [FNAME, FCOMMENT] {
         if flags & flag != 0 {
@@ -102,22 +102,22 @@ fn skip_header(input: &[u8]) -> Option<&[u8]> {
         }
     }
     if flags & FHCRC != 0 {
-        let (stored, behind) = rest.split_first_chunk::<2>()?;
+        let (stored, after) = rest.split_first_chunk::<2>()?;
         let header = &input[..input.len() - rest.len()];
         if u16::from_le_bytes(*stored) != crc32fast::hash(header) as u16 {
             return None;
         }
-        rest = behind;
+        rest = after;
     }
     Some(rest)
 }
 
 /// Returns a streaming decoder for all members.
-pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
+pub(super) fn streaming(input: &[u8]) -> Box<dyn Read + '_> {
     Box::new(MultiGzDecoder::new(input))
 }
 
-pub(super) fn compress_pieces(level: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
+pub(super) fn compress_streaming(level: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
     let mut encoder = GzEncoder::new(out, flate2::Compression::new(level_of(level)));
     io::copy(from, &mut encoder)?;
     encoder.finish().map(drop)

@@ -25,7 +25,7 @@ const UNCOMPRESSED: u32 = 0x8000_0000;
 /// How far back a linked block may refer.
 const WINDOW: usize = 64 * 1024;
 /// One byte of a match length stands for at most 255 bytes, and a block's first sequence for a few more.
-const MOST_PER_BYTE: usize = 255;
+const MAX_EXPANSION: usize = 255;
 const BLOCK_SIZE: usize = 64 * 1024;
 
 struct FrameHeader {
@@ -73,28 +73,28 @@ fn frame<'i>(input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], Decom
     let (header, body) = frame_header(input, output.is_magic_0).map_err(|fault| output.corrupt(fault))?;
     // Bound the decompressed size from the block sizes first, so that the output grows only once.
     let (mut rest, mut possible) = (body, 0usize);
-    while let Some((block, behind)) = next_block(rest, &header).map_err(|fault| output.corrupt(fault))? {
-        possible = possible.saturating_add(block.most(&header));
-        rest = behind;
+    while let Some((block, after)) = next_block(rest, &header).map_err(|fault| output.corrupt(fault))? {
+        possible = possible.saturating_add(block.max_bytes(&header));
+        rest = after;
     }
-    output.room(possible);
+    output.spare(possible);
 
     let start = output.used;
     let mut rest = body;
-    while let Some((block, behind)) = next_block(rest, &header).map_err(|fault| output.corrupt(fault))? {
-        rest = behind;
+    while let Some((block, after)) = next_block(rest, &header).map_err(|fault| output.corrupt(fault))? {
+        rest = after;
         if block.checksum.is_some_and(|stored| stored != xxh32(block.bytes)) {
             return Err(output.corrupt("block checksum mismatch"));
         }
         if !block.compressed {
             output.require(block.bytes.len())?;
-            output.room(block.bytes.len()).copy_from_slice(block.bytes);
+            output.spare(block.bytes.len()).copy_from_slice(block.bytes);
             output.used += block.bytes.len();
             continue;
         }
-        let most = block.most(&header);
-        let capped = output.left() < most;
-        let (written, free) = output.split(most);
+        let max_bytes = block.max_bytes(&header);
+        let capped = output.left() < max_bytes;
+        let (written, free) = output.split(max_bytes);
         let dictionary = if header.independent {
             &[]
         } else {
@@ -115,19 +115,19 @@ fn frame<'i>(input: &'i [u8], output: &mut Output<'_>) -> Result<&'i [u8], Decom
         return Err(output.corrupt("content size mismatch"));
     }
     if header.content_checksum {
-        let (stored, behind) =
+        let (stored, after) =
             read_u32(rest).ok_or_else(|| output.corrupt("content checksum is truncated"))?;
         if stored != xxh32(content) {
             return Err(output.corrupt("content checksum mismatch"));
         }
-        rest = behind;
+        rest = after;
     }
     Ok(rest)
 }
 
 fn frame_header(input: &[u8], ignores_checksum: bool) -> Result<(FrameHeader, &[u8]), &'static str> {
-    const CUT_OFF: &str = "frame header is truncated";
-    let [flg, bd, rest @ ..] = input else { return Err(CUT_OFF) };
+    const TRUNCATED: &str = "frame header is truncated";
+    let [flg, bd, rest @ ..] = input else { return Err(TRUNCATED) };
     if flg & 0xc2 != FLG_VERSION || bd & 0x8f != 0 {
         return Err("unknown frame version or reserved bits");
     }
@@ -139,13 +139,13 @@ fn frame_header(input: &[u8], ignores_checksum: bool) -> Result<(FrameHeader, &[
         _ => return Err("unknown block size"),
     };
     let (content_size, rest) = if flg & FLG_CONTENT_SIZE != 0 {
-        let (size, rest) = rest.split_first_chunk::<8>().ok_or(CUT_OFF)?;
+        let (size, rest) = rest.split_first_chunk::<8>().ok_or(TRUNCATED)?;
         (Some(u64::from_le_bytes(*size)), rest)
     } else {
         (None, rest)
     };
     let descriptor = &input[..input.len() - rest.len()];
-    let (&stored, rest) = rest.split_first().ok_or(CUT_OFF)?;
+    let (&stored, rest) = rest.split_first().ok_or(TRUNCATED)?;
     if !ignores_checksum && stored != (xxh32(descriptor) >> 8) as u8 {
         return Err("frame header checksum mismatch");
     }
@@ -167,9 +167,9 @@ struct Block<'i> {
 
 impl Block<'_> {
     /// Returns an upper bound on the decompressed size.
-    fn most(&self, header: &FrameHeader) -> usize {
+    fn max_bytes(&self, header: &FrameHeader) -> usize {
         if self.compressed {
-            header.block_max.min(self.bytes.len().saturating_mul(MOST_PER_BYTE).saturating_add(64))
+            header.block_max.min(self.bytes.len().saturating_mul(MAX_EXPANSION).saturating_add(64))
         } else {
             self.bytes.len()
         }
@@ -181,8 +181,8 @@ fn next_block<'i>(
     input: &'i [u8],
     header: &FrameHeader,
 ) -> Result<Option<(Block<'i>, &'i [u8])>, &'static str> {
-    const CUT_OFF: &str = "block is truncated";
-    let (size, rest) = read_u32(input).ok_or(CUT_OFF)?;
+    const TRUNCATED: &str = "block is truncated";
+    let (size, rest) = read_u32(input).ok_or(TRUNCATED)?;
     let compressed = size & UNCOMPRESSED == 0;
     let size = (size & !UNCOMPRESSED) as usize;
     if size == 0 {
@@ -191,9 +191,9 @@ fn next_block<'i>(
     if size > header.block_max {
         return Err("block is larger than the frame allows");
     }
-    let (bytes, rest) = rest.split_at_checked(size).ok_or(CUT_OFF)?;
+    let (bytes, rest) = rest.split_at_checked(size).ok_or(TRUNCATED)?;
     let (checksum, rest) = if header.block_checksum {
-        let (stored, rest) = read_u32(rest).ok_or(CUT_OFF)?;
+        let (stored, rest) = read_u32(rest).ok_or(TRUNCATED)?;
         (Some(stored), rest)
     } else {
         (None, rest)
@@ -216,11 +216,11 @@ impl Writer {
 }
 
 /// Returns a streaming decoder for all frames.
-pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
+pub(super) fn streaming(input: &[u8]) -> Box<dyn Read + '_> {
     Box::new(Frames(FrameDecoder::new(input)))
 }
 
-pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
+pub(super) fn compress_streaming(_: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
     let blocks = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
     let mut encoder = FrameEncoder::with_frame_info(blocks, out);
     io::copy(from, &mut encoder)?;

@@ -13,9 +13,9 @@ mod absent;
 mod gzip;
 #[cfg(feature = "lz4")]
 mod lz4;
-pub(crate) mod pieces;
 #[cfg(feature = "snappy")]
 mod snappy;
+pub(crate) mod streaming;
 #[cfg(feature = "lz4")]
 mod xxh32;
 #[cfg(feature = "zstd")]
@@ -165,7 +165,7 @@ struct Output<'a> {
 
 impl Output<'_> {
     /// Returns `wanted` writable bytes, or fewer if the cap is reached.
-    fn room(&mut self, wanted: usize) -> &mut [u8] {
+    fn spare(&mut self, wanted: usize) -> &mut [u8] {
         let wanted = wanted.min(self.cap - self.used);
         let needed = self.used + wanted;
         if self.buffer.len() < needed {
@@ -183,7 +183,7 @@ impl Output<'_> {
 
     /// Returns the output so far, and `wanted` writable bytes (fewer if the cap is reached).
     fn split(&mut self, wanted: usize) -> (&[u8], &mut [u8]) {
-        let wanted = self.room(wanted).len();
+        let wanted = self.spare(wanted).len();
         let (written, free) = self.buffer.split_at_mut(self.used);
         (written, &mut free[..wanted])
     }

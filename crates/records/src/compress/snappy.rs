@@ -7,7 +7,7 @@ use std::io::{self, Read, Write};
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::pieces::SNAPPY_BLOCK_MAX;
+use super::streaming::SNAPPY_BLOCK_MAX;
 use super::{DecompressError, Output};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -19,7 +19,7 @@ const HEADER_SIZE: usize = 16;
 const BLOCK_SIZE: usize = 32 * 1024;
 
 /// Returns an upper bound on a block's decompressed size: at best, three bytes encode a copy of 64.
-fn most_from(block: usize) -> usize {
+fn max_decompressed_size(block: usize) -> usize {
     block.saturating_mul(22)
 }
 
@@ -46,7 +46,7 @@ fn decompress(decoder: &mut Decoder, input: &[u8], output: &mut Output<'_>) -> R
         total = total.saturating_add(block_size(chunk.map_err(|fault| output.corrupt(fault))?, output)?);
         output.require(total)?;
     }
-    output.room(total);
+    output.spare(total);
     for chunk in chunks(input) {
         block(decoder, chunk.expect("RECORDS-5: chunks were walked before"), output)?;
     }
@@ -56,7 +56,7 @@ fn decompress(decoder: &mut Decoder, input: &[u8], output: &mut Output<'_>) -> R
 fn block_size(block: &[u8], output: &Output<'_>) -> Result<usize, DecompressError> {
     let size = decompress_len(block).map_err(|_| output.corrupt("invalid block header"))?;
     output.require(size)?;
-    if size > most_from(block.len()) {
+    if size > max_decompressed_size(block.len()) {
         return Err(output.corrupt("block claims more than it can hold"));
     }
     Ok(size)
@@ -64,7 +64,7 @@ fn block_size(block: &[u8], output: &Output<'_>) -> Result<usize, DecompressErro
 
 fn block(decoder: &mut Decoder, block: &[u8], output: &mut Output<'_>) -> Result<(), DecompressError> {
     let size = block_size(block, output)?;
-    match decoder.decompress(block, output.room(size)) {
+    match decoder.decompress(block, output.spare(size)) {
         Ok(written) => output.used += written,
         Err(_) => return Err(output.corrupt("invalid block")),
     }
@@ -77,19 +77,19 @@ fn chunks(input: &[u8]) -> impl Iterator<Item = Result<&[u8], &'static str>> {
     std::iter::from_fn(move || {
         while rest.starts_with(&MAGIC) {
             match rest.get(HEADER_SIZE..) {
-                Some(behind) => rest = behind,
+                Some(after) => rest = after,
                 None => return Some(Err(cut_off(&mut rest))),
             }
         }
         if rest.is_empty() {
             return None;
         }
-        let Some((length, behind)) = rest.split_first_chunk::<4>() else {
+        let Some((length, after)) = rest.split_first_chunk::<4>() else {
             return Some(Err(cut_off(&mut rest)));
         };
         match usize::try_from(i32::from_be_bytes(*length)) {
-            Ok(length) if length <= behind.len() => {
-                let (chunk, next) = behind.split_at(length);
+            Ok(length) if length <= after.len() => {
+                let (chunk, next) = after.split_at(length);
                 rest = next;
                 Some(Ok(chunk))
             }
@@ -133,7 +133,7 @@ fn compress_block(encoder: &mut Encoder, block: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Like [`Writer::compress`], but reads the input block by block.
-pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, mut out: impl Write) -> io::Result<()> {
+pub(super) fn compress_streaming(_: Option<i32>, from: &mut dyn Read, mut out: impl Write) -> io::Result<()> {
     out.write_all(&MAGIC)?;
     out.write_all(&VERSIONS)?;
     let (mut encoder, mut block, mut compressed) = (Encoder::new(), Vec::new(), Vec::new());
@@ -147,33 +147,33 @@ pub(super) fn compress_pieces(_: Option<i32>, from: &mut dyn Read, mut out: impl
 }
 
 /// Returns a streaming decoder that holds one block at a time.
-pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
-    Box::new(Pieces::new(input))
+pub(super) fn streaming(input: &[u8]) -> Box<dyn Read + '_> {
+    Box::new(BlockReader::new(input))
 }
 
-struct Pieces<'a> {
+struct BlockReader<'a> {
     blocks: Box<dyn Iterator<Item = Result<&'a [u8], &'static str>> + 'a>,
     block: Vec<u8>,
     at: usize,
 }
 
-impl<'a> Pieces<'a> {
-    fn new(input: &'a [u8]) -> Pieces<'a> {
+impl<'a> BlockReader<'a> {
+    fn new(input: &'a [u8]) -> BlockReader<'a> {
         let blocks: Box<dyn Iterator<Item = _>> = match input.starts_with(&MAGIC) {
             true => Box::new(chunks(input)),
             false => Box::new(std::iter::once(Ok(input))),
         };
-        Pieces { blocks, block: Vec::new(), at: 0 }
+        BlockReader { blocks, block: Vec::new(), at: 0 }
     }
 }
 
-impl Read for Pieces<'_> {
+impl Read for BlockReader<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.at == self.block.len() {
             let Some(block) = self.blocks.next() else { return Ok(0) };
             let block = block.map_err(io::Error::other)?;
             let size = decompress_len(block).map_err(io::Error::other)?;
-            if size > most_from(block.len()) {
+            if size > max_decompressed_size(block.len()) {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             if size > SNAPPY_BLOCK_MAX {

@@ -56,7 +56,7 @@ fn levels_are_honoured() {
 }
 
 #[test]
-fn one_byte_above_the_cap_is_refused() {
+fn one_byte_above_the_cap_is_rejected() {
     let input = sample(200_000);
     for codec in Compression::ALL {
         let packed = packed(codec, &input);
@@ -83,7 +83,7 @@ fn incompressible_bytes_round_trip() {
 }
 
 #[test]
-fn cut_off_data_is_refused_at_every_length() {
+fn cut_off_data_is_rejected_at_every_length() {
     let input = sample(3_000);
     for codec in CODECS {
         let packed = packed(codec, &input);
@@ -104,7 +104,7 @@ fn cut_off_data_is_refused_at_every_length() {
 }
 
 #[test]
-fn bytes_behind_the_end_are_refused() {
+fn trailing_bytes_are_rejected() {
     for codec in CODECS {
         let mut packed = packed(codec, b"content");
         packed.extend_from_slice(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
@@ -246,7 +246,7 @@ fn bombs_reserve_no_more_than_the_cap() {
 }
 
 #[test]
-fn promises_are_not_believed() {
+fn declared_sizes_are_not_trusted() {
     // A raw snappy block that claims 4 GiB, and one that claims 1 MB in 10 bytes.
     let mut decompressor = Decompressor::new();
     for block in [&[0xff, 0xff, 0xff, 0xff, 0x0f, 0][..], &[0xc0, 0x84, 0x3d, 0, 0, 0, 0, 0, 0, 0]] {
@@ -268,7 +268,7 @@ fn promises_are_not_believed() {
 }
 
 #[test]
-fn the_buffer_is_given_back_on_request() {
+fn shrink_frees_the_buffer() {
     let packed = packed(Compression::Zstd, &sample(1_000_000));
     let mut decompressor = Decompressor::new();
     decompressor.decompress(Compression::Zstd, &packed, 1 << 21).unwrap();

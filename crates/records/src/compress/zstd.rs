@@ -27,10 +27,10 @@ impl Reader {
         input: &[u8],
         output: &mut Output<'_>,
     ) -> Result<(), DecompressError> {
-        let possible = most_from(input).map_err(|fault| output.corrupt(fault))?;
+        let possible = max_decompressed_size(input).map_err(|fault| output.corrupt(fault))?;
         let capped = output.left() < possible;
         let context = self.context.get_or_insert_with(DCtx::create);
-        match context.decompress(output.room(possible), input) {
+        match context.decompress(output.spare(possible), input) {
             Ok(written) => output.used += written,
             Err(code) if capped && get_error_name(code) == "Destination buffer is too small" => {
                 return Err(output.too_large());
@@ -43,26 +43,26 @@ impl Reader {
 
 /// Returns an upper bound on the decompressed size: the exact size of raw and RLE blocks, and the maximum
 /// size of compressed ones (RFC 8878, 3.1.1).
-fn most_from(mut input: &[u8]) -> Result<usize, &'static str> {
-    const CUT_OFF: &str = "frame is truncated";
+fn max_decompressed_size(mut input: &[u8]) -> Result<usize, &'static str> {
+    const TRUNCATED: &str = "frame is truncated";
     if input.is_empty() {
-        return Err(CUT_OFF);
+        return Err(TRUNCATED);
     }
     let mut total = 0u64;
     while !input.is_empty() {
-        let (magic, rest) = input.split_first_chunk::<4>().ok_or(CUT_OFF)?;
+        let (magic, rest) = input.split_first_chunk::<4>().ok_or(TRUNCATED)?;
         let magic = u32::from_le_bytes(*magic);
         if magic & !0xf == SKIPPABLE_MAGIC {
-            let (size, rest) = rest.split_first_chunk::<4>().ok_or(CUT_OFF)?;
-            input = rest.get(u32::from_le_bytes(*size) as usize..).ok_or(CUT_OFF)?;
+            let (size, rest) = rest.split_first_chunk::<4>().ok_or(TRUNCATED)?;
+            input = rest.get(u32::from_le_bytes(*size) as usize..).ok_or(TRUNCATED)?;
             continue;
         }
         if magic != MAGIC {
             return Err("not a frame");
         }
-        let (block_max, checksum, mut rest) = frame_header(rest).ok_or(CUT_OFF)?;
+        let (block_max, checksum, mut rest) = frame_header(rest).ok_or(TRUNCATED)?;
         loop {
-            let (header, behind) = rest.split_first_chunk::<3>().ok_or(CUT_OFF)?;
+            let (header, after) = rest.split_first_chunk::<3>().ok_or(TRUNCATED)?;
             let header = u32::from_le_bytes([header[0], header[1], header[2], 0]);
             let size = u64::from(header >> 3);
             let (carried, becomes) = match header >> 1 & 3 {
@@ -75,12 +75,12 @@ fn most_from(mut input: &[u8]) -> Result<usize, &'static str> {
                 return Err("block is larger than the format allows");
             }
             total = total.saturating_add(becomes);
-            rest = behind.get(carried as usize..).ok_or(CUT_OFF)?;
+            rest = after.get(carried as usize..).ok_or(TRUNCATED)?;
             if header & 1 == 1 {
                 break;
             }
         }
-        input = rest.get(if checksum { 4 } else { 0 }..).ok_or(CUT_OFF)?;
+        input = rest.get(if checksum { 4 } else { 0 }..).ok_or(TRUNCATED)?;
     }
     Ok(usize::try_from(total).unwrap_or(usize::MAX))
 }
@@ -91,10 +91,10 @@ fn frame_header(input: &[u8]) -> Option<(u64, bool, &[u8])> {
     let single_segment = descriptor & 0x20 != 0;
     let mut window = u64::MAX;
     if !single_segment {
-        let (&byte, behind) = rest.split_first()?;
+        let (&byte, after) = rest.split_first()?;
         let base = 1u64 << (10 + (byte >> 3));
         window = base + base / 8 * u64::from(byte & 7);
-        rest = behind;
+        rest = after;
     }
     rest = rest.get([0, 1, 2, 4][usize::from(descriptor & 3)]..)?;
     let size_bytes = match descriptor >> 6 {
@@ -113,12 +113,12 @@ fn frame_header(input: &[u8]) -> Option<(u64, bool, &[u8])> {
 }
 
 /// Returns a streaming decoder. It buffers the frame's window, up to the 128 MiB that Kafka's clients accept.
-pub(super) fn pieces(input: &[u8]) -> Box<dyn Read + '_> {
+pub(super) fn streaming(input: &[u8]) -> Box<dyn Read + '_> {
     let decoder = stream::read::Decoder::with_buffer(input);
     Box::new(decoder.expect("RECORDS-14: a decoder without a dictionary can be made"))
 }
 
-pub(super) fn compress_pieces(level: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
+pub(super) fn compress_streaming(level: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {
     let mut encoder = stream::write::Encoder::new(out, level_of(level))?;
     io::copy(from, &mut encoder)?;
     encoder.finish().map(drop)

@@ -14,15 +14,15 @@
 //! keys are preserved.
 
 mod iter;
-mod passing;
 mod skim;
+mod stream;
 
 use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::varint;
 
 pub use iter::{RecordCursor, RecordIter};
-pub(crate) use passing::{Passing, Unread};
 pub(crate) use skim::{Skimmed, skim_record};
+pub(crate) use stream::{RecordStream, StreamError};
 
 /// The reason why a record is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn skimming_agrees_with_reading_on_sound_and_unsound_records() {
+    fn skimming_agrees_with_reading_on_valid_and_invalid_records() {
         let edges = [
             -2,
             -1,
@@ -165,14 +165,14 @@ mod tests {
         for first in edges {
             for second in edges {
                 for (slack, headers) in [(0, 0), (0, 0), (1, 0), (-1, 0), (0, 1), (0, -1)] {
-                    for (behind, numbers) in [
+                    for (after, numbers) in [
                         (0, [first, second, -1, 5]),
                         (20, [0, 0, first, second]),
                         (3, [0, 5, second, first]),
                         (20, [first << 20, 1, second, 3]),
                     ] {
                         let mut body = record(slack, numbers, 1 << 20, headers);
-                        body.extend(vec![0; behind]);
+                        body.extend(vec![0; after]);
                         let (mut at, mut skim_at) = (0, 0);
                         let whole = read_any_record(&body, &mut at);
                         let read = whole.map(|record| Skimmed {

@@ -20,7 +20,7 @@ pub use rejected::{LISTED_MAX, RecordReason, Rejected, RejectedRecord, Rejection
 use crate::batch::{Batch, BatchError, BatchHeader, LeaderFields, MAGIC, MAGIC_AT, peek};
 use crate::compress::{DecompressError, Decompressor};
 use crate::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
-use crate::record::{Passing, RecordError, RecordFault, Skimmed, Unread, skim_record};
+use crate::record::{RecordError, RecordFault, RecordStream, Skimmed, StreamError, skim_record};
 use crate::{Compression, TimestampType};
 
 /// The topic settings that validation applies.
@@ -115,17 +115,17 @@ pub fn produced<'a>(
             .collect();
         return Err(Rejected::Records { window: (window.first, window.last), total, records });
     }
-    let asks_for_records = rules.require_keys
+    let needs_records = rules.require_keys
         || (window.bounded_below && rules.timestamp_type == TimestampType::CreateTime)
         || batch.max_timestamp > window.last;
     let mut max_timestamp = batch.max_timestamp;
     if codec == Compression::None {
         max_timestamp = check_records(batch.header(), batch.body(), rules.require_keys, &window)?;
-    } else if rules.inspect_compressed || asks_for_records {
+    } else if rules.inspect_compressed || needs_records {
         match decompressor.body(&batch, rules.max_decompressed_bytes) {
             Ok(body) => max_timestamp = check_records(batch.header(), body, rules.require_keys, &window)?,
-            Err(DecompressError::TooLarge { .. }) if asks_for_records => {
-                max_timestamp = check_passing(&batch, codec, rules.require_keys, &window)?;
+            Err(DecompressError::TooLarge { .. }) if needs_records => {
+                max_timestamp = check_streaming(&batch, codec, rules.require_keys, &window)?;
             }
             // No rule requires the records and the batch is large, so rely on the CRC, as the log does.
             Err(DecompressError::TooLarge { .. }) => {}
@@ -143,7 +143,11 @@ pub fn produced<'a>(
 /// for every batch in a log, including compacted ones.
 ///
 /// Decompresses to at most `cap` bytes. Also checks the header, but not the CRC.
-pub fn sound_records(batch: &Batch<'_>, decompressor: &mut Decompressor, cap: usize) -> Result<(), Rejected> {
+pub fn check_stored_records(
+    batch: &Batch<'_>,
+    decompressor: &mut Decompressor,
+    cap: usize,
+) -> Result<(), Rejected> {
     batch.check_offsets().map_err(Rejected::Corrupt)?;
     let body = decompressor.body(batch, cap).map_err(Rejected::Decompress)?;
     let mut at = 0;
@@ -244,7 +248,7 @@ fn check_records(
     no_trailing(header.count, body, at)?;
     if deltas_differ != 0 || suspicious {
         let mut at = 0;
-        list_offenders(header, require_keys, window, |index| {
+        list_invalid_records(header, require_keys, window, |index| {
             skim_record(body, &mut at).map_err(|fault| Rejected::Structure(RecordError { index, fault }))
         })?;
     }
@@ -260,31 +264,31 @@ pub fn oversized_record(batch: &Batch<'_>, max: usize) -> Result<Option<usize>, 
     let Some(codec) = batch.compression().filter(|codec| *codec != Compression::None) else {
         return Ok(None);
     };
-    let mut passing = Passing::new(batch, codec);
-    let found = (0..batch.count).find_map(|_| passing.skim_within(max).transpose());
+    let mut stream = RecordStream::new(batch, codec);
+    let found = (0..batch.count).find_map(|_| stream.skim_within(max).transpose());
     Ok(found.transpose()?)
 }
 
 /// Like [`check_records`], but streams a batch that is too large to hold in memory.
 #[cold]
-fn check_passing(
+fn check_streaming(
     batch: &Batch<'_>,
     codec: Compression,
     require_keys: bool,
     window: &Window,
 ) -> Result<TimestampMs, Rejected> {
-    let mut passing = Passing::new(batch, codec);
-    let next = |_| passing.skim().map_err(Rejected::from);
-    let max_timestamp = list_offenders(batch.header(), require_keys, window, next)?;
-    passing.end()?;
+    let mut stream = RecordStream::new(batch, codec);
+    let next = |_| stream.skim().map_err(Rejected::from);
+    let max_timestamp = list_invalid_records(batch.header(), require_keys, window, next)?;
+    stream.end()?;
     Ok(max_timestamp)
 }
 
-impl From<Unread> for Rejected {
-    fn from(unread: Unread) -> Rejected {
-        match unread {
-            Unread::Record(error) => Rejected::Structure(error),
-            Unread::Body(error) => Rejected::Decompress(error),
+impl From<StreamError> for Rejected {
+    fn from(stream_error: StreamError) -> Rejected {
+        match stream_error {
+            StreamError::Record(error) => Rejected::Structure(error),
+            StreamError::Body(error) => Rejected::Decompress(error),
         }
     }
 }
@@ -301,7 +305,7 @@ fn no_trailing(count: i32, body: &[u8], at: usize) -> Result<(), Rejected> {
 
 /// Fails with the list of records that the topic rejects, or returns the largest timestamp if there are none.
 #[cold]
-fn list_offenders(
+fn list_invalid_records(
     header: &BatchHeader,
     require_keys: bool,
     window: &Window,
@@ -331,6 +335,12 @@ fn list_offenders(
         return Ok(max_timestamp);
     }
     Err(Rejected::Records { window: (window.first, window.last), total, records })
+}
+
+/// The former name of [`check_stored_records`].
+#[deprecated(note = "renamed to `check_stored_records`")]
+pub fn sound_records(batch: &Batch<'_>, decompressor: &mut Decompressor, cap: usize) -> Result<(), Rejected> {
+    check_stored_records(batch, decompressor, cap)
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ fn inspect_all() -> Rules {
 }
 
 #[test]
-fn sound_batches_of_every_codec_are_accepted() {
+fn valid_batches_of_every_codec_are_accepted() {
     for codec in Compression::ALL {
         let bytes = good(codec);
         for rules in [Rules::default(), inspect_all()] {
@@ -84,7 +84,7 @@ fn a_wrong_max_timestamp_is_put_right() {
 }
 
 #[test]
-fn one_whole_batch_and_nothing_else_is_asked_for() {
+fn exactly_one_complete_batch_is_required() {
     let bytes = good(Compression::None);
     let rules = Rules::default();
     assert_eq!(check(&[], &rules), Err(Rejected::Empty));
@@ -111,7 +111,7 @@ fn one_whole_batch_and_nothing_else_is_asked_for() {
 }
 
 #[test]
-fn headers_a_client_may_not_send_are_refused() {
+fn headers_a_client_may_not_send_are_rejected() {
     let refused = |change: fn(&mut BatchHeader)| {
         check(&with_header(&good(Compression::None), change), &Rules::default()).unwrap_err()
     };
@@ -149,7 +149,7 @@ fn bits_without_a_meaning_are_kept() {
 }
 
 #[test]
-fn append_times_of_clients_are_taken_for_create_times_where_the_topic_has_those() {
+fn create_time_topic_accepts_a_log_append_time_batch() {
     let stamped = |max_timestamp: TimestampMs| {
         with_header(&good(Compression::Zstd), |header| {
             header.attributes = header.attributes.with_timestamp_type(TimestampType::LogAppendTime);
@@ -171,7 +171,7 @@ fn append_times_of_clients_are_taken_for_create_times_where_the_topic_has_those(
 }
 
 #[test]
-fn refusals_name_the_partition_as_kafka_does() {
+fn rejections_name_the_partition_as_kafka_does() {
     let keyless = batch_of(Compression::None, &[NewRecord::new(NOW, None, Some(b"v"))]);
     let rejected = check(&keyless, &Rules { require_keys: true, ..Rules::default() }).unwrap_err();
     let record = "Compacted topic cannot accept message without key in topic partition t-3";
@@ -184,17 +184,17 @@ fn refusals_name_the_partition_as_kafka_does() {
     );
     let Rejected::Records { records, window, .. } = rejected else { panic!("records are named") };
     assert_eq!(records[0].message_in("t-3", window), record);
-    for (rejected, told) in [
+    for (rejected, result) in [
         (Rejected::TooLarge { size: 9, max: 5 }, "in the append to t-3 is 9 bytes"),
         (Rejected::BaseOffset { base_offset: 4 }, "in the append to t-3 should be 0, but it is 4"),
         (Rejected::Control, "write control records in topic partition t-3"),
     ] {
-        assert!(rejected.message_in("t-3").contains(told), "{}", rejected.message_in("t-3"));
+        assert!(rejected.message_in("t-3").contains(result), "{}", rejected.message_in("t-3"));
     }
 }
 
 #[test]
-fn counts_that_the_body_does_not_have_are_refused() {
+fn counts_that_the_body_does_not_have_are_rejected() {
     for codec in Compression::ALL {
         for count in [1, 2, 4, 1000, i32::MAX] {
             let bytes = with_header(&good(codec), |header| {
@@ -208,7 +208,7 @@ fn counts_that_the_body_does_not_have_are_refused() {
 }
 
 #[test]
-fn offsets_that_are_not_consecutive_are_refused() {
+fn offsets_that_are_not_consecutive_are_rejected() {
     let record = NewRecord::new(NOW, None, Some(b"v"));
     for codec in [Compression::None, Compression::Lz4] {
         let mut builder = BatchBuilder::new(0).compression(codec, None);
@@ -277,7 +277,7 @@ fn timestamps_outside_the_window_are_named_and_minus_one_is_not() {
 }
 
 #[test]
-fn compressed_batches_that_claim_the_future_are_looked_into() {
+fn compressed_batches_with_future_timestamps_are_inspected() {
     let late = batch_of(Compression::Gzip, &[NewRecord::new(NOW + 3_600_001, None, None)]);
     assert_eq!(check(&late, &Rules::default()).unwrap_err().kind(), RejectionKind::Timestamp);
     let lying = with_header(&good(Compression::Gzip), |header| header.max_timestamp = i64::MAX);
@@ -285,7 +285,7 @@ fn compressed_batches_that_claim_the_future_are_looked_into() {
 }
 
 #[test]
-fn what_becomes_large_is_looked_at_piece_by_piece() {
+fn large_compressed_batches_are_streamed() {
     // More data than the memory limit, with records that span buffers and short ones in between.
     let value = vec![0; 700_000];
     let records: Vec<NewRecord<'_>> = (0..40)
@@ -334,13 +334,13 @@ fn what_becomes_large_is_looked_at_piece_by_piece() {
 }
 
 #[test]
-fn plain_records_may_be_more_than_is_held_of_others() {
+fn uncompressed_batches_may_exceed_the_decompression_limit() {
     let plain = batch_of(Compression::None, &[NewRecord::new(NOW, None, Some(&[0; 5_000]))]);
     assert!(check(&plain, &Rules { max_decompressed_bytes: 1_000, ..inspect_all() }).is_ok());
 }
 
 #[test]
-fn rubbish_is_refused_when_it_is_looked_into() {
+fn garbage_is_rejected_when_inspected() {
     let header = *Batch::parse(&good(Compression::Gzip)).unwrap().header();
     for codec in &Compression::ALL[1..] {
         let header = BatchHeader { attributes: header.attributes.with_compression(*codec), ..header };
@@ -352,7 +352,7 @@ fn rubbish_is_refused_when_it_is_looked_into() {
 }
 
 #[test]
-fn compacted_batches_have_sound_records() {
+fn compacted_batches_have_valid_records() {
     let mut builder = BatchBuilder::new(50).last_offset(60);
     for offset in [51, 55, 58] {
         builder.append_at(offset, &NewRecord::new(NOW, Some(b"k"), None));
@@ -361,10 +361,10 @@ fn compacted_batches_have_sound_records() {
     let batch = Batch::parse(&bytes).unwrap();
     batch.verify().unwrap();
     assert_eq!((batch.base_offset, batch.last_offset(), batch.count), (50, 60, 3));
-    sound_records(&batch, &mut Decompressor::new(), 0xffff).unwrap();
+    check_stored_records(&batch, &mut Decompressor::new(), 0xffff).unwrap();
     let shrunk = with_header(&bytes, |header| header.last_offset_delta = 7);
     let shrunk = Batch::parse(&shrunk).unwrap();
-    let result = sound_records(&shrunk, &mut Decompressor::new(), 0xffff);
+    let result = check_stored_records(&shrunk, &mut Decompressor::new(), 0xffff);
     assert_eq!(result, Err(Rejected::OffsetDelta { index: 2, offset_delta: 8 }));
 }
 
@@ -372,7 +372,7 @@ fn compacted_batches_have_sound_records() {
 fn negative_counts_in_a_log_are_corruption() {
     for count in [-1, i32::MIN] {
         let bytes = with_header(&good(Compression::None), |header| header.count = count);
-        let result = sound_records(&Batch::parse(&bytes).unwrap(), &mut Decompressor::new(), 0xffff);
+        let result = check_stored_records(&Batch::parse(&bytes).unwrap(), &mut Decompressor::new(), 0xffff);
         assert!(matches!(result, Err(Rejected::Corrupt(BatchError::BadOffsets { .. }))), "{result:?}");
     }
 }

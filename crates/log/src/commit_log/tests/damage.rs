@@ -10,15 +10,15 @@ const BATCHES: usize = 12;
 
 #[test]
 fn a_damaged_batch_is_an_error_with_its_file_and_position() {
-    let place = tempdir().unwrap();
-    let log = CommitLog::open(place.path()).unwrap();
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
     for n in 0..3 * BATCHES {
         log.append_record(&NewRecord::new(0, None, Some(format!("{n:02}").as_bytes()))).unwrap();
         if n % 3 == 2 {
             assert!(log.read(n as i64 + 1).next().is_none(), "reading at the end writes the buffer");
         }
     }
-    let segment = place.path().join("log-0/00000000000000000000.log");
+    let segment = temp_dir.path().join("log-0/00000000000000000000.log");
     let sound = std::fs::read(&segment).unwrap();
     let file = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
     let size = sound.len() / BATCHES;
@@ -52,9 +52,9 @@ fn a_damaged_batch_is_an_error_with_its_file_and_position() {
 }
 
 #[test]
-fn batches_larger_than_what_is_read_at_once_are_no_damage() {
-    let place = tempdir().unwrap();
-    let log = CommitLog::open(place.path()).unwrap();
+fn batches_larger_than_the_read_buffer_are_valid() {
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
     for size in [10, 300_000, 300_000, 10] {
         log.append(vec![7; size]).unwrap();
     }
@@ -65,8 +65,8 @@ fn batches_larger_than_what_is_read_at_once_are_no_damage() {
 
 #[test]
 fn a_tail_ends_after_an_error() {
-    let place = tempdir().unwrap();
-    let log = CommitLog::open(place.path()).unwrap();
+    let temp_dir = tempdir().unwrap();
+    let log = CommitLog::open(temp_dir.path()).unwrap();
     (0..9).for_each(|_| _ = log.append("x").unwrap());
     log.delete_before(5).unwrap();
     let mut tail = log.tail(0);

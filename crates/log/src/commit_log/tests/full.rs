@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::trouble::{disk, open};
+use super::faults::{disk, open};
 use super::*;
 use crate::fs::{Fault, SimDisk};
 
@@ -26,7 +26,7 @@ fn filled(options: &CommitLogOptions) -> (SimDisk, CommitLog, Offset) {
     let log = open(&disk, &options.clone().buffer_bytes(1_000)).unwrap();
     (0..200).for_each(|_| _ = append(&log).unwrap());
     log.flush().unwrap();
-    disk.set_room(Some(0));
+    disk.set_free_space(Some(0));
     // Until the first failed write, a lagging writer thread lets the log accept more than a deletion frees.
     append(&log).unwrap();
     assert!(log.flush().unwrap_err().is_disk_full());
@@ -36,15 +36,15 @@ fn filled(options: &CommitLogOptions) -> (SimDisk, CommitLog, Offset) {
     (disk, log, end)
 }
 
-fn after_a_power_cut(disk: &SimDisk, seed: u64) -> CommitLog {
+fn after_power_loss(disk: &SimDisk, seed: u64) -> CommitLog {
     disk.power_off();
     disk.power_on(seed);
-    disk.set_room(None);
+    disk.set_free_space(None);
     open(disk, &CommitLogOptions::default()).unwrap()
 }
 
 #[test]
-fn what_waits_for_room_is_read_too() {
+fn unwritten_records_are_readable_on_a_full_disk() {
     for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
         let (disk, log, end) = filled(&CommitLogOptions::default().compression(codec));
         for from in [0, 200, 201, end - 1, end] {
@@ -54,14 +54,14 @@ fn what_waits_for_room_is_read_too() {
         assert_eq!(log.read_since(end - 1).unwrap().next().unwrap().unwrap().offset, end - 1);
         let mut tail = log.tail(end - 1);
         assert_eq!(tail.next().unwrap().unwrap().offset, end - 1);
-        disk.set_room(None);
+        disk.set_free_space(None);
         assert_eq!(append(&log).unwrap(), end);
         assert_eq!(tail.next().unwrap().unwrap().offset, end);
     }
 }
 
 #[test]
-fn deleting_makes_room() {
+fn deletion_frees_space() {
     for (segment_bytes, before) in [(5_000, Some(190)), (5_000, None), (1 << 20, Some(200)), (1 << 20, None)]
     {
         let (disk, log, end) = filled(&CommitLogOptions::default().segment_bytes(segment_bytes));
@@ -72,20 +72,20 @@ fn deleting_makes_room() {
         assert_eq!(log.flush().unwrap(), end + 1);
         disk.power_off();
         drop(log);
-        let log = after_a_power_cut(&disk, 1);
+        let log = after_power_loss(&disk, 1);
         assert_eq!((log.start().unwrap(), values(&log, before)), (before, all(before..end + 1)));
     }
 }
 
 #[test]
-fn retention_makes_room() {
+fn retention_frees_space() {
     let disk = disk();
     let options = CommitLogOptions::default().segment_bytes(5_000).buffer_bytes(1_000);
     let log = open(&disk, &options).unwrap();
     (0..200).for_each(|_| _ = append(&log).unwrap());
     log.close().unwrap();
     let log = open(&disk, &options.retain_bytes(5_000)).unwrap();
-    disk.set_room(Some(0));
+    disk.set_free_space(Some(0));
     append(&log).unwrap();
     log.retain().unwrap();
     assert!(log.start().unwrap() > 100);
@@ -93,7 +93,7 @@ fn retention_makes_room() {
 }
 
 #[test]
-fn a_segment_whose_first_write_is_refused_lets_old_ones_go() {
+fn failed_first_write_of_a_segment_triggers_retention() {
     let disk = disk();
     let options = CommitLogOptions::default().segment_bytes(5_000).retain_bytes(8_000).buffer_bytes(0);
     let log = open(&disk, &options).unwrap();
@@ -101,40 +101,40 @@ fn a_segment_whose_first_write_is_refused_lets_old_ones_go() {
     for _ in 0..3 {
         log.append([7; 3_000]).unwrap();
     }
-    disk.set_room(Some(1_000));
+    disk.set_free_space(Some(1_000));
     assert!(log.append([7; 3_000]).unwrap_err().is_disk_full());
-    disk.set_room(None);
+    disk.set_free_space(None);
     log.append([7; 3_000]).unwrap();
     assert_eq!(log.start().unwrap(), 1);
 }
 
 #[test]
-fn a_deletion_that_was_not_made_durable_is_when_it_is_tried_again() {
+fn retried_deletion_becomes_durable() {
     let (disk, log, _) = filled(&CommitLogOptions::default());
     assert!(log.delete_before(7).unwrap_err().is_disk_full());
-    disk.set_room(None);
+    disk.set_free_space(None);
     log.delete_before(7).unwrap();
     disk.power_off();
     drop(log);
-    assert_eq!(after_a_power_cut(&disk, 1).start().unwrap(), 7);
+    assert_eq!(after_power_loss(&disk, 1).start().unwrap(), 7);
 }
 
 #[test]
-fn closing_makes_durable_what_the_disk_has_taken() {
+fn close_on_a_full_disk_syncs_written_records() {
     for seed in 0..8 {
         let disk = disk();
         let log = open(&disk, &CommitLogOptions::default()).unwrap();
         (0..20).for_each(|_| _ = append(&log).unwrap());
         assert_eq!(log.read(0).count(), 20, "they are in the file");
-        disk.set_room(Some(0));
+        disk.set_free_space(Some(0));
         let has_more = seed % 2 == 0 && append(&log).is_ok();
         assert_eq!(log.close().is_err(), has_more);
-        assert_eq!(values(&after_a_power_cut(&disk, seed), 0), all(0..20));
+        assert_eq!(values(&after_power_loss(&disk, seed), 0), all(0..20));
     }
 }
 
 #[test]
-fn no_handle_is_told_that_a_close_has_worked_which_failed() {
+fn failed_close_is_reported_to_every_handle() {
     let mut failures = 0;
     for call in 0..30 {
         let disk = disk();

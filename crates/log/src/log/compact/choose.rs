@@ -4,8 +4,8 @@ use ottla_records::ids::Offset;
 use ottla_records::mutant;
 
 use super::{
-    Aborted, Compaction, CompactionCounts, CompactionRules, LastOfProducer, Log, OffsetMap, Outdated, Source,
-    Stretches, Transactions, Waiting,
+    Aborted, Compaction, CompactionCounts, CompactionRules, LastOfProducer, Log, OffsetMap, Outdated,
+    PendingSegments, SkipRanges, Source, Transactions,
 };
 use crate::error::Error;
 
@@ -87,7 +87,7 @@ impl Log {
         }
         let Log { dir, path, segments, .. } = self;
         for segment in &mut segments[from..to] {
-            let first = segment.first_timestamp(segment.place(dir, path))?;
+            let first = segment.first_timestamp(segment.files(dir, path))?;
             if first > 0 {
                 overdue = overdue.max(now_ms.saturating_sub(rules.max_lag_ms).saturating_sub(first));
             }
@@ -113,7 +113,7 @@ impl Log {
         }
         let Log { dir, path, segments, .. } = self;
         for (at, segment) in segments.iter_mut().enumerate().take(end).skip(dirty) {
-            if segment.age_timestamp(segment.place(dir, path))? > now_ms.saturating_sub(rules.min_lag_ms) {
+            if segment.age_timestamp(segment.files(dir, path))? > now_ms.saturating_sub(rules.min_lag_ms) {
                 return Ok(at);
             }
         }
@@ -123,7 +123,7 @@ impl Log {
     /// Rolls the active segment so that it can be compacted even if no more appends arrive. Does so if its
     /// records are past `max.compaction.lag.ms`, or if [`CompactionRules::complete_at_bytes`] applies.
     /// Returns whether it rolled.
-    pub fn complete_for_compaction(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<bool, Error> {
+    pub fn roll_for_compaction(&mut self, rules: &CompactionRules, now_ms: i64) -> Result<bool, Error> {
         let (active, size) = (self.segments.len() - 1, self.active().size);
         if size == 0 {
             return Ok(false);
@@ -143,7 +143,7 @@ impl Log {
     /// Starts a compaction. Returns `None` if there is nothing to compact. Run at most one per log at a time.
     ///
     /// Only durable segments are compacted, so that a record is never discarded for a newer one that a power
-    /// loss could remove. Flush rolled segments first ([`Log::flush_work_of_completed`]).
+    /// loss could remove. Flush rolled segments first ([`Log::flush_work_for_rolled_segments`]).
     ///
     /// # Errors
     /// [`Error::DiskFull`] if the `.swap` files of an earlier compaction still cannot be renamed.
@@ -153,7 +153,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<Compaction>, Error> {
         self.dir.check()?;
-        if !self.finish_names()? {
+        if !self.retry_swap_renames()? {
             return Err(Error::DiskFull { path: self.path.clone() });
         }
         let first_dirty = self.first_dirty();
@@ -196,12 +196,12 @@ impl Log {
             truncations: self.truncations,
             map: OffsetMap::default(),
             outdated: Outdated::default(),
-            stretches: Stretches::default(),
+            skip_ranges: SkipRanges::default(),
             covered: None,
             reading: 0,
             next: 0,
             transactions: Transactions::default(),
-            waiting: Waiting::default(),
+            pending: PendingSegments::default(),
             counts: CompactionCounts::default(),
         }))
     }
@@ -209,8 +209,8 @@ impl Log {
     /// Whether the segments that `compaction` has yet to read are unchanged: neither truncated nor deleted.
     pub fn has_sources_of(&self, compaction: &Compaction) -> bool {
         let left = &compaction.sources[compaction.reading..];
-        let is_there = |source: &Source| self.segments.iter().any(|segment| segment.key == source.key);
-        compaction.truncations == self.truncations && left.iter().all(is_there)
+        let exists = |source: &Source| self.segments.iter().any(|segment| segment.key == source.key);
+        compaction.truncations == self.truncations && left.iter().all(exists)
     }
 
     /// Completes a compaction after [`CompactionStep::Done`](super::CompactionStep::Done). Returns the new

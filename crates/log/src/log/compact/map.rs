@@ -19,7 +19,7 @@ pub(super) struct Key([u64; 2]);
 pub(super) struct OffsetMap {
     slots: Vec<Slot>,
     /// The maximum number of keys.
-    most: usize,
+    max_len: usize,
     keys: usize,
     secret: RandomState,
 }
@@ -30,18 +30,18 @@ impl OffsetMap {
         let load = if load > 0.0 { load.min(0.95) } else { 0.9 };
         let wanted = ((keys as f64 / load) as usize).saturating_add(2);
         let slots = (bytes / size_of::<Slot>()).min(wanted).max(2);
-        let most = ((slots as f64 * load) as usize).clamp(1, slots - 1);
+        let max_len = ((slots as f64 * load) as usize).clamp(1, slots - 1);
         // Zeroed by the allocator: pages that are not written to are never touched.
-        OffsetMap { slots: vec![[0; 3]; slots], most, keys: 0, secret: RandomState::new() }
+        OffsetMap { slots: vec![[0; 3]; slots], max_len, keys: 0, secret: RandomState::new() }
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.keys >= self.most
+        self.keys >= self.max_len
     }
 
     /// Returns the fraction of the capacity that is used.
     pub(super) fn used(&self) -> f64 {
-        if self.most == 0 { 0.0 } else { self.keys as f64 / self.most as f64 }
+        if self.max_len == 0 { 0.0 } else { self.keys as f64 / self.max_len as f64 }
     }
 
     /// Hashes a key.
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_offset_of_a_key_counts_until_the_map_is_full() {
+    fn map_keeps_the_latest_offset_until_full() {
         let mut map = OffsetMap::new(24 * 100, 0.9, u64::MAX);
         let mut put = 0;
         while !map.is_full() {
@@ -109,7 +109,7 @@ mod tests {
         assert!((0..put).all(|key| map.get(format!("key-{key}").as_bytes()) == Some(key + 1000)));
         assert_eq!(map.get(b"key-90"), None);
         assert_eq!(map.used(), 1.0);
-        assert_eq!(OffsetMap::new(0, 0.9, 5).most, 1, "one key at least, or nothing would go on");
+        assert_eq!(OffsetMap::new(0, 0.9, 5).max_len, 1, "one key at least, or nothing would go on");
         assert_eq!(OffsetMap::new(1 << 30, 0.5, 10).slots.len(), 22, "no more than is needed");
     }
 }

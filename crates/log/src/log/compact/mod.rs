@@ -16,19 +16,19 @@ mod choose;
 mod map;
 mod outdated;
 mod output;
+mod pending;
 mod replace;
 mod rewrite;
 mod scan;
-mod stretches;
+mod skip_ranges;
 mod transactions;
-mod waiting;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use ottla_records::Sieve;
+use ottla_records::RecordFilter;
 use ottla_records::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::Log;
@@ -40,11 +40,11 @@ pub use choose::Dirtiness;
 use map::OffsetMap;
 use outdated::Outdated;
 use output::Output;
+use pending::PendingSegments;
 pub use replace::Replaced;
 use rewrite::Outcome;
-use stretches::Stretches;
+use skip_ranges::SkipRanges;
 use transactions::Transactions;
-use waiting::Waiting;
 
 /// The limit on a batch's decompressed size. Topics limit only the compressed size, so this exceeds anything
 /// that a batch of the default size can expand to with gzip, LZ4 or Snappy.
@@ -91,7 +91,7 @@ pub struct Compactor {
     pub map_load: f64,
     /// The I/O chunk size.
     pub chunk_bytes: usize,
-    sieve: Sieve,
+    filter: RecordFilter,
     /// The reusable read buffer.
     read: Vec<u8>,
 }
@@ -103,7 +103,7 @@ impl Compactor {
             map_bytes,
             map_load,
             chunk_bytes: chunk_bytes.max(4096),
-            sieve: Sieve::new(),
+            filter: RecordFilter::new(),
             read: Vec::new(),
         }
     }
@@ -111,7 +111,7 @@ impl Compactor {
 
 /// A throttling callback, called after each chunk with the number of bytes read or written. It may sleep, and
 /// returns `false` to abort the compaction.
-pub type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
+pub type CompactionThrottle<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 /// The result of [`Compaction::step`].
 #[derive(Debug)]
@@ -165,7 +165,7 @@ impl Rewritten {
 /// 1. [`Log::begin_compaction`], with the log's lock.
 /// 2. [`Compaction::step`] repeatedly, without the lock.
 /// 3. For each [`CompactionStep::Rewritten`], [`Log::replace_segments`] with the lock, then
-///    [`Replaced::settle`] without.
+///    [`Replaced::close_files`] without.
 /// 4. After [`CompactionStep::Done`], [`Log::end_compaction`] with the lock.
 ///
 /// It can be dropped at any point: the log stays consistent and unfinished files are deleted.
@@ -189,7 +189,7 @@ pub struct Compaction {
     truncations: u32,
     map: OffsetMap,
     outdated: Outdated,
-    stretches: Stretches,
+    skip_ranges: SkipRanges,
     /// The last offset covered by the map, or `None` before the first pass.
     covered: Option<Offset>,
     /// The index of the first source that is still needed.
@@ -197,7 +197,7 @@ pub struct Compaction {
     /// The index of the next source to rewrite.
     next: usize,
     transactions: Transactions,
-    waiting: Waiting,
+    pending: PendingSegments,
     counts: CompactionCounts,
 }
 
@@ -235,38 +235,42 @@ impl Compaction {
     /// # Errors
     /// [`Error::Corrupt`] if a batch cannot be read, which leaves the log unchanged. If the log was truncated
     /// or segments were deleted meanwhile, errors are expected: check [`Log::has_sources_of`].
-    pub fn step(&mut self, tools: &mut Compactor, pace: Pace<'_>) -> Result<CompactionStep, Error> {
+    pub fn step(
+        &mut self,
+        compactor: &mut Compactor,
+        throttle: CompactionThrottle<'_>,
+    ) -> Result<CompactionStep, Error> {
         self.dir.check()?;
         let covered = match self.covered {
             Some(covered) => covered,
-            None => match self.scan(tools, pace)? {
+            None => match self.scan(compactor, throttle)? {
                 Some(covered) => covered,
                 None => return Ok(CompactionStep::Stopped),
             },
         };
         self.covered = Some(covered);
-        while self.waiting.has_room(self.dir.level()) {
+        while self.pending.has_capacity(self.dir.level()) {
             let group = self.next_group(covered);
             self.reading = group.start;
             if group.is_empty() {
                 break;
             }
             self.next = group.end;
-            match self.rewrite(group, covered, tools, pace)? {
-                Outcome::Rewritten(rewritten) => self.waiting.push(rewritten)?,
-                Outcome::Unchanged if self.waiting.is_empty() => {}
+            match self.rewrite(group, covered, compactor, throttle)? {
+                Outcome::Rewritten(rewritten) => self.pending.push(rewritten)?,
+                Outcome::Unchanged if self.pending.is_empty() => {}
                 // Only adjacent segments can be swapped in together.
                 Outcome::Unchanged => break,
                 Outcome::Stopped => return Ok(CompactionStep::Stopped),
             }
         }
-        if let Some(rewritten) = self.waiting.take()? {
+        if let Some(rewritten) = self.pending.take()? {
             return Ok(CompactionStep::Rewritten(rewritten));
         }
         // Make the renames durable. They were ordered so that an earlier power loss leaves a consistent log.
         self.dir.sync_dir(&self.path)?;
-        tools.sieve.shrink(KEPT_BYTES);
-        tools.read = Vec::new();
+        compactor.filter.shrink(KEPT_BYTES);
+        compactor.read = Vec::new();
         Ok(CompactionStep::Done)
     }
 
@@ -275,7 +279,7 @@ impl Compaction {
         self.counts
     }
 
-    fn place(&self, base: Offset, key: u64) -> SegmentFiles<'_> {
+    fn files(&self, base: Offset, key: u64) -> SegmentFiles<'_> {
         SegmentFiles { dir: &self.dir, path: &self.path, base, key, suffix: "", swapped: 0 }
     }
 
@@ -283,8 +287,8 @@ impl Compaction {
     fn aborted_in(&self, source: &Source, from: Offset) -> Result<Vec<AbortedTxn>, Error> {
         let mut found = Vec::new();
         for aborted in self.aborted.iter().filter(|aborted| aborted.base >= source.base) {
-            let place = self.place(aborted.base, aborted.key);
-            if aborted.index.collect(place, from, source.end, &mut found)? {
+            let files = self.files(aborted.base, aborted.key);
+            if aborted.index.collect(files, from, source.end, &mut found)? {
                 break;
             }
         }

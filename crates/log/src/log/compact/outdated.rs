@@ -22,14 +22,14 @@ impl Outdated {
 
     /// Marks the record at `offset` as superseded.
     pub(super) fn mark(&mut self, offset: Offset) {
-        if let Some((word, bit)) = self.place(offset) {
+        if let Some((word, bit)) = self.bit_position(offset) {
             self.bits[word] |= bit;
         }
     }
 
     /// Whether the record is superseded, or `None` if the offset is outside the bitmap.
     pub(super) fn get(&self, offset: Offset) -> Option<bool> {
-        self.place(offset).map(|(word, bit)| self.bits[word] & bit != 0)
+        self.bit_position(offset).map(|(word, bit)| self.bits[word] & bit != 0)
     }
 
     /// Whether every offset in the range holds a superseded record.
@@ -37,7 +37,7 @@ impl Outdated {
         offsets.all(|offset| self.get(offset) == Some(true))
     }
 
-    fn place(&self, offset: Offset) -> Option<(usize, u64)> {
+    fn bit_position(&self, offset: Offset) -> Option<(usize, u64)> {
         let at = u64::try_from(offset.checked_sub(self.first)?).ok()?;
         let word = usize::try_from(at / 64).ok().filter(|word| *word < self.bits.len())?;
         Some((word, 1 << (at % 64)))
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_not_known() {
+    fn offsets_outside_the_bitmap_are_unknown() {
         let mut outdated = Outdated::new(100, 100 + 64 * 5, 16);
         for offset in [99, 100, 227, 228] {
             outdated.mark(offset);

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use ottla_records::Entry;
 use ottla_records::ids::Offset;
 
-use super::waiting::{Files, Synced};
+use super::pending::{Files, Synced};
 use crate::config::LogConfig;
 use crate::dir::LogDir;
 use crate::error::Error;
@@ -60,10 +60,10 @@ impl Output {
     fn add_segment(&mut self) -> Result<(), Error> {
         let key = self.dir.handles().new_keys(4);
         let (dir, path, base) = (&self.dir, &*self.path, self.next_offset);
-        let place = SegmentFiles { dir, path, base, key, suffix: UNFINISHED, swapped: 0 };
+        let files = SegmentFiles { dir, path, base, key, suffix: UNFINISHED, swapped: 0 };
         // Register the segment first, so that a failure midway deletes the files already created.
-        self.segments.push(Segment::unchecked(place, 0, self.now_ms));
-        let made = Segment::create(place, self.now_ms)?;
+        self.segments.push(Segment::unchecked(files, 0, self.now_ms));
+        let made = Segment::create(files, self.now_ms)?;
         *self.segments.last_mut().expect("LOG-26: it was just pushed") = made;
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Output {
         let entry = Entry::parse(&self.buffer[start..]).expect("LOG-27: what was just written is a batch");
         let (size, last_offset) = (entry.bytes().len(), entry.last_offset());
         let max_timestamp = entry.max_timestamp();
-        if !self.segments.last().is_some_and(|segment| segment.has_room(size, last_offset)) {
+        if !self.segments.last().is_some_and(|segment| segment.can_hold(size, last_offset)) {
             let rest = self.buffer.split_off(start);
             self.write()?;
             self.buffer = rest;
@@ -91,10 +91,10 @@ impl Output {
         }
         let Output { dir, path, segments, config, .. } = self;
         let segment = segments.last_mut().expect("LOG-28: there is a segment to write to");
-        let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(dir, path) };
-        segment.appended(place, config.index_interval_bytes, size as u32, last_offset, max_timestamp)?;
+        let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(dir, path) };
+        segment.appended(files, config.index_interval_bytes, size as u32, last_offset, max_timestamp)?;
         if let Some(txn) = aborted {
-            segment.aborted.push(place, &txn)?;
+            segment.aborted.push(files, &txn)?;
         }
         self.next_offset = last_offset + 1;
         if self.buffer.len() >= CHUNK { self.write() } else { Ok(()) }
@@ -102,10 +102,10 @@ impl Output {
 
     fn write(&mut self) -> Result<(), Error> {
         let segment = self.segments.last().expect("LOG-28: there is a segment to write to");
-        let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
+        let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, &self.path) };
         let position = u64::from(segment.size) - self.buffer.len() as u64;
-        let written = place.file(FileKind::Log)?.write_at(&mut [IoSlice::new(&self.buffer)], position);
-        self.dir.changed("write", &place.path_of(FileKind::Log), written)?;
+        let written = files.file(FileKind::Log)?.write_at(&mut [IoSlice::new(&self.buffer)], position);
+        self.dir.changed("write", &files.path_of(FileKind::Log), written)?;
         self.buffer.clear();
         Ok(())
     }
@@ -117,9 +117,9 @@ impl Output {
         self.buffer = Vec::new();
         let Output { dir, path, segments, .. } = self;
         for segment in segments.iter_mut() {
-            let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(dir, path) };
-            segment.finish(place)?;
-            if let Some(file) = place.file(FileKind::Log)?.as_std() {
+            let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(dir, path) };
+            segment.finish(files)?;
+            if let Some(file) = files.file(FileKind::Log)?.as_std() {
                 let modified =
                     SystemTime::UNIX_EPOCH + Duration::from_millis(modified_ms.max(0).unsigned_abs());
                 // On failure the segment is only retained a little longer.
@@ -132,14 +132,14 @@ impl Output {
     /// Returns the files that need an fsync.
     pub(super) fn files(&self) -> Result<Files, Error> {
         let each = self.segments.iter().filter(|segment| segment.size > 0).flat_map(|segment| {
-            let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
-            files_of(segment).map(move |kind| Ok((place.file(kind)?, place.path_of(kind))))
+            let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, &self.path) };
+            files_of(segment).map(move |kind| Ok((files.file(kind)?, files.path_of(kind))))
         });
         each.collect()
     }
 
     /// Marks the segments as durable, or reports the failed fsync.
-    pub(super) fn take_for_durable(&mut self, synced: Synced) -> Result<(), Error> {
+    pub(super) fn mark_durable(&mut self, synced: Synced) -> Result<(), Error> {
         if let Err((path, error)) = synced {
             // The action is not "sync", so a full disk does not take the directory offline: nothing depends
             // on these files yet.
@@ -159,11 +159,11 @@ pub(super) fn files_of(segment: &Segment) -> impl Iterator<Item = FileKind> + us
 impl Drop for Output {
     fn drop(&mut self) {
         for segment in &self.segments {
-            let place = SegmentFiles { suffix: UNFINISHED, ..segment.place(&self.dir, &self.path) };
+            let files = SegmentFiles { suffix: UNFINISHED, ..segment.files(&self.dir, &self.path) };
             for kind in FileKind::ALL {
-                place.close(kind);
+                files.close(kind);
                 // If this fails, the next startup removes the file.
-                let _ = self.dir.disk().remove(&place.path_of(kind));
+                let _ = self.dir.disk().remove(&files.path_of(kind));
             }
         }
     }

@@ -16,18 +16,18 @@ use ottla_records::ids::Offset;
 use super::output::{UNFINISHED, files_of};
 use super::{Log, Rewritten};
 use crate::dir::LogDir;
+use crate::disk_space::Level;
 use crate::error::Error;
 use crate::fs::DiskFile;
 use crate::index::{FileKind, SegmentFiles};
-use crate::room::Level;
 use crate::segment::Segment;
 
 const FINISHED: &str = ".swap";
 /// Index files are also held open, up to this many files in total: freeing even one block can wait for the
 /// disk.
-const MOST_HELD: usize = 256;
+const MAX_HELD_FILES: usize = 256;
 
-/// The files of replaced segments. Call [`Replaced::settle`] after releasing the log's lock.
+/// The files of replaced segments. Call [`Replaced::close_files`] after releasing the log's lock.
 #[derive(Debug)]
 #[must_use = "dropping it blocks while the file system frees the old segments"]
 pub struct Replaced {
@@ -39,7 +39,7 @@ pub struct Replaced {
 impl Replaced {
     /// Closes the old files, on a background thread unless disk space is low. The renames become durable when
     /// the compaction is [done](super::CompactionStep::Done), or with the next flush.
-    pub fn settle(self) -> Result<(), Error> {
+    pub fn close_files(self) -> Result<(), Error> {
         let Replaced { dir, old } = self;
         // Freeing a segment takes about as long as compacting it. When space is low, wait for it, because the
         // next segment needs the space.
@@ -58,34 +58,34 @@ impl Log {
         self.dir.check()?;
         let sources = &rewritten.sources;
         let at = self.segments.iter().position(|segment| Some(&segment.key) == sources.first());
-        let there = at.map(|at| at..at + sources.len()).filter(|range| {
+        let replaced = at.map(|at| at..at + sources.len()).filter(|range| {
             // Compaction never reads the active segment.
             range.end < self.segments.len()
                 && rewritten.truncations == self.truncations
                 && self.segments[range.clone()].iter().map(|segment| &segment.key).eq(sources)
         });
-        let Some(there) = there else { return Ok(None) };
+        let Some(replaced) = replaced else { return Ok(None) };
         // The replaced segments are durable, and the new ones end elsewhere.
-        self.prune_boundaries(self.segments[there.end].base)?;
+        self.prune_boundaries(self.segments[replaced.end].base)?;
         if let Err(error) = self.rename_all(&rewritten.output.segments, UNFINISHED, FINISHED) {
             // The old segments are intact. Remove the partial `.swap` set so that startup does not treat it
             // as complete.
             for (segment, kind) in each_file(&rewritten.output.segments) {
-                self.dir.remove_file(&self.place_of(segment, FINISHED).path_of(kind))?;
+                self.dir.remove_file(&self.files_with_suffix(segment, FINISHED).path_of(kind))?;
             }
             return Err(error);
         }
         let mut new = std::mem::take(&mut rewritten.output.segments);
-        let old = match self.finish_replacing(&mut new, there.clone()) {
+        let old = match self.finish_replacing(&mut new, replaced.clone()) {
             Ok(old) => old,
             Err(error) => {
                 // Only recovery at startup can finish the swap.
-                self.dir.poison(|| error.to_string());
+                self.dir.mark_offline(|| error.to_string());
                 return Err(error);
             }
         };
-        self.segments.splice(there, new);
-        self.names_changed += 1;
+        self.segments.splice(replaced, new);
+        self.dir_changes += 1;
         Ok(Some(Replaced { dir: self.dir.clone(), old }))
     }
 
@@ -93,29 +93,29 @@ impl Log {
     fn finish_replacing(
         &mut self,
         new: &mut [Segment],
-        there: std::ops::Range<usize>,
+        replaced: std::ops::Range<usize>,
     ) -> Result<Vec<Arc<dyn DiskFile>>, Error> {
         let mut held = Vec::new();
-        for old in &self.segments[there.clone()] {
-            let place = self.place_of(old, "");
+        for old in &self.segments[replaced.clone()] {
+            let files = self.files_with_suffix(old, "");
             for kind in files_of(old) {
-                if kind == FileKind::Log || held.len() < MOST_HELD {
-                    held.extend(place.file(kind).ok());
+                if kind == FileKind::Log || held.len() < MAX_HELD_FILES {
+                    held.extend(files.file(kind).ok());
                 }
-                place.close(kind);
+                files.close(kind);
                 let is_replaced = |new: &Segment| new.base == old.base && files_of(new).any(|k| k == kind);
                 if !new.iter().any(is_replaced) {
-                    self.dir.remove_file(&place.path_of(kind))?;
+                    self.dir.remove_file(&files.path_of(kind))?;
                 }
             }
             self.dir.windows().forget(old.key);
         }
         for segment in new.iter_mut() {
-            segment.swapped = files_of(segment).fold(0, |files, kind| files | kind.bit());
+            segment.swapped = files_of(segment).fold(0, |bits, kind| bits | kind.bit());
         }
         name_files(&self.dir, &self.path, new)?;
         let newest = self.snapshots.last().copied();
-        let vanished: Vec<Offset> = self.segments[there]
+        let vanished: Vec<Offset> = self.segments[replaced]
             .iter()
             .map(|old| old.base)
             .filter(|base| Some(*base) != newest && new.iter().all(|new| new.base != *base))
@@ -125,25 +125,25 @@ impl Log {
     }
 
     /// Retries the `.swap` renames that failed on a full disk. Returns whether none remain.
-    pub(in crate::log) fn finish_names(&mut self) -> Result<bool, Error> {
+    pub(in crate::log) fn retry_swap_renames(&mut self) -> Result<bool, Error> {
         if self.segments.iter().all(|segment| segment.swapped == 0) {
             return Ok(true);
         }
-        self.names_changed += 1;
+        self.dir_changes += 1;
         name_files(&self.dir, &self.path, &mut self.segments)
     }
 
     /// Renames the last segment first, so that if startup finds the first one renamed, all are.
     fn rename_all(&self, segments: &[Segment], from: &'static str, to: &'static str) -> Result<(), Error> {
         for (segment, kind) in each_file(segments) {
-            let (from, to) = (self.place_of(segment, from), self.place_of(segment, to));
+            let (from, to) = (self.files_with_suffix(segment, from), self.files_with_suffix(segment, to));
             self.dir.rename_file(&from.path_of(kind), &to.path_of(kind))?;
         }
         Ok(())
     }
 
-    fn place_of(&self, segment: &Segment, suffix: &'static str) -> SegmentFiles<'_> {
-        SegmentFiles { suffix, ..segment.place(&self.dir, &self.path) }
+    fn files_with_suffix(&self, segment: &Segment, suffix: &'static str) -> SegmentFiles<'_> {
+        SegmentFiles { suffix, ..segment.files(&self.dir, &self.path) }
     }
 }
 
@@ -152,13 +152,13 @@ impl Log {
 fn name_files(dir: &LogDir, path: &Path, segments: &mut [Segment]) -> Result<bool, Error> {
     let mut are_named = true;
     for segment in segments.iter_mut().rev() {
-        let place = segment.place(dir, path);
+        let files = segment.files(dir, path);
         // The `.log` file goes first: while it is named `.swap`, startup accepts only `.swap` indexes for it.
-        for kind in FileKind::ALL.into_iter().filter(|kind| place.swapped & kind.bit() != 0) {
-            let (from, to) = (place.path_of(kind), SegmentFiles { swapped: 0, ..place }.path_of(kind));
+        for kind in FileKind::ALL.into_iter().filter(|kind| files.swapped & kind.bit() != 0) {
+            let (from, to) = (files.path_of(kind), SegmentFiles { swapped: 0, ..files }.path_of(kind));
             let rename = || match dir.rename_file(&from, &to) {
                 // The rename may have taken effect despite the error.
-                Err(Error::DiskFull { .. }) => place.len(kind).map(|len| len.is_none()),
+                Err(Error::DiskFull { .. }) => files.len(kind).map(|len| len.is_none()),
                 renamed => renamed.map(|()| true),
             };
             let is_next = segment.swapped.trailing_zeros() == kind.bit().trailing_zeros();

@@ -3,21 +3,22 @@
 use std::ops::Range;
 
 use ottla_records::builder::empty_batch;
-use ottla_records::compact::Horizon;
+use ottla_records::compact::DeleteHorizon;
 use ottla_records::ids::Offset;
-use ottla_records::{Batch, Entry, EntryError, Record, Sifted, mutant};
+use ottla_records::{Batch, Entry, EntryError, FilterResult, Record, mutant};
 
 use super::output::Output;
 use super::transactions::{Marker, Transactions};
 use super::{
-    Compaction, CompactionCounts, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated, Pace, Rewritten, Source,
+    Compaction, CompactionCounts, CompactionThrottle, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated,
+    Rewritten, Source,
 };
 use crate::error::Error;
 use crate::index::FileKind;
 use crate::walk::Batches;
 
 /// Decides which records to retain (Kafka: `Cleaner.shouldRetainRecord`).
-struct Judge<'a> {
+struct RetainPolicy<'a> {
     map: &'a OffsetMap,
     outdated: &'a Outdated,
     /// The last offset covered by the map.
@@ -25,7 +26,7 @@ struct Judge<'a> {
     counts: &'a mut CompactionCounts,
 }
 
-impl Judge<'_> {
+impl RetainPolicy<'_> {
     fn keeps(&mut self, record: &Record<'_>, tombstones: bool) -> bool {
         self.counts.records_read += 1;
         let keeps = match record.key {
@@ -65,10 +66,10 @@ enum Sink<'a> {
 }
 
 /// The result of filtering one segment.
-enum Passed {
-    Whole(CompactionCounts),
+enum FilterOutcome {
+    Complete(CompactionCounts),
     /// The dry run found a batch that would change.
-    ToChange,
+    WouldChange,
     Stopped,
 }
 
@@ -78,22 +79,22 @@ impl Compaction {
         &mut self,
         group: Range<usize>,
         covered: Offset,
-        tools: &mut Compactor,
-        pace: Pace<'_>,
+        compactor: &mut Compactor,
+        throttle: CompactionThrottle<'_>,
     ) -> Result<Outcome, Error> {
         let sources = self.sources[group].to_vec();
         if let [source] = &sources[..]
             && self.may_stay(source)
         {
             let (mut transactions, probe) = (self.transactions.clone(), Sink::Probe(Vec::new()));
-            match self.sift_source(source, covered, &mut transactions, probe, tools, pace)? {
-                Passed::Whole(counts) => {
+            match self.filter_source(source, covered, &mut transactions, probe, compactor, throttle)? {
+                FilterOutcome::Complete(counts) => {
                     (self.transactions, self.counts) = (transactions, counts);
                     self.counts.bytes_written += u64::from(source.size);
                     return Ok(Outcome::Unchanged);
                 }
-                Passed::ToChange => {}
-                Passed::Stopped => return Ok(Outcome::Stopped),
+                FilterOutcome::WouldChange => {}
+                FilterOutcome::Stopped => return Ok(Outcome::Stopped),
             }
         }
         let base = sources.first().expect("LOG-25: a group has a segment").base;
@@ -103,9 +104,9 @@ impl Compaction {
         for source in &sources {
             modified_ms = self.modified_ms(source)?;
             let sink = Sink::Output(&mut output);
-            match self.sift_source(source, covered, &mut transactions, sink, tools, pace)? {
-                Passed::Whole(counts) => self.counts = counts,
-                Passed::ToChange | Passed::Stopped => return Ok(Outcome::Stopped),
+            match self.filter_source(source, covered, &mut transactions, sink, compactor, throttle)? {
+                FilterOutcome::Complete(counts) => self.counts = counts,
+                FilterOutcome::WouldChange | FilterOutcome::Stopped => return Ok(Outcome::Stopped),
             }
         }
         self.transactions = transactions;
@@ -118,12 +119,12 @@ impl Compaction {
     /// Whether a dry run is worthwhile. Not if there is a transaction index, which can change even if no
     /// batch does.
     fn may_stay(&self, source: &Source) -> bool {
-        self.stretches.within(source.base..source.end).is_empty()
+        self.skip_ranges.within(source.base..source.end).is_empty()
             && self.aborted.iter().all(|aborted| aborted.key != source.key)
     }
 
     fn modified_ms(&self, source: &Source) -> Result<i64, Error> {
-        let path = self.place(source.base, source.key).path_of(FileKind::Log);
+        let path = self.files(source.base, source.key).path_of(FileKind::Log);
         let stat = self.dir.disk().stat(&path).map_err(|error| Error::io("stat", &path, error))?;
         Ok(stat.map_or(0, |stat| stat.modified_ms))
     }
@@ -137,40 +138,41 @@ impl Compaction {
     }
 
     /// Filters one segment into `sink`.
-    fn sift_source(
+    fn filter_source(
         &self,
         source: &Source,
         covered: Offset,
         transactions: &mut Transactions,
         mut sink: Sink<'_>,
-        tools: &mut Compactor,
-        pace: Pace<'_>,
-    ) -> Result<Passed, Error> {
-        transactions.announce(self.aborted_in(source, source.base)?);
+        compactor: &mut Compactor,
+        throttle: CompactionThrottle<'_>,
+    ) -> Result<FilterOutcome, Error> {
+        transactions.add_aborted(self.aborted_in(source, source.base)?);
         // Written bytes count twice for throttling, because they were also read.
-        let paced = if matches!(sink, Sink::Output(_)) { 2 } else { 1 };
+        let io_factor = if matches!(sink, Sink::Output(_)) { 2 } else { 1 };
         let now_ms = self.now_ms;
         let mut counts = self.counts;
-        let mut judge = Judge { map: &self.map, outdated: &self.outdated, covered, counts: &mut counts };
+        let mut policy =
+            RetainPolicy { map: &self.map, outdated: &self.outdated, covered, counts: &mut counts };
         let at = now_ms.saturating_add(self.delete_retention_ms.max(0));
         let mut old_tombstones = None;
-        let place = self.place(source.base, source.key);
-        let file = place.file(FileKind::Log)?;
-        let outdated = self.stretches.within(source.base..source.end);
-        let left_out = outdated.iter().map(|stretch| stretch.positions.clone());
-        let mut batches = Batches::new(place, &*file, 0, source.size.into())
-            .reading(tools.chunk_bytes, std::mem::take(&mut tools.read))
-            .without(left_out);
-        let mut unpaced = 0;
+        let files = self.files(source.base, source.key);
+        let file = files.file(FileKind::Log)?;
+        let outdated = self.skip_ranges.within(source.base..source.end);
+        let skipped = outdated.iter().map(|range| range.positions.clone());
+        let mut batches = Batches::new(files, &*file, 0, source.size.into())
+            .reading(compactor.chunk_bytes, std::mem::take(&mut compactor.read))
+            .without(skipped);
+        let mut unthrottled = 0;
         while let Some((position, entry)) = batches.next()? {
             let corrupt =
-                |error: EntryError| place.corrupt(FileKind::Log, position.into(), error.to_string());
+                |error: EntryError| files.corrupt(FileKind::Log, position.into(), error.to_string());
             let entry = entry.map_err(corrupt)?;
             let size = entry.bytes().len();
-            let mut horizon = Horizon { at, always: false };
+            let mut horizon = DeleteHorizon { at, always: false };
             let mut aborted = None;
             // Whether to discard the whole batch, and whether to keep its tombstones.
-            let (goes, tombstones) = match &entry {
+            let (discard, tombstones) = match &entry {
                 Entry::Batch(batch) => {
                     let passed = batch.delete_horizon().is_some_and(|horizon| horizon <= now_ms)
                         || mutant::is("tombstone-too-early");
@@ -178,7 +180,7 @@ impl Compaction {
                         (transactions.data(batch), !passed)
                     } else {
                         let marker = transactions.marker(batch);
-                        horizon.always = marker == Marker::Idle;
+                        horizon.always = marker == Marker::Obsolete;
                         if let Marker::Needed(txn) = marker {
                             aborted = txn;
                         }
@@ -201,19 +203,19 @@ impl Compaction {
                 Sink::Probe(batch) => batch,
             };
             let start = out.len();
-            let sifted = match goes {
-                true => Sifted::Empty,
+            let filtered = match discard {
+                true => FilterResult::Empty,
                 false => {
-                    let keep = |record: &Record<'_>| stays || judge.keeps(record, tombstones);
-                    tools.sieve.sift(&entry, MAX_DECOMPRESSED, horizon, keep, out).map_err(corrupt)?
+                    let keep = |record: &Record<'_>| stays || policy.keeps(record, tombstones);
+                    compactor.filter.filter(&entry, MAX_DECOMPRESSED, horizon, keep, out).map_err(corrupt)?
                 }
             };
-            if sifted != Sifted::Unchanged {
+            if filtered != FilterResult::Unchanged {
                 // A rebuilt batch gets a new CRC, which must not hide corruption in the original.
                 entry.verify().map_err(corrupt)?;
             }
-            if let (Sifted::Empty, Entry::Batch(batch)) = (sifted, &entry)
-                && self.leaves_a_trace(batch)
+            if let (FilterResult::Empty, Entry::Batch(batch)) = (filtered, &entry)
+                && self.retains_empty_batch(batch)
             {
                 out.extend_from_slice(&empty_batch(batch.header()));
             }
@@ -221,26 +223,33 @@ impl Compaction {
             match &mut sink {
                 Sink::Output(output) if is_left => output.end(start, aborted)?,
                 Sink::Output(_) => {}
-                Sink::Probe(batch) if sifted == Sifted::Unchanged || batch == entry.bytes() => batch.clear(),
+                Sink::Probe(batch) if filtered == FilterResult::Unchanged || batch == entry.bytes() => {
+                    batch.clear()
+                }
                 Sink::Probe(_) => {
-                    tools.read = batches.into_buffer();
-                    return Ok(Passed::ToChange);
+                    compactor.read = batches.into_buffer();
+                    return Ok(FilterOutcome::WouldChange);
                 }
             }
-            unpaced += size;
-            if unpaced >= tools.chunk_bytes && !pace(paced * std::mem::take(&mut unpaced)) {
-                return Ok(Passed::Stopped);
+            unthrottled += size;
+            if unthrottled >= compactor.chunk_bytes && !throttle(io_factor * std::mem::take(&mut unthrottled))
+            {
+                return Ok(FilterOutcome::Stopped);
             }
         }
-        tools.read = batches.into_buffer();
-        counts.records_read += outdated.iter().map(|stretch| stretch.records).sum::<u64>();
+        compactor.read = batches.into_buffer();
+        counts.records_read += outdated.iter().map(|range| range.records).sum::<u64>();
         counts.bytes_read += u64::from(source.size);
-        Ok(if pace(paced * unpaced) { Passed::Whole(counts) } else { Passed::Stopped })
+        Ok(if throttle(io_factor * unthrottled) {
+            FilterOutcome::Complete(counts)
+        } else {
+            FilterOutcome::Stopped
+        })
     }
 
     /// Whether a batch is kept as an empty header after its records are discarded: it is its producer's last
     /// batch, or the last one below the high watermark, which consumers need to reach the end.
-    pub(super) fn leaves_a_trace(&self, batch: &Batch<'_>) -> bool {
+    pub(super) fn retains_empty_batch(&self, batch: &Batch<'_>) -> bool {
         let of_producer = batch.has_producer_id()
             && !mutant::is("producer-compacted-away")
             && self.producers.get(&batch.producer_id).is_some_and(|last| match last.data {

@@ -4,31 +4,33 @@ use ottla_records::ids::Offset;
 use ottla_records::{Entry, mutant};
 
 use super::map::Key;
-use super::stretches::{Stretch, Stretches};
-use super::{Compaction, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated, Pace, Source, Transactions};
+use super::skip_ranges::{SkipRange, SkipRanges};
+use super::{
+    Compaction, CompactionThrottle, Compactor, MAX_DECOMPRESSED, OffsetMap, Outdated, Source, Transactions,
+};
 use crate::error::Error;
 use crate::index::FileKind;
 use crate::segment::Segment;
 use crate::walk::Batches;
 
 /// The number of keys that are prefetched and inserted together.
-const TOGETHER: usize = 64;
+const PREFETCH_KEYS: usize = 64;
 /// The bitmap of superseded records is limited to the map's size divided by this.
-const PART_FOR_BITS: usize = 64;
+const BITMAP_DIVISOR: usize = 64;
 /// The same divisor for skippable ranges: enough for 16 GiB of log with a map of the default size.
-const PART_FOR_STRETCHES: usize = 16;
+const SKIP_RANGES_DIVISOR: usize = 16;
 
 /// The state built by the first pass.
-struct Found {
+struct ScanState {
     map: OffsetMap,
     outdated: Outdated,
-    stretches: Stretches,
+    skip_ranges: SkipRanges,
     /// The last offset covered by the map.
     covered: Offset,
     next: Vec<(Key, Offset)>,
 }
 
-impl Found {
+impl ScanState {
     /// Inserts the buffered keys. Returns `false` if the map filled up.
     fn note(&mut self) -> bool {
         self.map.prefetch(&self.next);
@@ -48,20 +50,24 @@ impl Found {
 impl Compaction {
     /// Builds the offset map and returns the last offset it covers: the end of a segment, or where the map
     /// filled up. Returns `None` if the throttling callback aborted.
-    pub(super) fn scan(&mut self, tools: &mut Compactor, pace: Pace<'_>) -> Result<Option<Offset>, Error> {
+    pub(super) fn scan(
+        &mut self,
+        compactor: &mut Compactor,
+        throttle: CompactionThrottle<'_>,
+    ) -> Result<Option<Offset>, Error> {
         let last = self.sources.last().expect("LOG-24: a compaction has segments");
         let offsets = (last.end - self.first_dirty).unsigned_abs();
-        let mut found = Found {
-            map: OffsetMap::new(tools.map_bytes, tools.map_load, offsets),
-            outdated: Outdated::new(self.first_dirty, last.end, tools.map_bytes / PART_FOR_BITS),
-            stretches: Stretches::new(tools.map_bytes / PART_FOR_STRETCHES),
+        let mut found = ScanState {
+            map: OffsetMap::new(compactor.map_bytes, compactor.map_load, offsets),
+            outdated: Outdated::new(self.first_dirty, last.end, compactor.map_bytes / BITMAP_DIVISOR),
+            skip_ranges: SkipRanges::new(compactor.map_bytes / SKIP_RANGES_DIVISOR),
             covered: self.first_dirty - 1,
-            next: Vec::with_capacity(TOGETHER),
+            next: Vec::with_capacity(PREFETCH_KEYS),
         };
         let mut transactions = Transactions::default();
         for source in &self.sources[self.dirty..] {
-            transactions.announce(self.aborted_in(source, source.base.max(self.first_dirty))?);
-            match self.scan_source(source, &mut found, &mut transactions, tools, pace)? {
+            transactions.add_aborted(self.aborted_in(source, source.base.max(self.first_dirty))?);
+            match self.scan_source(source, &mut found, &mut transactions, compactor, throttle)? {
                 None => return Ok(None),
                 Some(false) => break,
                 // There may be a gap before the next one.
@@ -69,8 +75,8 @@ impl Compaction {
             }
         }
         self.counts.map_used = found.map.used();
-        found.stretches.retain_outdated(&found.outdated, &self.needed());
-        (self.map, self.outdated, self.stretches) = (found.map, found.outdated, found.stretches);
+        found.skip_ranges.retain_outdated(&found.outdated, &self.needed());
+        (self.map, self.outdated, self.skip_ranges) = (found.map, found.outdated, found.skip_ranges);
         Ok(Some(found.covered))
     }
 
@@ -88,16 +94,16 @@ impl Compaction {
     fn scan_source(
         &self,
         source: &Source,
-        found: &mut Found,
+        found: &mut ScanState,
         transactions: &mut Transactions,
-        tools: &mut Compactor,
-        pace: Pace<'_>,
+        compactor: &mut Compactor,
+        throttle: CompactionThrottle<'_>,
     ) -> Result<Option<bool>, Error> {
-        let place = self.place(source.base, source.key);
-        let file = place.file(FileKind::Log)?;
+        let files = self.files(source.base, source.key);
+        let file = files.file(FileKind::Log)?;
         let from = match source.base < self.first_dirty {
             // The index is not available here, so scan the batch headers.
-            true => Segment::unchecked(place, source.size, 0).locate(place, self.first_dirty)?,
+            true => Segment::unchecked(files, source.size, 0).locate(files, self.first_dirty)?,
             false => None,
         };
         let from = match (from, source.base < self.first_dirty) {
@@ -105,16 +111,16 @@ impl Compaction {
             (None, true) => source.size,
             (None, false) => 0,
         };
-        let mut batches = Batches::new(place, &*file, from.into(), source.size.into())
-            .reading(tools.chunk_bytes, std::mem::take(&mut tools.read));
-        let mut unpaced = 0;
+        let mut batches = Batches::new(files, &*file, from.into(), source.size.into())
+            .reading(compactor.chunk_bytes, std::mem::take(&mut compactor.read));
+        let mut unthrottled = 0;
         while let Some((position, entry)) = batches.next()? {
             let corrupt = |error: ottla_records::EntryError| {
-                place.corrupt(FileKind::Log, position.into(), error.to_string())
+                files.corrupt(FileKind::Log, position.into(), error.to_string())
             };
             let entry = entry.and_then(|entry| entry.verify().map(|()| entry)).map_err(corrupt)?;
-            unpaced += entry.bytes().len();
-            if unpaced >= tools.chunk_bytes && !pace(std::mem::take(&mut unpaced)) {
+            unthrottled += entry.bytes().len();
+            if unthrottled >= compactor.chunk_bytes && !throttle(std::mem::take(&mut unthrottled)) {
                 return Ok(None);
             }
             let has_keys = match &entry {
@@ -126,7 +132,8 @@ impl Compaction {
                 Entry::Legacy(_) => true,
             };
             if has_keys {
-                let records = entry.records(tools.sieve.decompressor(), MAX_DECOMPRESSED).map_err(corrupt)?;
+                let records =
+                    entry.records(compactor.filter.decompressor(), MAX_DECOMPRESSED).map_err(corrupt)?;
                 let mut with_key = 0;
                 for record in records {
                     let record = record.map_err(corrupt)?;
@@ -137,7 +144,7 @@ impl Compaction {
                         found.next.push((found.map.key(key), record.offset));
                         with_key += 1;
                     }
-                    if found.next.len() == TOGETHER && !found.note() {
+                    if found.next.len() == PREFETCH_KEYS && !found.note() {
                         return Ok(Some(false));
                     }
                 }
@@ -148,12 +155,12 @@ impl Compaction {
                     let positions = position..position + batch.bytes().len() as u32;
                     let offsets = batch.base_offset..batch.next_offset();
                     // A record without a key is never marked as superseded, so its range is not skipped.
-                    found.stretches.add(Stretch { positions, offsets, records: with_key });
+                    found.skip_ranges.add(SkipRange { positions, offsets, records: with_key });
                 }
             }
             found.covered = entry.last_offset().max(found.covered);
         }
-        tools.read = batches.into_buffer();
-        Ok(Some(pace(unpaced)).filter(|go_on| *go_on))
+        compactor.read = batches.into_buffer();
+        Ok(Some(throttle(unthrottled)).filter(|go_on| *go_on))
     }
 }

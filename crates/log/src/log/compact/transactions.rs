@@ -15,7 +15,7 @@ use crate::index::AbortedTxn;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Transactions {
     /// Aborted transactions whose first record has not been reached, in reverse order.
-    announced: Vec<AbortedTxn>,
+    upcoming_aborted: Vec<AbortedTxn>,
     /// Aborted transactions that have started, and whether any of their batches was seen.
     aborted: HashMap<ProducerId, (AbortedTxn, bool), FixedState>,
     /// Producers with a non-aborted batch since their last marker.
@@ -27,22 +27,22 @@ pub(super) struct Transactions {
 pub(super) enum Marker {
     /// No record of its transaction remains. It can be removed after the delete horizon, which gives slow
     /// consumers time to see it.
-    Idle,
+    Obsolete,
     /// The marker is needed. Carries the transaction if it was aborted.
     Needed(Option<AbortedTxn>),
 }
 
 impl Transactions {
     /// Registers upcoming aborted transactions. Duplicates are allowed.
-    pub(super) fn announce(&mut self, aborted: Vec<AbortedTxn>) {
+    pub(super) fn add_aborted(&mut self, aborted: Vec<AbortedTxn>) {
         if !aborted.is_empty() {
-            self.announced.extend(aborted);
-            self.announced.sort_by_key(|txn| Reverse(txn.first_offset));
+            self.upcoming_aborted.extend(aborted);
+            self.upcoming_aborted.sort_by_key(|txn| Reverse(txn.first_offset));
         }
     }
 
     fn begin_up_to(&mut self, offset: Offset) {
-        while let Some(txn) = self.announced.pop_if(|txn| txn.first_offset <= offset) {
+        while let Some(txn) = self.upcoming_aborted.pop_if(|txn| txn.first_offset <= offset) {
             self.aborted.entry(txn.producer_id).or_insert((txn, false));
         }
     }
@@ -70,17 +70,21 @@ impl Transactions {
         self.begin_up_to(batch.last_offset());
         // An empty control batch was left by an earlier compaction; its transaction is gone.
         let Some(record) = batch.plain_records().and_then(|mut records| records.next()) else {
-            return Marker::Idle;
+            return Marker::Obsolete;
         };
         let record = record.ok().and_then(|record| ControlRecord::parse(&record).ok());
         match record {
             Some(ControlRecord::EndTransaction { commit: true, .. }) => {
-                if self.committed.remove(&batch.producer_id) { Marker::Needed(None) } else { Marker::Idle }
+                if self.committed.remove(&batch.producer_id) {
+                    Marker::Needed(None)
+                } else {
+                    Marker::Obsolete
+                }
             }
             Some(ControlRecord::EndTransaction { commit: false, .. }) => {
                 match self.aborted.remove(&batch.producer_id) {
                     Some((txn, true)) => Marker::Needed(Some(txn)),
-                    _ => Marker::Idle,
+                    _ => Marker::Obsolete,
                 }
             }
             _ => Marker::Needed(None),

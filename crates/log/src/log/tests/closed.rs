@@ -14,7 +14,7 @@ use crate::fs::{DirEntry, DiskFile, LockError, LockGuard, OpenMode, RealDisk, St
 struct Counted(Mutex<Vec<&'static str>>);
 
 impl Counted {
-    fn asked(&self) -> Vec<&'static str> {
+    fn calls(&self) -> Vec<&'static str> {
         std::mem::take(&mut *self.0.lock())
     }
 
@@ -94,8 +94,8 @@ fn stop(dir: &LogDir, logs: Vec<Log>) {
 }
 
 /// Creates an idle log that has only had a leader election, and one with segments, epochs and producers.
-fn idle_and_full(place: &CountedDir) {
-    let dir = place.dir();
+fn idle_and_full(temp_dir: &CountedDir) {
+    let dir = temp_dir.dir();
     let make =
         |topic: &str| Log::create(&dir, &name(topic), Some(uuid::Uuid::from_u128(9)), &options()).unwrap();
     let (mut idle, mut full) = (make("idle"), make("full"));
@@ -122,11 +122,11 @@ fn shown(log: &Log) -> impl PartialEq + std::fmt::Debug + use<> {
 }
 
 #[test]
-fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files() {
-    let place = CountedDir::new();
-    idle_and_full(&place);
-    assert!(!place.path("idle-0/leader-epoch-checkpoint").exists(), "an election without records");
-    let dir = place.dir();
+fn summary_restores_a_log_and_skips_the_files_of_an_idle_one() {
+    let temp_dir = CountedDir::new();
+    idle_and_full(&temp_dir);
+    assert!(!temp_dir.path("idle-0/leader-epoch-checkpoint").exists(), "an election without records");
+    let dir = temp_dir.dir();
     let closed = dir.closed_logs().expect("the summaries exist");
     assert_eq!(closed.len(), 2);
     for topic in ["idle", "full"] {
@@ -134,16 +134,16 @@ fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files(
         assert_eq!(report, LoadReport::default());
         let expected = shown(&looked);
         drop(looked);
-        place.disk.asked();
+        temp_dir.disk.calls();
         let known = Log::open_closed(&dir, &name(topic), &options(), &closed)
             .unwrap()
             .expect("the log has a summary");
-        let asked = place.disk.asked();
+        let calls = temp_dir.disk.calls();
         match topic {
-            "idle" => assert_eq!(asked, ["stamp"]),
+            "idle" => assert_eq!(calls, ["stamp"]),
             // Only the file lengths and the latest producer snapshot are read.
             _ => {
-                assert!(!asked.contains(&"list") && asked.iter().filter(|call| **call == "open").count() == 1)
+                assert!(!calls.contains(&"list") && calls.iter().filter(|call| **call == "open").count() == 1)
             }
         }
         assert_eq!(shown(&known), expected, "{topic}");
@@ -159,19 +159,19 @@ fn a_log_is_opened_as_it_was_closed_and_an_idle_one_without_a_look_at_its_files(
 }
 
 #[test]
-fn what_was_changed_since_is_looked_at() {
-    let place = CountedDir::new();
-    idle_and_full(&place);
-    let dir = place.dir();
+fn changed_log_is_loaded_from_its_files() {
+    let temp_dir = CountedDir::new();
+    idle_and_full(&temp_dir);
+    let dir = temp_dir.dir();
     let closed = dir.closed_logs().expect("the summaries exist");
     let is_known = |topic| Log::open_closed(&dir, &name(topic), &options(), &closed).unwrap().is_some();
     assert!(is_known("idle") && is_known("full") && !is_known("other"));
     let unclean = OpenOptions { clean: false, ..options() };
     assert!(Log::open_closed(&dir, &name("idle"), &unclean, &closed).unwrap().is_none());
     // A missing file, and one with a different length.
-    std::fs::remove_file(place.path("idle-0/00000000000000000000.timeindex")).unwrap();
+    std::fs::remove_file(temp_dir.path("idle-0/00000000000000000000.timeindex")).unwrap();
     assert!(!is_known("idle"));
-    let names = std::fs::read_dir(place.path("full-0")).unwrap().map(|entry| entry.unwrap().path());
+    let names = std::fs::read_dir(temp_dir.path("full-0")).unwrap().map(|entry| entry.unwrap().path());
     let names: Vec<_> = names.collect();
     for kind in ["log", "index", "timeindex"] {
         let of_kind = |path: &&std::path::PathBuf| path.extension().is_some_and(|found| found == kind);
@@ -185,45 +185,45 @@ fn what_was_changed_since_is_looked_at() {
 }
 
 #[test]
-fn another_user_of_the_directory_makes_it_void() {
-    let place = CountedDir::new();
-    idle_and_full(&place);
-    let dir = place.dir();
+fn another_startup_invalidates_the_summaries() {
+    let temp_dir = CountedDir::new();
+    idle_and_full(&temp_dir);
+    let dir = temp_dir.dir();
     assert!(dir.closed_logs().is_some());
     // Any broker that starts removes the marker and later writes its own.
-    dir.forget_clean_shutdown().unwrap();
+    dir.remove_clean_shutdown_marker().unwrap();
     assert!(dir.closed_logs().is_none());
     dir.mark_clean_shutdown(2).unwrap();
     assert!(dir.closed_logs().is_none());
 }
 
 #[test]
-fn a_log_with_files_that_wait_for_their_removal_is_looked_at() {
-    let place = CountedDir::new();
+fn log_with_deleted_files_has_no_summary() {
+    let temp_dir = CountedDir::new();
     {
-        let dir = place.dir();
+        let dir = temp_dir.dir();
         let mut log = Log::create(&dir, &name("t"), None, &options()).unwrap();
         fill(&mut log, 20, 5);
         log.delete_records_before(60).unwrap();
         assert!(log.apply_retention(NOW).unwrap().segments() > 0);
         stop(&dir, vec![log]);
     }
-    let dir = place.dir();
+    let dir = temp_dir.dir();
     let closed = dir.closed_logs().expect("the file is there");
     assert!(Log::open_closed(&dir, &name("t"), &options(), &closed).unwrap().is_none());
     Log::open(&dir, &name("t"), &options()).unwrap();
-    let left = std::fs::read_dir(place.path("t-0")).unwrap().map(|entry| entry.unwrap().file_name());
+    let left = std::fs::read_dir(temp_dir.path("t-0")).unwrap().map(|entry| entry.unwrap().file_name());
     assert!(left.into_iter().all(|name| !name.to_string_lossy().ends_with(".deleted")), "they are removed");
 }
 
 #[test]
-fn segments_that_cannot_be_so_are_looked_at() {
+fn summary_with_invalid_segments_is_ignored() {
     type Spoil = fn(&mut ClosedLog);
     let spoils: [(bool, Spoil); 3] =
         [(true, |_| {}), (false, |log| log.segments.clear()), (false, |log| log.segments.reverse())];
     for (is_known, spoil) in spoils {
-        let place = CountedDir::new();
-        let dir = place.dir();
+        let temp_dir = CountedDir::new();
+        let dir = temp_dir.dir();
         let mut log = Log::create(&dir, &name("t"), None, &options()).unwrap();
         fill(&mut log, 20, 5);
         let mut closed = log.close_at_shutdown().unwrap().expect("nothing waits to be removed");

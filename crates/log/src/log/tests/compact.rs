@@ -79,7 +79,7 @@ fn try_compact(
     now_ms: i64,
     tools: &mut Compactor,
 ) -> Result<CompactionCounts, Error> {
-    if let Some(work) = log.flush_work_of_completed()? {
+    if let Some(work) = log.flush_work_for_rolled_segments()? {
         let flushed = work.run()?;
         log.flushed(&flushed, now_ms);
     }
@@ -89,7 +89,7 @@ fn try_compact(
     loop {
         match compaction.step(tools, &mut |_| true)? {
             CompactionStep::Rewritten(rewritten) => {
-                log.replace_segments(rewritten)?.expect("the log did not change meanwhile").settle()?;
+                log.replace_segments(rewritten)?.expect("the log did not change meanwhile").close_files()?;
             }
             CompactionStep::Done => break,
             CompactionStep::Stopped => panic!("the compaction was aborted unexpectedly"),
@@ -108,7 +108,7 @@ fn bases(log: &Log) -> Vec<Offset> {
 }
 
 #[test]
-fn of_every_key_the_newest_record_stays_where_it_was() {
+fn latest_record_of_each_key_keeps_its_offset() {
     let bench = Bench::new(config());
     let mut log = bench.create();
     put(&mut log, &[("a", "1"), ("b", "1"), ("a", "2")]);
@@ -142,7 +142,7 @@ fn of_every_key_the_newest_record_stays_where_it_was() {
 }
 
 #[test]
-fn a_tombstone_goes_when_its_horizon_has_passed() {
+fn tombstone_is_removed_after_its_delete_horizon() {
     let mut log = Bench::new(config()).create();
     put(&mut log, &[("a", "1"), ("b", "1"), ("a", "")]);
     log.roll(NOW).unwrap();

@@ -43,7 +43,7 @@ fn open(bench: &Bench) -> Result<Log, Error> {
         true => Log::create(&dir, &partition(), None, &options)?,
         false => Log::open(&dir, &partition(), &options)?.0,
     };
-    dir.forget_clean_shutdown()?;
+    dir.remove_clean_shutdown_marker()?;
     Ok(log)
 }
 
@@ -66,7 +66,7 @@ fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
         let coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
         log.append_as_leader(&coordinator, &[accepted(&bytes)])?;
         log.set_high_watermark(log.log_end());
-        if let Some(work) = log.flush_work_of_completed()? {
+        if let Some(work) = log.flush_work_for_rolled_segments()? {
             let flushed = log.dir().flusher().flush(work)?;
             log.flushed(&flushed, NOW);
             done.flushed = log.recovery_point();
@@ -88,7 +88,7 @@ fn workload(bench: &Bench, done: &mut Done) -> Result<(), AppendError> {
     for n in 0..8 {
         done.append(&mut log, idempotent(11, 0, n * 4, 4))?;
     }
-    log.dir().remove_doomed(i64::MAX)?;
+    log.dir().remove_deleted_files(i64::MAX)?;
     log.flush(NOW)?;
     done.flushed = log.recovery_point();
     // A clean shutdown makes these durable without a flush of the log.
@@ -156,7 +156,7 @@ fn calls_of_workload() -> u64 {
 }
 
 #[test]
-fn a_power_cut_at_any_call_loses_nothing_that_was_flushed() {
+fn power_loss_at_any_call_keeps_flushed_records() {
     let calls = calls_of_workload();
     assert!(calls > 150, "{calls}");
     for call in 0..calls {
@@ -174,7 +174,7 @@ fn a_power_cut_at_any_call_loses_nothing_that_was_flushed() {
 }
 
 #[test]
-fn what_was_truncated_does_not_come_back_behind_new_records() {
+fn truncated_records_do_not_reappear_after_new_ones() {
     for seed in 0..200 {
         let size = batch(5, NOW).len() as u32;
         let bench = Bench::new(LogConfig { segment_bytes: 4 * size, ..LogConfig::default() });

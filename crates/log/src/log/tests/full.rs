@@ -4,8 +4,8 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::disk_space::Level;
 use crate::fs::Fault;
-use crate::room::Level;
 
 fn bench() -> Bench {
     let size = batch(5, NOW).len() as u32;
@@ -17,56 +17,56 @@ fn is_full<T: std::fmt::Debug>(result: Result<T, AppendError>) -> bool {
 }
 
 #[test]
-fn all_of_a_log_can_be_deleted_to_make_room() {
+fn all_segments_can_be_deleted_on_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 10, 5);
-    bench.disk.set_room(Some(0));
+    bench.disk.set_free_space(Some(0));
     assert!(is_full(append(&mut log, &batch(5, NOW))));
     assert_eq!(log.dir().level(), Level::Hold);
     let retention_ms = 1_000;
     log.set_config(Arc::new(LogConfig { retention_ms, file_delete_delay_ms: 0, ..log.config().clone() }));
     let deleted = log.apply_retention(NOW + 10_000).unwrap();
     assert_eq!((deleted.by_time, log.log_start(), log.log_end()), (3, 50, 50), "the active segment, too");
-    log.dir().remove_doomed(i64::MAX).unwrap();
+    log.dir().remove_deleted_files(i64::MAX).unwrap();
     fill(&mut log, 3, 5);
     assert_eq!(records(&log, 50).len(), 15);
     assert!(log.dir().offline().is_none());
 }
 
 #[test]
-fn a_log_whose_indexes_wait_for_room_can_be_deleted() {
+fn log_with_unwritten_indexes_can_be_deleted() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 10, 5);
     drop(log);
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
-    bench.disk.set_room(Some(0));
+    bench.disk.set_free_space(Some(0));
     let (mut log, _) = bench.open(false, 0);
     assert!(log.release().is_err(), "index entries cannot be written to a full disk");
-    let doomed = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
-    log.rename(&doomed).unwrap();
+    let to_delete = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
+    log.rename(&to_delete).unwrap();
     assert_eq!(records(&log, 0).len(), 50);
     let dir = log.dir().clone();
     drop(log);
-    dir.remove_partition(&doomed).unwrap();
+    dir.remove_partition(&to_delete).unwrap();
     assert_eq!((dir.partitions().unwrap(), dir.offline().is_none()), (vec![], true));
 }
 
 #[test]
-fn a_log_goes_at_once_where_there_is_no_room_for_another_name() {
+fn log_is_removed_immediately_if_the_rename_hits_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 10, 5);
     let dir = log.dir().clone();
     bench.disk.fail_at(bench.disk.calls(), Fault::Error(std::io::ErrorKind::StorageFull));
-    let doomed = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
-    assert!(!log.put_aside(&doomed).unwrap());
+    let to_delete = partition().with_kind(crate::DirKind::Delete(uuid::Uuid::from_u128(7)));
+    assert!(!log.rename_for_deletion(&to_delete).unwrap());
     assert_eq!((dir.partitions().unwrap(), dir.offline().is_none()), (vec![], true));
 }
 
 #[test]
-fn segments_go_at_once_where_there_is_no_room_for_another_name() {
+fn segments_are_removed_immediately_if_the_rename_hits_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 10, 5);
@@ -82,12 +82,12 @@ fn segments_go_at_once_where_there_is_no_room_for_another_name() {
 }
 
 #[test]
-fn a_log_begins_anew_without_a_byte() {
+fn full_truncation_works_on_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 3, 5);
     log.flush(NOW).unwrap();
-    bench.disk.set_room(Some(0));
+    bench.disk.set_free_space(Some(0));
     log.truncate_fully(70, NOW).unwrap();
     assert!(log.dir().offline().is_none());
     fill(&mut log, 1, 5);
@@ -95,7 +95,7 @@ fn a_log_begins_anew_without_a_byte() {
 }
 
 #[test]
-fn a_killed_log_opens_without_a_byte_for_its_indexes() {
+fn recovery_works_without_space_for_indexes() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 10, 5);
@@ -104,16 +104,16 @@ fn a_killed_log_opens_without_a_byte_for_its_indexes() {
     let indexes: usize =
         bench.names().iter().filter(|name| name.ends_with("index")).map(|name| size(name)).sum();
     // Other writers take the space that the indexes free while they are rebuilt.
-    bench.disk.set_room(Some(0));
+    bench.disk.set_free_space(Some(0));
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
-    bench.disk.set_room(Some(0));
+    bench.disk.set_free_space(Some(0));
     let (mut log, report) = bench.open(false, 0);
     assert_eq!((records(&log, 0).len(), report.segments_checked), (50, 3), "{indexes} bytes of indexes");
     assert_eq!(records(&log, 33).len(), 17);
     assert!(is_full(append(&mut log, &batch(5, NOW))));
     assert!(log.flush_work().is_err(), "a flush fails while index entries are unwritten");
     assert_eq!(log.recovery_point(), 0);
-    bench.disk.set_room(None);
+    bench.disk.set_free_space(None);
     fill(&mut log, 1, 5);
     log.flush(NOW).unwrap();
     log.close().unwrap();
@@ -122,13 +122,13 @@ fn a_killed_log_opens_without_a_byte_for_its_indexes() {
 }
 
 #[test]
-fn an_abort_that_just_fits_is_known_although_its_index_does_not() {
+fn abort_is_visible_when_its_index_entry_cannot_be_written() {
     let bench = bench();
     let mut log = bench.create();
     let data = build(BatchBuilder::new(0).producer(7, 0, 0).transactional(true), 2, NOW);
     append(&mut log, &data).unwrap();
     let marker = ottla_records::control::end_transaction_batch(0, 0, NOW, (7, 0), false, 1);
-    bench.disk.set_room(Some(marker.len() as u64));
+    bench.disk.set_free_space(Some(marker.len() as u64));
     let by_coordinator = LeaderAppend { origin: Origin::Coordinator, ..LeaderAppend::from_client(NOW, 0) };
     log.append_as_leader(&by_coordinator, &[accepted(&marker)]).unwrap();
     log.set_high_watermark(3);
@@ -137,18 +137,18 @@ fn an_abort_that_just_fits_is_known_although_its_index_does_not() {
     };
     assert_eq!(aborted(&log), [7]);
     assert!(log.dir().offline().is_none(), "a full disk is not a broken one");
-    bench.disk.set_room(None);
+    bench.disk.set_free_space(None);
     log.close().unwrap();
     assert_eq!(aborted(&bench.open(true, 3).0), [7]);
 }
 
 #[test]
-fn the_reserve_goes_when_there_is_nothing_left() {
+fn reserve_file_is_deleted_on_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 1, 5);
     let next = batch(5, NOW);
-    bench.disk.set_room(Some(next.len() as u64 * 2));
+    bench.disk.set_free_space(Some(next.len() as u64 * 2));
     assert!(log.dir().keep_reserve(next.len() as u64 * 3).is_err(), "the reserve does not fit");
     assert!(log.dir().keep_reserve(next.len() as u64 * 2).unwrap());
     assert!(!log.dir().keep_reserve(next.len() as u64 * 2).unwrap(), "it is there");
@@ -160,7 +160,7 @@ fn the_reserve_goes_when_there_is_nothing_left() {
 
 /// Appends on another thread, because the write may block on a full disk. The thread returns the log and the
 /// offset.
-fn append_beside(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError>)> {
+fn append_in_thread(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError>)> {
     std::thread::spawn(move || {
         let appended = append(&mut log, &batch(5, NOW)).map(|appended| appended.first_offset);
         (log, appended)
@@ -168,35 +168,35 @@ fn append_beside(mut log: Log) -> JoinHandle<(Log, Result<Offset, AppendError>)>
 }
 
 #[test]
-fn a_patient_log_waits_for_room() {
+fn blocking_log_waits_for_free_space() {
     let bench = bench();
     let dir = bench.dir();
-    let mut log = Log::create(&dir.patient(), &partition(), None, &bench.options(true)).unwrap();
+    let mut log = Log::create(&dir.blocking_when_full(), &partition(), None, &bench.options(true)).unwrap();
     fill(&mut log, 1, 5);
-    bench.disk.set_room(Some(10));
-    let waiting = append_beside(log);
+    bench.disk.set_free_space(Some(10));
+    let waiting = append_in_thread(log);
     while dir.level() < Level::Hold {
         std::thread::sleep(Duration::from_millis(1));
     }
     assert!(!waiting.is_finished());
-    bench.disk.set_room(None);
+    bench.disk.set_free_space(None);
     let (mut log, appended) = waiting.join().unwrap();
     assert_eq!((appended.unwrap(), records(&log, 0).len()), (5, 10));
-    bench.disk.set_room(Some(10));
+    bench.disk.set_free_space(Some(10));
     dir.stop_waiting();
     assert!(is_full(append(&mut log, &batch(5, NOW))), "writes do not block during shutdown");
     assert_eq!(records(&log, 0).len(), 10);
 }
 
 #[test]
-fn a_patient_log_is_opened_on_a_full_disk() {
+fn blocking_log_opens_on_a_full_disk() {
     let bench = bench();
     let mut log = bench.create();
     fill(&mut log, 3, 5);
     drop(log);
     bench.names().iter().filter(|name| name.ends_with("index")).for_each(|name| bench.overwrite(name, &[]));
-    bench.disk.set_room(Some(0));
-    let (dir, options) = (bench.dir().patient(), bench.options(false));
+    bench.disk.set_free_space(Some(0));
+    let (dir, options) = (bench.dir().blocking_when_full(), bench.options(false));
     let opening = std::thread::spawn(move || Log::open(&dir, &partition(), &options).unwrap().0);
     let begun = Instant::now();
     while !opening.is_finished() {
@@ -205,10 +205,10 @@ fn a_patient_log_is_opened_on_a_full_disk() {
     }
     let log = opening.join().unwrap();
     assert_eq!(records(&log, 0).len(), 15);
-    let waiting = append_beside(log);
+    let waiting = append_in_thread(log);
     std::thread::sleep(Duration::from_millis(50));
     assert!(!waiting.is_finished(), "later writes block on the full disk");
-    bench.disk.set_room(None);
+    bench.disk.set_free_space(None);
     let (log, appended) = waiting.join().unwrap();
     assert_eq!((appended.unwrap(), records(&log, 0).len()), (15, 20));
 }

@@ -74,7 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_file_brings_the_process_down(
+    fn corrupt_files_never_panic(
         damages in proptest::collection::vec((any::<prop::sample::Index>(), damage()), 1..4),
         clean in any::<bool>(),
         recovery_point in 0..70i64,

@@ -120,7 +120,7 @@ fn check(log: &mut Log) {
 }
 
 #[test]
-fn what_kafka_closed_is_opened_and_read() {
+fn log_closed_by_kafka_is_readable() {
     let bench = bench(|_| true);
     let (mut log, report) = open(&bench, true);
     assert_eq!(report, LoadReport::default());
@@ -133,7 +133,7 @@ fn what_kafka_closed_is_opened_and_read() {
 }
 
 #[test]
-fn what_kafka_left_behind_when_it_was_killed_is_recovered() {
+fn log_of_a_killed_kafka_is_recovered() {
     // Indexes of the active segment have their full size, and there is no snapshot at the end.
     let bench = bench(|name| name != "00000000000000000087.snapshot");
     for (name, len) in
@@ -157,7 +157,7 @@ fn what_kafka_left_behind_when_it_was_killed_is_recovered() {
 }
 
 #[test]
-fn what_is_made_anew_is_what_kafka_has_made() {
+fn rebuilt_files_match_kafka() {
     let bench = bench(|name| name.ends_with(".log"));
     let (mut log, _) = open(&bench, false);
     check(&mut log);

@@ -99,7 +99,7 @@ fn run(steps: Vec<Step>) {
             }
             Step::Retention => {
                 now.apply_retention(NOW).unwrap();
-                now.dir().remove_doomed(i64::MAX).unwrap();
+                now.dir().remove_deleted_files(i64::MAX).unwrap();
             }
             Step::Flush => {
                 recovery_point = now.flush(NOW).unwrap();

@@ -8,7 +8,7 @@ fn with_pending_flush(bench: &Bench) -> (Log, FlushWork) {
     log.begin_epoch(3);
     fill(&mut log, 2, 1);
     log.roll(NOW).unwrap();
-    let work = log.flush_work_of_completed().unwrap().unwrap();
+    let work = log.flush_work_for_rolled_segments().unwrap().unwrap();
     (log, work)
 }
 
@@ -18,7 +18,7 @@ fn the_flush_of_a_deleted_log_touches_neither_the_directory_nor_its_successor() 
         let bench = Bench::new(LogConfig::default());
         let (log, work) = with_pending_flush(&bench);
         let dir = log.dir().clone();
-        log.put_aside(&PartitionDir::current("gone", 0)).unwrap();
+        log.rename_for_deletion(&PartitionDir::current("gone", 0)).unwrap();
         let _successor = is_recreated.then(|| Log::create(&dir, &partition(), None, &bench.options(true)));
         work.run().unwrap();
         assert!(dir.offline().is_none());

@@ -46,7 +46,7 @@ fn an_unclean_log_is_checked_from_the_segment_of_the_recovery_point() {
 }
 
 #[test]
-fn indexes_made_anew_are_as_they_were() {
+fn rebuilt_indexes_match_the_originals() {
     let (bench, _) = closed();
     let names: Vec<String> = bench.names().into_iter().filter(|name| name.contains("index")).collect();
     let before: Vec<Vec<u8>> = names.iter().map(|name| bench.file(name)).collect();
@@ -79,7 +79,7 @@ fn a_torn_tail_is_cut_off_at_every_length() {
 }
 
 #[test]
-fn a_damaged_batch_ends_the_log_and_later_segments_go() {
+fn corrupt_batch_truncates_the_log_and_deletes_later_segments() {
     let (bench, all) = closed();
     let size = batch(5, NOW).len();
     let mut bytes = bench.file(MIDDLE);
@@ -98,7 +98,7 @@ fn a_damaged_batch_ends_the_log_and_later_segments_go() {
 }
 
 #[test]
-fn damage_below_the_recovery_point_is_refused_with_its_place() {
+fn corruption_below_the_recovery_point_is_an_error_with_its_position() {
     let (bench, _) = closed();
     let mut bytes = bench.file(MIDDLE);
     bytes[100] ^= 4;
@@ -116,7 +116,7 @@ fn damage_below_the_recovery_point_is_refused_with_its_place() {
 }
 
 #[test]
-fn missing_and_wrong_indexes_are_made_anew() {
+fn missing_and_invalid_indexes_are_rebuilt() {
     let (bench, all) = closed();
     let (index, time) = (bench.file(INDEX), bench.file(TIME));
     let preallocated = {
@@ -174,7 +174,7 @@ fn the_last_segments_index_is_checked_even_after_a_clean_stop() {
 }
 
 #[test]
-fn a_snapshot_of_records_that_were_truncated_is_not_believed() {
+fn snapshot_of_truncated_records_is_ignored() {
     let bench = Bench::new(small());
     let mut log = bench.create();
     for n in 0..10 {
@@ -247,7 +247,7 @@ fn a_log_whose_files_were_removed_goes_on_at_its_log_start() {
 }
 
 #[test]
-fn damaged_checkpoints_are_refused_or_set_again() {
+fn damaged_checkpoints_are_rejected_or_set_again() {
     let (bench, _) = closed();
     bench.overwrite("leader-epoch-checkpoint", b"0\n2\n0 0\n");
     let error = Log::open(&bench.dir(), &partition(), &bench.options(true)).unwrap_err();

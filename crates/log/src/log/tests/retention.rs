@@ -22,7 +22,7 @@ fn sweep(log: &mut Log, now_ms: i64) -> Deleted {
 }
 
 #[test]
-fn segments_go_when_their_newest_record_is_too_old() {
+fn segments_are_deleted_after_retention_ms() {
     let (_bench, mut log) = bench(LogConfig { retention_ms: 1000, ..LogConfig::default() });
     assert_eq!(sweep(&mut log, NOW + 1019).segments(), 0);
     assert_eq!(sweep(&mut log, NOW + 1020), Deleted { by_time: 1, ..Deleted::default() });
@@ -39,7 +39,7 @@ fn segments_go_when_their_newest_record_is_too_old() {
 }
 
 #[test]
-fn the_oldest_go_for_want_of_room_but_never_the_one_that_is_written_to() {
+fn delete_oldest_spares_the_active_segment() {
     let (_bench, mut log) = bench(LogConfig { retention_ms: -1, ..LogConfig::default() });
     log.set_high_watermark(65);
     let completed: Vec<i64> = log.completed().unwrap().iter().map(|(time, _)| time - NOW).collect();
@@ -50,7 +50,7 @@ fn the_oldest_go_for_want_of_room_but_never_the_one_that_is_written_to() {
 }
 
 #[test]
-fn segments_go_while_the_rest_is_large_enough() {
+fn segments_are_deleted_down_to_retention_bytes() {
     let size = batch(5, NOW).len() as i64;
     let (_bench, mut log) = bench(LogConfig { retention_bytes: 9 * size, ..LogConfig::default() });
     assert_eq!(sweep(&mut log, NOW), Deleted { by_size: 2, ..Deleted::default() });
@@ -59,7 +59,7 @@ fn segments_go_while_the_rest_is_large_enough() {
 }
 
 #[test]
-fn only_what_is_below_the_log_start_goes_without_the_delete_policy() {
+fn only_the_log_start_offset_applies_without_the_delete_policy() {
     let never = LogConfig {
         retention_bytes: 0,
         retention_ms: 0,
@@ -79,16 +79,16 @@ fn only_what_is_below_the_log_start_goes_without_the_delete_policy() {
 }
 
 #[test]
-fn files_stay_under_another_name_for_a_while() {
+fn deleted_files_stay_for_the_file_delete_delay() {
     let (bench, mut log) = bench(LogConfig { file_delete_delay_ms: 500, ..LogConfig::default() });
     log.delete_records_before(45).unwrap();
     sweep(&mut log, NOW);
     let deleted = |bench: &Bench| bench.names().iter().filter(|name| name.ends_with(".deleted")).count();
     assert_eq!(deleted(&bench), 6);
     assert!(!bench.names().contains(&"00000000000000000020.snapshot".to_owned()));
-    assert_eq!(log.dir().remove_doomed(NOW + 499).unwrap(), Some(NOW + 500));
+    assert_eq!(log.dir().remove_deleted_files(NOW + 499).unwrap(), Some(NOW + 500));
     assert_eq!(deleted(&bench), 6);
-    assert_eq!(log.dir().remove_doomed(NOW + 500).unwrap(), None);
+    assert_eq!(log.dir().remove_deleted_files(NOW + 500).unwrap(), None);
     assert_eq!(deleted(&bench), 0);
     log.close().unwrap();
     let (log, report) = bench.open(true, 0);

@@ -27,7 +27,7 @@ fn log() -> Log {
 }
 
 #[test]
-fn a_batch_sent_again_is_answered_with_its_first_offsets() {
+fn duplicate_batch_returns_its_original_offsets() {
     let mut log = log();
     append(&mut log, &batch(10, NOW)).unwrap();
     let batches: Vec<Vec<u8>> = (0..6).map(|n| idempotent(1, 0, n * 3, 3)).collect();
@@ -48,7 +48,7 @@ fn a_batch_sent_again_is_answered_with_its_first_offsets() {
 }
 
 #[test]
-fn gaps_and_old_epochs_are_refused() {
+fn sequence_gaps_and_fenced_epochs_are_rejected() {
     let mut log = log();
     // An unknown producer may start at any sequence, because its older records may have been deleted.
     as_client(&mut log, &idempotent(1, 3, 40, 2)).unwrap();
@@ -126,7 +126,7 @@ fn open_transactions_hold_back_the_last_stable_offset() {
 }
 
 #[test]
-fn truncation_takes_transactions_along() {
+fn truncation_rolls_back_transaction_state() {
     let bench = Bench::new(LogConfig { segment_bytes: 1500, ..LogConfig::default() });
     let mut log = bench.create();
     for n in 0..6 {
@@ -144,7 +144,7 @@ fn truncation_takes_transactions_along() {
 }
 
 #[test]
-fn what_does_not_fit_a_transaction_is_refused() {
+fn invalid_transactional_appends_are_rejected() {
     let mut log = log();
     as_client(&mut log, &transactional(1, 5, 0, 1)).unwrap();
     let error = as_client(&mut log, &idempotent(1, 5, 1, 1)).unwrap_err();

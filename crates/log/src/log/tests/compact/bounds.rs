@@ -18,7 +18,7 @@ fn four(bench: &Bench) -> Log {
 }
 
 #[test]
-fn only_what_is_decided_replicated_and_old_enough_is_compacted() {
+fn compaction_stops_at_the_lso_high_watermark_and_min_lag() {
     let bench = Bench::new(config());
     let mut log = four(&bench);
     let size = u64::from(log.segments().next().unwrap().1);
@@ -57,7 +57,7 @@ fn bench_with_open_transaction(open: &[u8]) -> Log {
 }
 
 #[test]
-fn what_a_power_cut_could_take_is_not_compacted() {
+fn unflushed_segments_are_not_compacted() {
     let mut log = four(&Bench::new(config()));
     assert!(log.begin_compaction(&RULES, NOW).unwrap().is_none());
     log.flush(NOW).unwrap();
@@ -65,7 +65,7 @@ fn what_a_power_cut_could_take_is_not_compacted() {
 }
 
 #[test]
-fn what_a_power_cut_may_have_brought_back_waits_for_the_leader() {
+fn unconfirmed_records_are_not_compacted() {
     let bench = Bench::new(config());
     let size = u64::from(four(&bench).segments().next().unwrap().1);
     let (mut log, _) = bench.open(false, 1);
@@ -76,14 +76,14 @@ fn what_a_power_cut_may_have_brought_back_waits_for_the_leader() {
 }
 
 #[test]
-fn a_log_that_nobody_writes_to_is_completed_when_its_time_has_come() {
+fn idle_log_rolls_after_max_compaction_lag() {
     let mut log = Bench::new(config()).create();
     put(&mut log, &[("a", "1"), ("a", "2")]);
     let rules = CompactionRules { max_lag_ms: 500, ..RULES };
-    assert!(!log.complete_for_compaction(&CompactionRules::default(), i64::MAX).unwrap());
-    assert!(!log.complete_for_compaction(&rules, NOW + 501).unwrap());
-    assert!(log.complete_for_compaction(&rules, NOW + 502).unwrap());
-    assert!(!log.complete_for_compaction(&rules, NOW + 9999).unwrap(), "an empty segment is not rolled");
+    assert!(!log.roll_for_compaction(&CompactionRules::default(), i64::MAX).unwrap());
+    assert!(!log.roll_for_compaction(&rules, NOW + 501).unwrap());
+    assert!(log.roll_for_compaction(&rules, NOW + 502).unwrap());
+    assert!(!log.roll_for_compaction(&rules, NOW + 9999).unwrap(), "an empty segment is not rolled");
     compact(&mut log, NOW);
     assert_eq!(rows(&log), ["1 a=2"]);
 }
@@ -96,7 +96,7 @@ fn a_coordinators_log_stays_small() {
     for commit in 0..2000 {
         put(&mut log, &[("group", &commit.to_string())]);
         most = most.max(log.size());
-        if log.complete_for_compaction(&rules, NOW).unwrap() {
+        if log.roll_for_compaction(&rules, NOW).unwrap() {
             assert!(log.dirtiness(&rules, NOW).unwrap().is_due(&rules));
             compact(&mut log, NOW);
             rounds += 1;
@@ -178,14 +178,14 @@ fn interrupted(log: &mut Log, meanwhile: impl FnOnce(&mut Log)) -> bool {
     let replaced = log.replace_segments(rewritten).unwrap();
     let taken = replaced.is_some();
     if let Some(replaced) = replaced {
-        replaced.settle().unwrap();
+        replaced.close_files().unwrap();
     }
     log.end_compaction(&compaction);
     taken
 }
 
 #[test]
-fn what_changed_meanwhile_is_not_replaced() {
+fn segments_changed_during_compaction_are_not_replaced() {
     let bench = Bench::new(config());
     let mut log = four(&bench);
     assert!(!interrupted(&mut log, |log| {
@@ -208,7 +208,7 @@ fn what_changed_meanwhile_is_not_replaced() {
 }
 
 #[test]
-fn a_compaction_whose_sources_were_cut_or_deleted_is_known() {
+fn truncated_or_deleted_sources_are_detected() {
     for cut in [true, false] {
         let mut log = four(&Bench::new(config()));
         log.flush(NOW).unwrap();
@@ -223,7 +223,7 @@ fn a_compaction_whose_sources_were_cut_or_deleted_is_known() {
 }
 
 #[test]
-fn a_truncation_makes_dirty_what_comes_behind_it() {
+fn truncation_lowers_the_first_dirty_offset() {
     let mut log = four(&Bench::new(config()));
     compact(&mut log, NOW);
     assert_eq!(log.first_dirty(), 3);
@@ -242,7 +242,7 @@ fn a_truncation_makes_dirty_what_comes_behind_it() {
 }
 
 #[test]
-fn a_stop_leaves_nothing_behind() {
+fn aborted_compaction_leaves_no_files() {
     let bench = Bench::new(config());
     let mut log = four(&bench);
     log.flush(NOW).unwrap();
@@ -250,11 +250,11 @@ fn a_stop_leaves_nothing_behind() {
     for calls in 0..12 {
         let mut compaction = log.begin_compaction(&RULES, NOW).unwrap().unwrap();
         let mut left = calls;
-        let mut pace = |_| {
+        let mut throttle = |_| {
             left -= 1;
             left >= 0
         };
-        let step = compaction.step(&mut Compactor::new(1000, 0.9, 1), &mut pace).unwrap();
+        let step = compaction.step(&mut Compactor::new(1000, 0.9, 1), &mut throttle).unwrap();
         let stopped = matches!(step, CompactionStep::Stopped);
         drop(step);
         assert_eq!(stopped, calls < 6, "{calls}");
@@ -264,7 +264,7 @@ fn a_stop_leaves_nothing_behind() {
 }
 
 #[test]
-fn readers_of_what_was_replaced_read_on() {
+fn slices_of_replaced_segments_stay_readable() {
     let mut log = four(&Bench::new(config()));
     let slice = log.read(0, 1000, true, ReadUpTo::LogEnd).unwrap().slice;
     let before = slice.to_vec().unwrap();

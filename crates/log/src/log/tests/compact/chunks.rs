@@ -25,7 +25,7 @@ fn filled(path: &Path) -> (Log, Vec<Row>) {
         newest.insert(seldom.clone(), (2 * at as Offset + 1, seldom, Some(value)));
     }
     log.roll(NOW).unwrap();
-    let flushed = log.flush_work_of_completed().unwrap().unwrap().run().unwrap();
+    let flushed = log.flush_work_for_rolled_segments().unwrap().unwrap().run().unwrap();
     log.flushed(&flushed, NOW);
     let mut newest: Vec<Row> = newest.into_values().collect();
     newest.sort();
@@ -67,14 +67,14 @@ fn damage_is_found_by_both_passes() {
         // The second-to-last batch loses a record. It is corrupted before or after the first pass.
         let mut compaction = log.begin_compaction(&RULES, NOW).unwrap().unwrap();
         let mut told = 0;
-        let mut pace = |bytes: usize| {
+        let mut throttle = |bytes: usize| {
             told += bytes as u64;
             if told >= told_before * size {
                 segment.write_all_at(b"!", size - last - 3).unwrap();
             }
             true
         };
-        let error = compaction.step(&mut tools(), &mut pace).unwrap_err();
+        let error = compaction.step(&mut tools(), &mut throttle).unwrap_err();
         assert!(matches!(error, Error::Corrupt { .. }), "{error}");
     }
 }

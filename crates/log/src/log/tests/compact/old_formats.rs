@@ -61,7 +61,7 @@ fn complete(log: &mut Log, modified_ms: i64) {
 }
 
 #[test]
-fn old_messages_are_compacted_and_their_tombstones_go_by_the_age_of_their_segment() {
+fn legacy_messages_are_compacted_and_tombstones_expire_by_segment_age() {
     let temp = tempfile::tempdir().unwrap();
     let options = DirOptions {
         disk: Arc::new(RealDisk),

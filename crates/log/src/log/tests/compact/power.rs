@@ -162,7 +162,7 @@ fn whatever_is_compacted_the_newest_committed_values_stay() {
 }
 
 #[test]
-fn a_power_cut_at_any_call_leaves_one_whole_log() {
+fn power_loss_at_any_call_leaves_a_consistent_log() {
     for seed in 0..8 {
         let bench = Bench::new(config());
         workload(&bench, &mut Written::default(), seed).unwrap();
@@ -227,7 +227,7 @@ fn with_an_aborted_transaction() -> (Bench, Log) {
 }
 
 #[test]
-fn new_names_that_a_full_disk_refuses_come_later() {
+fn swap_renames_are_retried_after_a_full_disk() {
     let (bench, mut log) = with_an_aborted_transaction();
     let from = bench.disk.calls();
     compact(&mut log, NOW);

@@ -36,7 +36,7 @@ fn again(log: &mut Log, now_ms: i64) -> Vec<String> {
 }
 
 #[test]
-fn aborted_records_go_at_once_and_their_marker_later() {
+fn aborted_records_are_removed_before_their_marker() {
     let mut log = Bench::new(config()).create();
     put(&mut log, &[("a", "old")]);
     transactional(&mut log, 7, 0, &[("a", "aborted")]);
@@ -57,7 +57,7 @@ fn aborted_records_go_at_once_and_their_marker_later() {
 }
 
 #[test]
-fn a_marker_is_needed_as_long_as_a_record_of_its_transaction_lies_here() {
+fn marker_is_kept_while_its_transaction_has_records() {
     let mut log = Bench::new(config()).create();
     transactional(&mut log, 7, 0, &[("a", "x"), ("b", "x")]);
     // The marker is in a different segment from the records.
@@ -73,7 +73,7 @@ fn a_marker_is_needed_as_long_as_a_record_of_its_transaction_lies_here() {
 }
 
 #[test]
-fn producers_go_on_after_their_records_are_gone() {
+fn producer_state_survives_compaction() {
     let bench = Bench::new(config());
     let mut log = bench.create();
     for sequence in 0..3 {
@@ -105,7 +105,7 @@ fn producers_go_on_after_their_records_are_gone() {
 }
 
 #[test]
-fn the_end_of_what_is_committed_stays_visible() {
+fn last_batch_below_the_high_watermark_is_kept() {
     let mut log = Bench::new(config()).create();
     put(&mut log, &[("a", "1")]);
     put(&mut log, &[("a", "")]);

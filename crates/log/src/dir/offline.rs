@@ -4,11 +4,11 @@ use std::sync::OnceLock;
 
 /// The first failure, if there was one.
 #[derive(Debug, Default)]
-pub(super) struct Poison {
+pub(super) struct OfflineState {
     reason: OnceLock<String>,
 }
 
-impl Poison {
+impl OfflineState {
     pub(super) fn set(&self, reason: impl FnOnce() -> String) {
         self.reason.get_or_init(reason);
     }

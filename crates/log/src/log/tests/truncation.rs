@@ -6,7 +6,7 @@ use crate::fs::{Disk, Fault};
 /// The log is truncated inside its first segment, then appends roll a second one. After a flush, a power loss
 /// must not undo the truncation: two segments would overlap, and recovery would discard the newer one.
 #[test]
-fn a_flush_after_a_truncation_makes_the_cut_durable() {
+fn flush_makes_a_truncation_durable() {
     let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
     let mut log = bench.create();
     fill(&mut log, 3, 2);
@@ -32,7 +32,7 @@ fn a_flush_after_a_truncation_makes_the_cut_durable() {
 
 /// After the first power loss, the files themselves are truncated.
 #[test]
-fn the_cut_is_on_the_disk_itself() {
+fn truncation_reaches_the_files() {
     let bench = Bench::new(LogConfig { segment_bytes: 1_000, ..LogConfig::default() });
     let mut log = bench.create();
     fill(&mut log, 3, 2);
@@ -67,7 +67,7 @@ fn a_flush_that_comes_late_does_not_bring_old_epochs_back() {
 /// A fully truncated log, as after fetching a snapshot, keeps no old epochs. Otherwise a follower would
 /// forever query the leader for the end of an epoch that neither has any more.
 #[test]
-fn epochs_of_a_log_that_began_anew_do_not_come_back() {
+fn epochs_do_not_reappear_after_a_full_truncation() {
     for seed in 0..20 {
         let bench = Bench::new(LogConfig::default());
         let mut log = bench.create();
@@ -110,7 +110,7 @@ fn epochs_of_closed_logs_are_durable_before_the_checkpoints() {
 /// The disk fails while a truncation deletes files. The next startup must find no hole, which in a compacted
 /// log would look like a compaction gap.
 #[test]
-fn a_cut_that_fails_half_way_leaves_no_hole() {
+fn interrupted_truncation_leaves_no_hole() {
     for failing in 1..40 {
         let bench = Bench::new(LogConfig { segment_bytes: 1_000, compact: true, ..LogConfig::default() });
         let mut log = bench.create();
@@ -119,7 +119,7 @@ fn a_cut_that_fails_half_way_leaves_no_hole() {
         bench.disk.fail_at(bench.disk.calls() + failing, Fault::Error(std::io::ErrorKind::Other));
         let cut = log.truncate_to(7, NOW);
         drop(log);
-        bench.disk.forgive();
+        bench.disk.clear_faults();
         let (log, _) = bench.open(false, 0);
         let left = records(&log, 0);
         assert_eq!(left, whole[..left.len()], "call {failing}: {cut:?}");

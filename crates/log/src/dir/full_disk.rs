@@ -10,14 +10,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::is_out_of_descriptors;
+use crate::disk_space::Level;
 use crate::fs::{DirEntry, Disk, DiskFile, LockError, LockGuard, OpenMode, Stamp, Stat};
-use crate::room::Level;
 
 /// The reserve file, which is deleted to free space when the disk is full. Apache Kafka ignores plain files
 /// in a log directory.
 const RESERVE: &str = ".ottla-reserve";
 /// The retry interval of a write that is blocked on a full disk.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the error is `ENOSPC` or `EDQUOT`.
 pub(super) fn is_full(error: &io::Error) -> bool {
@@ -30,15 +30,15 @@ enum Reserve {
     /// Not checked yet.
     #[default]
     Unknown,
-    There,
+    Present,
     Missing,
     /// The file system does not support preallocation.
-    Impossible,
+    Unsupported,
 }
 
 /// The disk space state of one directory.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct SpaceState {
     disk: Arc<dyn Disk>,
     level: AtomicU8,
     reserve: PathBuf,
@@ -47,9 +47,9 @@ pub(super) struct Room {
     is_closing: AtomicBool,
 }
 
-impl Room {
-    pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path) -> Room {
-        Room {
+impl SpaceState {
+    pub(super) fn new(disk: Arc<dyn Disk>, dir: &Path) -> SpaceState {
+        SpaceState {
             disk,
             level: AtomicU8::new(Level::Plenty as u8),
             reserve: dir.join(RESERVE),
@@ -67,7 +67,7 @@ impl Room {
     }
 
     /// Handles a full disk. Returns whether deleting the reserve file freed space.
-    pub(super) fn met_full(&self) -> bool {
+    pub(super) fn on_disk_full(&self) -> bool {
         self.set_level(Level::Hold);
         self.keep_reserve(0).unwrap_or(false)
     }
@@ -76,11 +76,11 @@ impl Room {
     pub(super) fn keep_reserve(&self, bytes: u64) -> io::Result<bool> {
         let mut kept = self.kept.lock();
         if *kept == Reserve::Unknown {
-            let is_there = self.disk.stat(&self.reserve)?.is_some();
-            *kept = if is_there { Reserve::There } else { Reserve::Missing };
+            let exists = self.disk.stat(&self.reserve)?.is_some();
+            *kept = if exists { Reserve::Present } else { Reserve::Missing };
         }
         match *kept {
-            Reserve::There if bytes == 0 => {
+            Reserve::Present if bytes == 0 => {
                 self.disk.remove(&self.reserve)?;
                 *kept = Reserve::Missing;
             }
@@ -90,11 +90,11 @@ impl Room {
                     // An empty file would later be mistaken for a reserve.
                     self.disk.remove(&self.reserve)?;
                     if !is_full(&error) {
-                        *kept = Reserve::Impossible;
+                        *kept = Reserve::Unsupported;
                     }
                     return Err(error);
                 }
-                *kept = Reserve::There;
+                *kept = Reserve::Present;
             }
             _ => return Ok(false),
         }
@@ -119,8 +119,8 @@ impl Room {
         loop {
             match self.wait_for_descriptor(&mut attempt) {
                 Err(error) if is_full(&error) && !self.is_closing.load(Ordering::Relaxed) => {
-                    if !self.met_full() {
-                        std::thread::sleep(PAUSE);
+                    if !self.on_disk_full() {
+                        std::thread::sleep(RETRY_INTERVAL);
                     }
                 }
                 result => return result,
@@ -132,18 +132,18 @@ impl Room {
 /// A file system whose writes block on a full disk instead of failing. It suits callers that cannot tolerate
 /// a failed write but already cope with a slow disk.
 #[derive(Debug)]
-pub(super) struct PatientDisk(pub(super) Arc<Room>);
+pub(super) struct BlockingDisk(pub(super) Arc<SpaceState>);
 
 #[derive(Debug)]
-struct PatientFile {
+struct BlockingFile {
     file: Arc<dyn DiskFile>,
-    room: Arc<Room>,
+    space: Arc<SpaceState>,
 }
 
-impl Disk for PatientDisk {
+impl Disk for BlockingDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.0.wait_for(|| self.0.disk.open(path, mode))?;
-        Ok(Arc::new(PatientFile { file, room: self.0.clone() }))
+        Ok(Arc::new(BlockingFile { file, space: self.0.clone() }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -183,18 +183,18 @@ impl Disk for PatientDisk {
     }
 }
 
-impl DiskFile for PatientFile {
+impl DiskFile for BlockingFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.file.read_at(buf, position)
     }
 
     fn write_at(&self, bufs: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         // Copy the slices, because a partial write advances them.
-        self.room.wait_for(|| self.file.write_at(&mut bufs.to_vec(), position))
+        self.space.wait_for(|| self.file.write_at(&mut bufs.to_vec(), position))
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
-        self.room.wait_for(|| self.file.truncate(len))
+        self.space.wait_for(|| self.file.truncate(len))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -68,9 +68,9 @@ impl Log {
     /// Deletes segments below the log start offset and, if `cleanup.policy` includes `delete`, those beyond
     /// `retention.bytes` or `retention.ms`. Never deletes records at or above the high watermark.
     ///
-    /// Files are renamed to `.deleted` now and removed later by [`LogDir::remove_doomed`].
+    /// Files are renamed to `.deleted` now and removed later by [`LogDir::remove_deleted_files`].
     ///
-    /// [`LogDir::remove_doomed`]: crate::LogDir::remove_doomed
+    /// [`LogDir::remove_deleted_files`]: crate::LogDir::remove_deleted_files
     pub fn apply_retention(&mut self, now_ms: i64) -> Result<Deleted, Error> {
         self.dir.check()?;
         self.prune_snapshots()?;
@@ -94,7 +94,7 @@ impl Log {
         let Log { dir, path, segments, high_watermark, .. } = self;
         let committed = segments.iter_mut().zip(ends).take_while(|(_, end)| *end <= *high_watermark);
         committed
-            .map(|(segment, _)| Ok((segment.age_timestamp(segment.place(dir, path))?, segment.size)))
+            .map(|(segment, _)| Ok((segment.age_timestamp(segment.files(dir, path))?, segment.size)))
             .collect()
     }
 
@@ -128,7 +128,7 @@ impl Log {
         let Log { dir, path, segments, .. } = self;
         let mut count = 0;
         for segment in segments.iter_mut() {
-            let timestamp = segment.age_timestamp(segment.place(dir, path))?;
+            let timestamp = segment.age_timestamp(segment.files(dir, path))?;
             if now_ms.saturating_sub(timestamp) <= retention_ms {
                 break;
             }
@@ -158,8 +158,8 @@ impl Log {
             self.raise_start(start);
         }
         let later = self.segments.split_off(count);
-        let doomed = std::mem::replace(&mut self.segments, later);
-        self.delete_segments(doomed, now_ms)?;
+        let to_delete = std::mem::replace(&mut self.segments, later);
+        self.delete_segments(to_delete, now_ms)?;
         Ok(count)
     }
 
@@ -168,26 +168,26 @@ impl Log {
     /// immediately.
     ///
     /// Segments at the end of the log are deleted in reverse order, so that an interruption leaves no hole.
-    pub(super) fn delete_segments(&mut self, mut doomed: Vec<Segment>, now_ms: i64) -> Result<(), Error> {
-        let Some(first) = doomed.first() else { return Ok(()) };
-        let bases: Vec<Offset> = doomed.iter().map(|segment| segment.base).collect();
+    pub(super) fn delete_segments(&mut self, mut to_delete: Vec<Segment>, now_ms: i64) -> Result<(), Error> {
+        let Some(first) = to_delete.first() else { return Ok(()) };
+        let bases: Vec<Offset> = to_delete.iter().map(|segment| segment.base).collect();
         if self.segments.first().is_none_or(|kept| kept.base < first.base) {
-            doomed.reverse();
+            to_delete.reverse();
         }
-        self.names_changed += 1;
+        self.dir_changes += 1;
         let due_ms = now_ms.saturating_add(self.config.file_delete_delay_ms.max(0));
-        for segment in &doomed {
-            let place = segment.place(&self.dir, &self.path);
+        for segment in &to_delete {
+            let files = segment.files(&self.dir, &self.path);
             for kind in FileKind::ALL {
-                place.close(kind);
-                let path = place.path_of(kind);
+                files.close(kind);
+                let path = files.path_of(kind);
                 let deleted = with_suffix(&path, ".deleted");
                 match self.dir.disk().rename(&path, &deleted) {
-                    Ok(()) => self.dir.doom(deleted, due_ms),
+                    Ok(()) => self.dir.schedule_removal(deleted, due_ms),
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                     // The segment has left the log, but its files would be loaded again at the next startup.
                     Err(error) => match self.dir.changed("rename", &path, Err(error)) {
-                        Err(Error::DiskFull { .. }) => self.remove_for_good(&path)?,
+                        Err(Error::DiskFull { .. }) => self.remove_now(&path)?,
                         renamed => renamed?,
                     },
                 }
@@ -199,9 +199,9 @@ impl Log {
     }
 
     /// Removes a file that could not be renamed on a full disk. Readers that have it open are unaffected.
-    fn remove_for_good(&self, path: &Path) -> Result<(), Error> {
+    fn remove_now(&self, path: &Path) -> Result<(), Error> {
         let removed = self.dir.remove_file(path);
-        removed.inspect_err(|error| self.dir.poison(|| error.to_string()))
+        removed.inspect_err(|error| self.dir.mark_offline(|| error.to_string()))
     }
 }
 

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 
 use super::Rewritten;
+use crate::disk_space::Level;
 use crate::error::Error;
 use crate::fs::DiskFile;
-use crate::room::Level;
 
 /// The limit on pending bytes, which take disk space in addition to the segments they replace. When space is
 /// low, only one group is pending.
-const WAITING_BYTES: u64 = 128 << 20;
+const MAX_PENDING_BYTES: u64 = 128 << 20;
 /// The limit on pending segment groups, because the log is locked while they are renamed.
-const WAITING_GROUPS: usize = 32;
+const MAX_PENDING_GROUPS: usize = 32;
 /// One sync thread each for a segment and its two indexes, so that they share a journal commit.
 const THREADS: usize = 3;
 
@@ -28,20 +28,20 @@ pub(super) type Synced = Result<(), (PathBuf, io::Error)>;
 
 /// The pending segment groups, in offset order.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(Vec<(Syncing, Rewritten)>);
+pub(super) struct PendingSegments(Vec<(Syncing, Rewritten)>);
 
 #[derive(Debug)]
 enum Syncing {
     Ended(Synced),
-    GoesOn(Vec<JoinHandle<Synced>>),
+    Running(Vec<JoinHandle<Synced>>),
 }
 
-impl Waiting {
+impl PendingSegments {
     /// Whether another group may be written before the pending ones are swapped in.
-    pub(super) fn has_room(&self, disk: Level) -> bool {
+    pub(super) fn has_capacity(&self, disk: Level) -> bool {
         let bytes: u64 = self.0.iter().map(|(_, rewritten)| rewritten.output.bytes()).sum();
-        let groups = if disk == Level::Plenty { WAITING_GROUPS } else { 1 };
-        self.0.len() < groups && bytes < WAITING_BYTES
+        let groups = if disk == Level::Plenty { MAX_PENDING_GROUPS } else { 1 };
+        self.0.len() < groups && bytes < MAX_PENDING_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -61,7 +61,7 @@ impl Waiting {
         let mut synced = Ok(());
         for (syncing, mut rewritten) in self.0.drain(..) {
             // Keep waiting after a failure, because the files are then deleted.
-            synced = synced.and(rewritten.output.take_for_durable(syncing.end()));
+            synced = synced.and(rewritten.output.mark_durable(syncing.end()));
             match &mut all {
                 Some(all) => all.join(rewritten),
                 None => all = Some(rewritten),
@@ -71,7 +71,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for PendingSegments {
     /// Waits for the sync threads before the files are deleted.
     fn drop(&mut self) {
         for (syncing, _rewritten) in self.0.drain(..) {
@@ -94,7 +94,7 @@ impl Syncing {
             Builder::new().name("log-sync".into()).spawn(work)
         };
         match (0..THREADS).map(start).collect() {
-            Ok(threads) => Syncing::GoesOn(threads),
+            Ok(threads) => Syncing::Running(threads),
             Err(_) => Syncing::Ended(sync(files.iter())),
         }
     }
@@ -104,7 +104,7 @@ impl Syncing {
         match self {
             Syncing::Ended(synced) => synced,
             // Join every thread, even after a failure.
-            Syncing::GoesOn(threads) => threads.into_iter().map(wait).fold(Ok(()), Result::and),
+            Syncing::Running(threads) => threads.into_iter().map(wait).fold(Ok(()), Result::and),
         }
     }
 }

@@ -4,21 +4,21 @@ use std::io::{BufRead, BufReader, Read};
 
 use super::skim::Skimmed;
 use super::{RecordError, RecordFault, skim_record};
-use crate::compress::{DecompressError, pieces};
+use crate::compress::{DecompressError, streaming};
 use crate::{Batch, Compression, varint};
 
 /// The buffer size. A longer record is skipped in pieces.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// A streaming reader of a batch's records.
-pub(crate) struct Passing<'a> {
+pub(crate) struct RecordStream<'a> {
     codec: Compression,
     reader: BufReader<Box<dyn Read + 'a>>,
     index: i32,
 }
 
 /// An invalid record or a decompression error.
-pub(crate) enum Unread {
+pub(crate) enum StreamError {
     Record(RecordError),
     Body(DecompressError),
 }
@@ -34,54 +34,54 @@ impl From<RecordFault> for Fault {
     }
 }
 
-impl<'a> Passing<'a> {
-    pub(crate) fn new(batch: &Batch<'a>, codec: Compression) -> Passing<'a> {
-        let reader = BufReader::with_capacity(PIECE_BYTES, pieces::reader(codec, batch.body()));
-        Passing { codec, reader, index: 0 }
+impl<'a> RecordStream<'a> {
+    pub(crate) fn new(batch: &Batch<'a>, codec: Compression) -> RecordStream<'a> {
+        let reader = BufReader::with_capacity(PIECE_BYTES, streaming::reader(codec, batch.body()));
+        RecordStream { codec, reader, index: 0 }
     }
 
     /// The next record.
-    pub(crate) fn skim(&mut self) -> Result<Skimmed, Unread> {
-        let skimmed = self.next().map_err(|fault| self.unread(fault))?;
+    pub(crate) fn skim(&mut self) -> Result<Skimmed, StreamError> {
+        let skimmed = self.next().map_err(|fault| self.stream_error(fault))?;
         self.index += 1;
         Ok(skimmed)
     }
 
     /// Skips the next record. If it is larger than `max` bytes, returns its size instead.
-    pub(crate) fn skim_within(&mut self, max: usize) -> Result<Option<usize>, Unread> {
-        let mut boundless = u64::MAX;
-        let size = self.number(&mut boundless).and_then(|size| {
+    pub(crate) fn skim_within(&mut self, max: usize) -> Result<Option<usize>, StreamError> {
+        let mut unlimited = u64::MAX;
+        let size = self.number(&mut unlimited).and_then(|size| {
             let size = usize::try_from(size).map_err(|_| RecordFault::Overrun)?;
             if size <= max {
                 self.consume(size as u64)?;
             }
             Ok(size)
         });
-        let size = size.map_err(|fault| self.unread(fault))?;
+        let size = size.map_err(|fault| self.stream_error(fault))?;
         self.index += 1;
         Ok(Some(size).filter(|size| *size > max))
     }
 
     /// Checks that nothing follows the last record.
-    pub(crate) fn end(mut self) -> Result<(), Unread> {
+    pub(crate) fn end(mut self) -> Result<(), StreamError> {
         let left = self.buffered().map(<[u8]>::len);
         self.index = (self.index - 1).max(0);
         match left {
             Ok(0) => Ok(()),
-            Ok(left) => Err(self.unread(RecordFault::TrailingBytes { left }.into())),
-            Err(fault) => Err(self.unread(fault)),
+            Ok(left) => Err(self.stream_error(RecordFault::TrailingBytes { left }.into())),
+            Err(fault) => Err(self.stream_error(fault)),
         }
     }
 
-    fn unread(&self, fault: Fault) -> Unread {
+    fn stream_error(&self, fault: Fault) -> StreamError {
         match fault {
-            Fault::Record(fault) => Unread::Record(RecordError { index: self.index, fault }),
-            Fault::Body(error) => Unread::Body(error),
+            Fault::Record(fault) => StreamError::Record(RecordError { index: self.index, fault }),
+            Fault::Body(error) => StreamError::Body(error),
         }
     }
 
     fn buffered(&mut self) -> Result<&[u8], Fault> {
-        self.reader.fill_buf().map_err(|error| Fault::Body(pieces::fault(self.codec, &error)))
+        self.reader.fill_buf().map_err(|error| Fault::Body(streaming::fault(self.codec, &error)))
     }
 
     fn next(&mut self) -> Result<Skimmed, Fault> {
@@ -91,8 +91,8 @@ impl<'a> Passing<'a> {
             self.reader.consume(size);
             return Ok(skimmed);
         }
-        let mut boundless = u64::MAX;
-        let size = self.number(&mut boundless)?;
+        let mut unlimited = u64::MAX;
+        let size = self.number(&mut unlimited)?;
         let left = &mut u64::try_from(size).map_err(|_| RecordFault::Overrun)?;
         self.byte(left)?;
         let (timestamp_delta, offset_delta) = (self.number(left)?, self.number(left)?);

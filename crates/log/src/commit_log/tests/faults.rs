@@ -24,7 +24,7 @@ pub(super) fn disk() -> SimDisk {
 }
 
 #[test]
-fn a_full_disk_refuses_records_and_keeps_those_it_took() {
+fn full_disk_rejects_new_records_and_keeps_accepted_ones() {
     let (disk, options) = (disk(), CommitLogOptions::default().buffer_bytes(1000));
     let log = open(&disk, &options).unwrap();
     let mut taken = Vec::new();
@@ -41,7 +41,7 @@ fn a_full_disk_refuses_records_and_keeps_those_it_took() {
         }
     };
     for room in [3_000, 0, 700, 9_000] {
-        disk.set_room(Some(room));
+        disk.set_free_space(Some(room));
         // Some are smaller than the buffer, some larger.
         let refused = (0..400).filter(|n| !append(&mut taken, n * 37 % 1500)).count();
         assert!(refused > 300, "{refused} at {room}");
@@ -53,7 +53,7 @@ fn a_full_disk_refuses_records_and_keeps_those_it_took() {
             }
         }
     }
-    disk.set_room(None);
+    disk.set_free_space(None);
     assert!(append(&mut taken, 5));
     assert_eq!(log.flush().unwrap(), taken.len() as i64);
     assert_eq!(values(&log, 0), taken);
@@ -62,7 +62,7 @@ fn a_full_disk_refuses_records_and_keeps_those_it_took() {
 }
 
 #[test]
-fn after_a_power_cut_at_any_call_all_that_was_flushed_is_there_and_nothing_out_of_order() {
+fn power_loss_at_any_call_keeps_flushed_records_in_order() {
     let mut cuts = 0;
     for seed in 0..300 {
         let (disk, mut random) = (disk(), Random::new(seed));
@@ -108,11 +108,11 @@ fn after_a_power_cut_at_any_call_all_that_was_flushed_is_there_and_nothing_out_o
 }
 
 #[test]
-fn rows_of_several_writers_stay_together() {
+fn concurrent_append_all_calls_stay_contiguous() {
     for buffer_bytes in [0, 300, 5_000] {
-        let place = tempdir().unwrap();
+        let temp_dir = tempdir().unwrap();
         let options = CommitLogOptions::default().buffer_bytes(buffer_bytes).segment_bytes(50_000);
-        let log = options.open(place.path()).unwrap();
+        let log = options.open(temp_dir.path()).unwrap();
         let write = |writer: usize| {
             for row in 0..40 {
                 let values: Vec<String> =
@@ -145,8 +145,8 @@ fn rows_of_several_writers_stay_together() {
 #[test]
 fn a_record_that_is_kept_does_not_change_while_others_are_read() {
     for codec in [Compression::None, Compression::Lz4].into_iter().filter(|codec| codec.is_built_in()) {
-        let place = tempdir().unwrap();
-        let log = CommitLogOptions::default().compression(codec).open(place.path()).unwrap();
+        let temp_dir = tempdir().unwrap();
+        let log = CommitLogOptions::default().compression(codec).open(temp_dir.path()).unwrap();
         let value = |n: i64| format!("{n} {}", "x".repeat(n as usize % 300));
         for n in 0..20_050 {
             log.append(value(n)).unwrap();

@@ -11,7 +11,7 @@ impl Log {
     ///
     /// # Panics
     /// If the two logs have different end offsets.
-    pub fn succeed(&mut self, before: &mut Log) {
+    pub fn take_over_from(&mut self, before: &mut Log) {
         assert_eq!(
             self.end,
             before.end,

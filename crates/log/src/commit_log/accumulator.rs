@@ -9,53 +9,53 @@ use ottla_records::{Compression, HEADER_SIZE};
 use parking_lot::Condvar;
 
 /// An upper bound on a record's encoding overhead: length, attributes, deltas and counts.
-const MOST_BESIDE_A_RECORD: usize = 40;
+const MAX_RECORD_OVERHEAD: usize = 40;
 
 /// Returns an upper bound on a record's encoded size, without computing its varints.
 #[inline]
-pub(super) fn most(record: &NewRecord<'_>) -> usize {
+pub(super) fn max_encoded_size(record: &NewRecord<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers.iter().map(|header| 10 + header.key.len() + length(header.value));
-    MOST_BESIDE_A_RECORD + length(record.key) + length(record.value) + headers.sum::<usize>()
+    MAX_RECORD_OVERHEAD + length(record.key) + length(record.value) + headers.sum::<usize>()
 }
 
 /// A closed batch that is waiting to be written.
 #[derive(Debug)]
-pub(super) enum Full {
+pub(super) enum ClosedBatch {
     /// The final bytes, as they will be written.
     Sealed(Vec<u8>),
     /// Not yet checksummed or compressed.
-    Loose(BatchBuilder),
+    Unsealed(BatchBuilder),
 }
 
-impl Full {
+impl ClosedBatch {
     pub(super) fn seal(self, compressor: &mut Compressor) -> Vec<u8> {
         match self {
-            Full::Sealed(bytes) => bytes,
-            Full::Loose(batch) => batch.build_with(compressor),
+            ClosedBatch::Sealed(bytes) => bytes,
+            ClosedBatch::Unsealed(batch) => batch.build_with(compressor),
         }
     }
 
     /// Returns the uncompressed size.
     pub(super) fn len(&self) -> usize {
         match self {
-            Full::Sealed(bytes) => bytes.len(),
-            Full::Loose(batch) => batch.size(),
+            ClosedBatch::Sealed(bytes) => bytes.len(),
+            ClosedBatch::Unsealed(batch) => batch.size(),
         }
     }
 
     /// Returns a copy of the batch for a reader.
     pub(super) fn copy(&self) -> Vec<u8> {
         match self {
-            Full::Sealed(bytes) => bytes.clone(),
-            Full::Loose(batch) => copy(batch),
+            ClosedBatch::Sealed(bytes) => bytes.clone(),
+            ClosedBatch::Unsealed(batch) => copy(batch),
         }
     }
 }
 
 /// The open batch, and the readers that are waiting for new records.
 #[derive(Debug)]
-pub(super) struct Intake {
+pub(super) struct Accumulator {
     batch: BatchBuilder,
     /// The base offset of the open batch. Earlier records are in the queue or the log.
     first: Offset,
@@ -66,7 +66,7 @@ pub(super) struct Intake {
     limit: usize,
     /// An `append_all` call is waiting for queue space. Other appends must wait so that its records stay
     /// contiguous.
-    has_row: bool,
+    is_reserved: bool,
     is_closed: bool,
     /// The number of threads waiting for records.
     pub(super) waiting: usize,
@@ -74,16 +74,16 @@ pub(super) struct Intake {
     pub(super) wakers: Vec<Waker>,
 }
 
-impl Intake {
-    pub(super) fn new(end: Offset, buffer_bytes: usize, codec: Compression) -> Intake {
-        Intake {
+impl Accumulator {
+    pub(super) fn new(end: Offset, buffer_bytes: usize, codec: Compression) -> Accumulator {
+        Accumulator {
             batch: batch_at(end, codec),
             first: end,
             end,
             codec,
             buffer_bytes,
             limit: buffer_bytes,
-            has_row: false,
+            is_reserved: false,
             is_closed: false,
             waiting: 0,
             wakers: Vec::new(),
@@ -100,12 +100,12 @@ impl Intake {
         self.end
     }
 
-    pub(super) fn has_row(&self) -> bool {
-        self.has_row
+    pub(super) fn is_reserved(&self) -> bool {
+        self.is_reserved
     }
 
-    pub(super) fn set_row(&mut self, has_row: bool) {
-        self.has_row = has_row;
+    pub(super) fn set_reserved(&mut self, is_reserved: bool) {
+        self.is_reserved = is_reserved;
         self.set_limit();
     }
 
@@ -119,25 +119,25 @@ impl Intake {
     }
 
     fn set_limit(&mut self) {
-        self.limit = if self.has_row || self.is_closed { 0 } else { self.buffer_bytes };
+        self.limit = if self.is_reserved || self.is_closed { 0 } else { self.buffer_bytes };
     }
 
     /// Adds a record to the open batch if it fits, and returns its offset.
     #[inline(always)]
-    pub(super) fn collect(&mut self, record: &NewRecord<'_>) -> Option<Offset> {
-        (self.batch.size() + most(record) < self.limit).then(|| self.collect_anyway(record))
+    pub(super) fn try_push(&mut self, record: &NewRecord<'_>) -> Option<Offset> {
+        (self.batch.size() + max_encoded_size(record) < self.limit).then(|| self.push(record))
     }
 
     #[inline(always)]
-    pub(super) fn collect_anyway(&mut self, record: &NewRecord<'_>) -> Offset {
+    pub(super) fn push(&mut self, record: &NewRecord<'_>) -> Offset {
         let offset = self.batch.append(record);
         self.end = offset + 1;
         offset
     }
 
     /// Whether the record would fit in a new batch, and the open batch is non-empty and can be closed.
-    pub(super) fn fits_behind(&self, record: &NewRecord<'_>) -> bool {
-        HEADER_SIZE + most(record) < self.limit && self.batch.count() > 0
+    pub(super) fn fits_next_batch(&self, record: &NewRecord<'_>) -> bool {
+        HEADER_SIZE + max_encoded_size(record) < self.limit && self.batch.count() > 0
     }
 
     /// Whether the open batch has reached its target size.
@@ -147,13 +147,13 @@ impl Intake {
 
     /// Closes the open batch and starts the next one in `buffer`. The checksum is left to the writer thread
     /// unless it lags.
-    pub(super) fn turn(&mut self, buffer: Vec<u8>, is_writer_behind: bool) -> Full {
+    pub(super) fn rotate(&mut self, buffer: Vec<u8>, is_writer_behind: bool) -> ClosedBatch {
         self.first = self.end;
         let next = batch_at(self.end, self.codec).buffer(buffer);
         let batch = std::mem::replace(&mut self.batch, next);
         match self.codec {
-            Compression::None if is_writer_behind => Full::Sealed(batch.build()),
-            _ => Full::Loose(batch),
+            Compression::None if is_writer_behind => ClosedBatch::Sealed(batch.build()),
+            _ => ClosedBatch::Unsealed(batch),
         }
     }
 
@@ -163,16 +163,16 @@ impl Intake {
     }
 
     /// Rolls back the last record, which must have been the only one in its batch.
-    pub(super) fn take_back(&mut self, offset: Offset) {
+    pub(super) fn roll_back(&mut self, offset: Offset) {
         (self.first, self.end) = (offset, offset);
         self.batch = batch_at(offset, self.codec);
     }
 
     /// Wakes the readers that are waiting for records.
     #[inline]
-    pub(super) fn tell(&mut self, grown: &Condvar) {
+    pub(super) fn notify_readers(&mut self, appended_signal: &Condvar) {
         if self.waiting > 0 {
-            grown.notify_all();
+            appended_signal.notify_all();
         }
         if !self.wakers.is_empty() {
             self.wakers.drain(..).for_each(Waker::wake);

@@ -13,28 +13,28 @@ pub(super) const SNAPPY_BLOCK_MAX: usize = 128 << 20;
 pub(crate) fn reader(codec: Compression, input: &[u8]) -> Box<dyn Read + '_> {
     match codec {
         Compression::None => Box::new(input),
-        Compression::Gzip => gzip::pieces(input),
-        Compression::Snappy => snappy::pieces(input),
-        Compression::Lz4 => lz4::pieces(input),
-        Compression::Zstd => zstd::pieces(input),
+        Compression::Gzip => gzip::streaming(input),
+        Compression::Snappy => snappy::streaming(input),
+        Compression::Lz4 => lz4::streaming(input),
+        Compression::Zstd => zstd::streaming(input),
     }
 }
 
-/// Compresses all of `from` and appends it to `out`. Fails if the result exceeds `most` bytes.
+/// Compresses all of `from` and appends it to `out`. Fails if the result exceeds `max_bytes`.
 pub(crate) fn recompress(
     codec: Compression,
     level: Option<i32>,
     from: &mut dyn Read,
     out: &mut Vec<u8>,
-    most: usize,
+    max_bytes: usize,
 ) -> io::Result<()> {
-    let mut out = Bounded { most: out.len().saturating_add(most), out };
+    let mut out = Bounded { max_bytes: out.len().saturating_add(max_bytes), out };
     match codec {
         Compression::None => drop(io::copy(from, &mut out)?),
-        Compression::Gzip => gzip::compress_pieces(level, from, out)?,
-        Compression::Snappy => snappy::compress_pieces(level, from, out)?,
-        Compression::Lz4 => lz4::compress_pieces(level, from, out)?,
-        Compression::Zstd => zstd::compress_pieces(level, from, out)?,
+        Compression::Gzip => gzip::compress_streaming(level, from, out)?,
+        Compression::Snappy => snappy::compress_streaming(level, from, out)?,
+        Compression::Lz4 => lz4::compress_streaming(level, from, out)?,
+        Compression::Zstd => zstd::compress_streaming(level, from, out)?,
     }
     Ok(())
 }
@@ -51,12 +51,12 @@ pub(crate) fn fault(codec: Compression, error: &io::Error) -> DecompressError {
 /// A writer with a size limit.
 struct Bounded<'a> {
     out: &'a mut Vec<u8>,
-    most: usize,
+    max_bytes: usize,
 }
 
 impl Write for Bounded<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if bytes.len() > self.most - self.out.len() {
+        if bytes.len() > self.max_bytes - self.out.len() {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.out.extend_from_slice(bytes);
