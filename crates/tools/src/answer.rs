@@ -1,11 +1,11 @@
-//! What tools answer to programs: typed values that become one line of JSON, the keys in the order of the fields.
+//! JSON output: one line per value, with keys in the order of the struct's fields.
 
 use serde::Serialize;
 
-/// The value as JSON, on one line without its end.
+/// Serializes a value as one line of JSON, without a trailing newline.
 pub(crate) fn json(answer: &impl Serialize) -> String {
-    let text =
-        serde_json::to_string(answer).expect("answer-1: text alone is a key, and nothing in an answer fails");
+    let text = serde_json::to_string(answer)
+        .expect("answer-1: output types have only string keys and always serialize");
     // JSON allows DEL and the C1 controls unescaped, but a terminal may obey them.
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -1,4 +1,4 @@
-//! `kafka-broker-api-versions`: what each broker speaks.
+//! `kafka-broker-api-versions`: prints the API versions that each broker supports.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -36,7 +36,7 @@ fn versions(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async { tell(&runtime::connect(server, &properties).await?, out).await })
 }
 
-/// What each node of the cluster speaks.
+/// Prints the API versions of every node.
 pub(crate) async fn tell(cluster: &Cluster, out: &mut Out) -> Result<(), Stop> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
@@ -57,7 +57,8 @@ pub(crate) async fn tell(cluster: &Cluster, out: &mut Out) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Every API with its versions, by key; what clients know and the broker does not name is said to be missing.
+/// Formats each API with its version range, sorted by key. A client API that the broker omits is
+/// `UNSUPPORTED`.
 fn described(answer: &ApiVersionsResponse) -> String {
     let mut lines = BTreeMap::new();
     for api in &answer.api_keys {

@@ -1,4 +1,4 @@
-//! `kafka-client-metrics`: which metrics clients send (KIP-714), listed, described, altered and deleted.
+//! `kafka-client-metrics`: lists, describes, alters and deletes client metrics subscriptions (KIP-714).
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -17,7 +17,7 @@ use crate::runtime::{self, Out, Stop, Thrown, java};
 use crate::shared;
 
 const ABOUT: &str = "This tool helps to manipulate and describe client metrics configurations.";
-/// A client-metrics resource in configuration requests.
+/// The `CLIENT_METRICS` resource type of configuration requests.
 const CLIENT_METRICS: i8 = 16;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -71,7 +71,7 @@ fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
             names(&cluster).await.map(|names| names.join("\n"))
         };
         let lines = lines.map_err(|thrown| said(&thrown))?;
-        // Nothing to describe is nothing said; an empty list is an empty line.
+        // An empty `--describe` prints nothing, but an empty `--list` prints an empty line.
         if !(lines.is_empty() && found.has("describe")) {
             writeln!(out, "{lines}")?;
         }
@@ -110,7 +110,7 @@ fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Kafka says the message on standard output and logs the exception.
+/// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
 fn said(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.ClientMetricsCommand");
@@ -125,7 +125,7 @@ async fn names(cluster: &Cluster) -> Result<Vec<String>, Thrown> {
     Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
-/// What a resource is set to: names and values, as the server gives them.
+/// Fetches the configuration of a subscription as name and value pairs.
 async fn configs(cluster: &Cluster, name: &str) -> Result<Vec<(String, Option<String>)>, Thrown> {
     let resource = DescribeConfigsResource {
         resource_type: CLIENT_METRICS,
@@ -176,7 +176,7 @@ async fn alter(cluster: &Cluster, found: &Found) -> Result<String, Thrown> {
     Ok(format!("Altered client metrics config for {name}."))
 }
 
-/// What is to be set; an empty value takes a key back to its default.
+/// Returns the configuration changes. An empty value resets a key to its default.
 fn wanted(found: &Found) -> Vec<AlterableConfig> {
     let lists = [("interval.ms", "interval"), ("metrics", "metrics"), ("match", "match")];
     let given = lists.into_iter().filter(|(_, option)| found.has(option));

@@ -1,4 +1,5 @@
-//! `kafka-cluster`: the cluster's id, its endpoints and what they speak, brokers and controllers taken off its lists.
+//! `kafka-cluster`: prints the cluster ID, endpoints and API versions, and unregisters brokers and
+//! controllers.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -17,7 +18,8 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-cluster", args, cluster)
 }
 
-/// The id of the cluster whose controllers listen at `addresses` (`host:port`, separated by commas), if one answers.
+/// Returns the cluster ID from the controllers at `addresses` (comma-separated `host:port`), or `None` if
+/// none responds.
 #[must_use]
 pub fn id_of(addresses: &str) -> Option<String> {
     let properties = Properties::default();
@@ -63,7 +65,7 @@ options! {
     Flag "--include-fenced-brokers", "Whether to include fenced brokers when listing broker endpoints";
 }
 
-/// With the options that every one of the commands has.
+/// Adds the connection options that all subcommands share.
 fn connected(parser: Parser) -> Parser {
     parser.exclusive(true, Arg::all(SERVERS)).table(CONFIG)
 }

@@ -1,4 +1,4 @@
-//! Reading a node's configuration file for a tool or the server: what is wrong is printed, with what to do next.
+//! Loads a node's configuration file for a tool or the server, and explains its problems.
 
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -16,12 +16,12 @@ use crate::runtime::elsewhere::{self, Elsewhere};
 /// The keys that name directories.
 const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
 
-/// Loads `path` with `overrides`; `Err` is the text for standard error.
+/// Loads `path` and applies `overrides`. The error is ready to print on standard error.
 pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, String> {
     read(path, overrides)?.map_err(|problems| placed(problems, &machine::addresses()).to_string())
 }
 
-/// The same with the problems one by one; the outer error is that of a file that cannot be read at all.
+/// Like [`load`], but returns the individual problems. The outer error means that the file could not be read.
 pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, String> {
     elsewhere::use_jvm_trust_store();
     let shown = path.display().to_string();
@@ -67,8 +67,10 @@ fn ambiguous_secrets(settings: &Settings, file: &[u8]) -> Vec<Problem> {
     .collect()
 }
 
-/// Apache Kafka reads its file as ISO-8859-1, so that a name with other letters than ASCII, written in UTF-8, has become
-/// another one on its disk. Where only that one holds data, it is what the file means.
+/// Redirects non-ASCII directory names to where Apache Kafka put the data.
+///
+/// Kafka reads the file as ISO-8859-1, so a name written in UTF-8 becomes a different name on disk. If only
+/// that directory is formatted, it is used, with a warning.
 fn where_the_data_is(mut loaded: Loaded) -> Loaded {
     let mut settings: Settings = loaded.config.settings().clone();
     let mut told = Vec::new();
@@ -80,10 +82,10 @@ fn where_the_data_is(mut loaded: Loaded) -> Loaded {
         let found: Vec<String> = written.iter().map(|dir| in_use(dir)).collect();
         for (written, found) in written.iter().zip(&found).filter(|(written, found)| written != found) {
             let message = format!(
-                "{key}: the data of {written} lies in {found}, and is used there: Apache Kafka reads this file as ISO-8859-1"
+                "{key}: the data of {written} is in {found}, so that directory is used: Apache Kafka reads this file as ISO-8859-1"
             );
             let next = format!(
-                "nothing; or, to have it under its name, stop the node and: mv '{found}' '{written}'"
+                "no action is needed; to use the configured name, stop the node and run: mv '{found}' '{written}'"
             );
             told.push(Problem { next: Some(next), ..settings.problem(key, message) });
         }
@@ -100,7 +102,7 @@ fn where_the_data_is(mut loaded: Loaded) -> Loaded {
     loaded
 }
 
-/// The name under which a directory holds data: its own, or the one that Apache Kafka has made of it.
+/// Returns `dir`, or Apache Kafka's ISO-8859-1 reading of it if only that directory is formatted.
 pub(crate) fn in_use(dir: &str) -> String {
     let is_formatted = |dir: &str| Path::new(dir).join("meta.properties").exists();
     if dir.is_ascii() || is_formatted(dir) {
@@ -110,7 +112,7 @@ pub(crate) fn in_use(dir: &str) -> String {
     if is_formatted(&of_kafka) { of_kafka } else { dir.to_owned() }
 }
 
-/// The problems with this machine's addresses where one may be written.
+/// Fills this machine's addresses into suggestions that contain the address placeholder.
 fn placed(mut problems: Problems, own: &[Ipv4Addr]) -> Problems {
     let Some(first) = own.first() else { return problems };
     let hole = format!("://{OWN_ADDRESS}:");
@@ -164,7 +166,7 @@ mod tests {
         assert_eq!(found.config.dirs.data, [kafka.display().to_string(), other.display().to_string()]);
         assert_eq!(found.config.dirs.metadata, kafka.display().to_string());
         assert!(found.warnings.iter().any(|warning| warning.message.contains("ISO-8859-1")));
-        // What has data under its own name is what is meant.
+        // A formatted directory under the configured name takes precedence.
         std::fs::create_dir(&written).expect("a directory");
         std::fs::write(written.join("meta.properties"), "").expect("a file");
         assert_eq!(used().config.dirs.data[0], written.display().to_string());

@@ -1,4 +1,4 @@
-//! `kafka-delegation-tokens`: tokens made, renewed, expired and described.
+//! `kafka-delegation-tokens`: creates, renews, expires and describes delegation tokens.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -92,7 +92,8 @@ fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
             p.check_invalid(found, action, invalid)?;
         }
     }
-    // What may have a value needs one where the action uses it; Java falls over a null there.
+    // These options take an optional value, but the actions need one. Kafka's tool throws a
+    // NullPointerException instead.
     for option in ["max-life-time-period", "renew-time-period", "expiry-time-period", "hmac"] {
         if found.has(option) && !found.has_argument(option) {
             return Err(Stop::error(format!("Option {option} requires an argument")));
@@ -103,7 +104,7 @@ fn check(p: &Parser, found: &Found) -> Result<(), Stop> {
 
 fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut p = parser();
-    // joptsimple's exceptions leave this tool as they are: the message alone.
+    // Kafka's tool does not catch joptsimple's exceptions, so only their message is printed.
     let found = p.parse(args).map_err(|misuse| Stop::error(misuse.message()).and_err(misuse.more()))?;
     p.help_or_version(&found, ABOUT, out)?;
     check(&p, &found)?;
@@ -116,7 +117,7 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let connect = async |call| {
             runtime::open(server, &properties).await.map_err(|thrown| said(executed(thrown.calling(call))))
         };
-        // What is going to be asked is said first, as Kafka does.
+        // Like Kafka's tool, announce the operation before sending it.
         let period = |name: &str| found.long(name).unwrap_or_default();
         let hmac = found.value("hmac").unwrap_or_default();
         if found.has("create") {
@@ -162,13 +163,13 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// The exception of a refused request, with what it means here.
+/// Wraps the exception of a rejected request, adding the likely cause.
 fn explained(thrown: Thrown) -> Thrown {
     let plain = thrown.class == exception::class(ErrorCode::DelegationTokenRequestNotAllowed);
     let thrown = executed(thrown);
     if plain {
         return thrown.caused(
-            "    cause: tokens are only for users who have logged in themselves: this connection has no login, or one by a token\n    next: security.protocol and a user's sasl.* in the file given with --command-config, where the cluster has SASL",
+            "    cause: token requests need a connection that is authenticated, and not with a delegation token\n    next: if the cluster has SASL, set security.protocol and a user's sasl.* in the --command-config file",
         );
     }
     thrown
@@ -184,12 +185,12 @@ fn principals(found: &Found, option: &str) -> Result<Vec<(String, String)>, Stop
 fn decoded(hmac: &str) -> Result<Bytes, Stop> {
     STANDARD.decode(hmac).map(Bytes::from).map_err(|error| {
         let message = match error {
-            // One letter is too little for any byte, whichever it is.
+            // A single character cannot encode a byte, whichever it is.
             _ if hmac.len() == 1 => "Input byte[] should at least have 2 bytes for base64 bytes".to_owned(),
             DecodeError::InvalidByte(_, byte) => format!("Illegal base64 character {byte:x}"),
             other => other.to_string(),
         };
-        Stop::error(message).and_err("    next: --hmac takes what --create printed as HMAC")
+        Stop::error(message).and_err("    next: --hmac takes the HMAC that --create printed")
     })
 }
 
@@ -239,7 +240,8 @@ async fn describe(cluster: &Cluster, owners: Vec<(String, String)>, out: &mut Ou
             principal_name,
         })
         .collect();
-    // No list means all tokens that may be seen, as the help says. Kafka's tool sends an empty one, and is shown none.
+    // A null list selects all visible tokens, as the help says. Kafka's tool sends an empty list and so gets
+    // none.
     let request = DescribeDelegationTokenRequest { owners: (!owners.is_empty()).then_some(owners) };
     let answer = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
     Thrown::of_item(answer.error_code, None).map_err(explained)?;
@@ -255,7 +257,7 @@ struct Token {
     owner: String,
     requester: String,
     renewers: String,
-    /// Issued, expires, cannot live longer: milliseconds since 1970.
+    /// The issue, expiry and maximum timestamps, in milliseconds since the epoch.
     times: [i64; 3],
 }
 
@@ -278,7 +280,7 @@ impl From<DescribedDelegationToken> for Token {
     }
 }
 
-/// The table of tokens, an empty line before each row.
+/// Formats the token table, with an empty line before each row.
 fn table(tokens: &[Token]) -> String {
     let mut text = String::new();
     let mut line = |cells: [&str; 8]| {
@@ -309,7 +311,7 @@ fn table(tokens: &[Token]) -> String {
     text
 }
 
-/// `yyyy-MM-dd'T'HH:mm` in the time of this machine.
+/// Formats a timestamp as `yyyy-MM-dd'T'HH:mm` in the local time zone.
 fn date(timestamp_ms: i64) -> String {
     let at = OffsetDateTime::from_unix_timestamp(timestamp_ms.div_euclid(1000))
         .unwrap_or(OffsetDateTime::UNIX_EPOCH);

@@ -1,4 +1,4 @@
-//! `kafka-delete-records`: partitions cut off below an offset.
+//! `kafka-delete-records`: deletes the records below an offset in each given partition.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -60,7 +60,7 @@ fn delete_records(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// The file's partitions with their offsets.
+/// Parses the partitions and offsets of the JSON file.
 fn offsets(text: &str) -> Result<BTreeMap<TopicPartition, i64>, Stop> {
     let json: Value = files::first_json(text)
         .map_err(|error| Stop::error(format!("The input string is not a valid JSON\n    {error}")))?;

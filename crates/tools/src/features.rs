@@ -1,4 +1,4 @@
-//! `kafka-features`: feature levels described, raised, lowered and looked up.
+//! `kafka-features`: describes, upgrades, downgrades and looks up feature levels (Kafka's `FeatureCommand`).
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -15,7 +15,7 @@ use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::runtime::{self, KAFKA_VERSION, Out, Stop, Thrown};
 use crate::shared;
 
-/// The features in the order in which Kafka tells their levels.
+/// The features, in the order in which Kafka prints them.
 pub(crate) const AS_LISTED: [&str; 6] = [
     "kraft.version",
     "transaction.version",
@@ -207,7 +207,7 @@ fn level_text(feature: &str, level: i16) -> String {
     MetadataVersion::from_level(level).map_or(format!("UNKNOWN {level}"), |version| version.name().to_owned())
 }
 
-/// `feature=level`.
+/// Parses `feature=level`.
 fn name_and_level(text: &str) -> Result<(String, i16), Stop> {
     let parse = |why: &str| Stop::error(format!("Can't parse feature=level string {text}: {why}"));
     let (name, level) = text.split_once('=').ok_or_else(|| parse("equals sign not found."))?;
@@ -225,7 +225,8 @@ fn release(name: &str) -> Result<MetadataVersion, Stop> {
     })
 }
 
-/// Every metadata.version by its name, as Kafka lists them; some of its commands name the one that it only tests, too.
+/// Lists the metadata.version names as Kafka does. With `tested`, includes the unstable version, as some of
+/// Kafka's commands do.
 pub(crate) fn supported_releases(tested: bool) -> String {
     let last = if tested { MetadataVersion::TESTED } else { MetadataVersion::HIGHEST };
     let levels = MetadataVersion::MINIMUM.level()..=last.level();
@@ -233,7 +234,7 @@ pub(crate) fn supported_releases(tested: bool) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// The features to change with their level.
+/// Returns the features to update and their new levels.
 fn wanted(command: &str, ns: &Namespace) -> Result<BTreeMap<String, i16>, Stop> {
     let mut updates = BTreeMap::new();
     let named = ns.texts("feature");
@@ -245,7 +246,7 @@ fn wanted(command: &str, ns: &Namespace) -> Result<BTreeMap<String, i16>, Stop> 
         updates.insert(METADATA_VERSION.to_owned(), version.level());
         for feature in &FEATURES {
             let level = feature.default_level(version);
-            // A feature is not raised to zero.
+            // An upgrade skips features whose default level is zero.
             if command != "upgrade" || level > 0 {
                 updates.insert(feature.name.to_owned(), level);
             }

@@ -1,4 +1,4 @@
-//! `kafka-groups`: the groups of all types.
+//! `kafka-groups`: lists groups of all types.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -74,7 +74,7 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// Kafka says the message on standard output and logs the exception.
+/// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
 fn said(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.GroupsCommand");
@@ -85,7 +85,7 @@ fn known_type(text: &str) -> Option<&'static str> {
     TYPES.into_iter().find(|name| name.eq_ignore_ascii_case(text))
 }
 
-/// Which groups are shown.
+/// The filter options.
 #[derive(Debug, Default)]
 struct Filter<'a> {
     group_type: Option<&'static str>,

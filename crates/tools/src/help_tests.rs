@@ -1,5 +1,5 @@
-//! Every byte of a tool's help, against what Apache Kafka 4.3.1's tool was seen to print: as digests, FNV-1a over the
-//! output. To see a difference run both tools with `--help`.
+//! Compares each tool's help with FNV-1a digests of Apache Kafka 4.3.1's output. To see a difference, run
+//! both tools with `--help`.
 
 use crate::args::argparse;
 use crate::runtime::Out;
@@ -53,7 +53,7 @@ fn blocks_are_kafkas_byte_for_byte() {
         (metadata_quorum::parser(), "describe", 0xd6b07b64057fc1e2_u64),
         (metadata_quorum::parser(), "add-controller", 0x5e040fb0da81d6dd_u64),
         (metadata_quorum::parser(), "remove-controller", 0x9ff47b6fcbb36ede_u64),
-        // As of 4.4.0, which has two commands more.
+        // As of 4.4.0, which has two more commands.
         (cluster::parser(), "", 0xf30c3bd962eab618_u64),
         (cluster::parser(), "unregister-controller", 0xac5bace27a53a78d_u64),
         (cluster::parser(), "api-versions", 0x9e7f4cd61e698ca2_u64),
@@ -82,7 +82,7 @@ fn blocks_are_kafkas_byte_for_byte() {
 
 #[test]
 fn the_help_of_acls_is_kafkas_but_for_the_order_of_operations() {
-    // Kafka lists the operations in another order each time it runs.
+    // Kafka lists the operations in a different order on each run.
     let help = acls::parser().help();
     let (operations, rest): (Vec<&str>, Vec<&str>) =
         help.split_inclusive('\n').partition(|line| line.trim_start_matches(' ').starts_with('\t'));

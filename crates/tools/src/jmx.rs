@@ -1,4 +1,4 @@
-//! `kafka-jmx`: there is no Java virtual machine to ask; it says what to ask instead.
+//! `kafka-jmx`: Ottla has no JVM, so this tool only lists the alternatives to JMX.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use crate::runtime::{self, Out, Stop};
 
-const INSTEAD: &str = "kafka-jmx reads the management beans of a Java virtual machine, and Ottla runs in none: there is no JMX port to connect to.
-    next, what people read from it:
+const INSTEAD: &str = "kafka-jmx reads the management beans of a Java virtual machine, but Ottla does not run in one: there is no JMX port to connect to.
+    use these instead:
       under-replicated and offline partitions   ottla status, kafka-topics --describe --under-replicated-partitions
       the active controller, lag of controllers ottla status, kafka-metadata-quorum describe --replication
       lag of consumers                          kafka-consumer-groups --describe --group GROUP
       sizes of logs                             kafka-log-dirs --describe
-      everything that Prometheus scrapes        /metrics of each node, at the address in its log (http://127.0.0.1:8781/metrics
-                                                for node 1, unless ottla.ops.listener says another)
+      all metrics (Prometheus format)           /metrics of each node, at the address in its log (http://127.0.0.1:8781/metrics
+                                                for node 1, unless ottla.ops.listener is set)
       clients' own beans                        the JMX port of the client's Java process, with Apache Kafka's kafka-jmx";
 
 /// Runs the tool.

@@ -1,4 +1,4 @@
-//! `kafka-leader-election`: preferred or unclean leaders elected.
+//! `kafka-leader-election`: runs preferred or unclean leader elections.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -59,7 +59,7 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[OPTIONS])
 }
 
-/// Which of the two elections.
+/// Kafka's `ElectionType`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Election {
     Preferred = 0,
@@ -137,17 +137,17 @@ fn validate(p: &Parser, found: &Found) -> Result<(), Stop> {
     Ok(())
 }
 
-/// The message, then what we know beyond it.
+/// Reports an exception's message and its known causes.
 fn failed(thrown: Thrown) -> Stop {
     Stop::error(thrown.message).and_err(thrown.causes)
 }
 
-/// A file that cannot be read is a RuntimeException around Java's own.
+/// Reports an unreadable file as Kafka does, as a `RuntimeException` around the I/O exception.
 fn unread(thrown: Thrown) -> Stop {
     Stop::error(format!("{}: {}", thrown.class, thrown.message)).and_err(thrown.causes)
 }
 
-/// A call that nobody answered: Kafka has sentences of its own for two cases.
+/// Reports a failed request. Kafka has special messages for a timeout and for an authorization failure.
 fn unanswered(thrown: Thrown, out: &mut Out) -> Stop {
     let message = match thrown.class {
         "org.apache.kafka.common.errors.TimeoutException" => "Timeout waiting for election results",
@@ -162,7 +162,7 @@ fn unanswered(thrown: Thrown, out: &mut Out) -> Stop {
     }
 }
 
-/// `{"partitions": [{"topic": "foo", "partition": 1}]}`.
+/// Parses `{"partitions": [{"topic": "foo", "partition": 1}]}`.
 fn from_json(text: &str, path: &str) -> Result<Vec<TopicPartition>, Thrown> {
     let data: Value = json::parse(text, path)
         .map_err(|thrown| Thrown { message: "Replica election data is empty".into(), ..thrown })?;
@@ -237,7 +237,7 @@ async fn elect(
     }
 }
 
-/// What became of the elections, and how many failed.
+/// Formats the election results and returns them with the number of failures.
 fn report(election: Election, results: Vec<(TopicPartition, (i16, Option<String>))>) -> (String, usize) {
     let (mut elected, mut unneeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for (at, (code, message)) in results {

@@ -1,6 +1,6 @@
 #![doc = include_str!("../README.md")]
 
-// Its `print!` and relatives are this crate's, too: nobody need read what they write.
+// Imports `print!` and related macros, which do not panic when the output is a closed pipe.
 #[macro_use]
 extern crate ottla_record_tools;
 
@@ -49,10 +49,10 @@ pub use ottla_record_tools::{
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// A tool: its arguments in, its exit code out.
+/// A tool's entry point: takes the command-line arguments and returns the exit status.
 pub type Tool = fn(&[OsString]) -> ExitCode;
 
-/// The tool of this name (`kafka-storage`, `kafka-storage.sh`, `storage`), if it is served.
+/// Returns the tool called `name` (`kafka-storage`, `kafka-storage.sh` or `storage`), if it is implemented.
 ///
 /// As in a JVM, `-Djavax.net.ssl.trustStore` in `KAFKA_OPTS` becomes the default trust store of the process.
 pub fn find(name: &str) -> Option<Tool> {
@@ -99,7 +99,7 @@ pub fn find(name: &str) -> Option<Tool> {
     })
 }
 
-/// The command that somebody meant who typed a `name` that [`find`] does not know.
+/// Suggests the closest command for a `name` that [`find`] does not know.
 #[must_use]
 pub fn meant(name: &str) -> Option<String> {
     let own = native::OWN.iter().map(|own| (*own).to_owned());
@@ -109,7 +109,8 @@ pub fn meant(name: &str) -> Option<String> {
     args::nearest::nearest(name, known.iter().map(String::as_str)).map(str::to_owned)
 }
 
-/// Kafka's tools that are served, without `kafka-`; `server-start` is the server's own.
+/// The implemented Kafka tools, without the `kafka-` prefix. `server-start` is implemented in the server
+/// crate.
 pub const KAFKA_TOOLS: &[&str] = &[
     "acls",
     "broker-api-versions",

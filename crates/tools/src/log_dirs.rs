@@ -1,4 +1,4 @@
-//! `kafka-log-dirs`: what lies in the brokers' log directories.
+//! `kafka-log-dirs`: prints the replicas in each broker's log directories and their sizes.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -16,7 +16,7 @@ use crate::args::jopt::Parser;
 use crate::runtime::{self, Out, Stop, Thrown, java};
 use crate::shared;
 
-/// What the tool prints; its keys have the order that they have in Kafka's.
+/// The tool's JSON output, with keys in Kafka's order.
 #[derive(Serialize)]
 struct Described {
     brokers: Vec<Broker>,

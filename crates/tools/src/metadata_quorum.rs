@@ -1,4 +1,4 @@
-//! `kafka-metadata-quorum`: the state of the quorum, controllers added and removed.
+//! `kafka-metadata-quorum`: describes the KRaft quorum, and adds and removes controllers.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -125,7 +125,8 @@ fn metadata_quorum(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let connect = async || {
             let (server, controller) = (ns.text("bootstrap_server"), ns.text("bootstrap_controller"));
-            // A controller's file is also a client's configuration here; its other keys are none of ours.
+            // For `add-controller` the file is the controller's configuration, whose keys are not meant for
+            // the client.
             let own = if command == "add-controller" { Properties::new() } else { properties.clone() };
             let cluster = runtime::open_either(server, controller, &own).await;
             Ok::<_, Stop>(cluster.map_err(|thrown| thrown.calling("listNodes"))?)
@@ -152,7 +153,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
         partitions: vec![partition],
     };
     let request = DescribeQuorumRequest { topics: vec![topic] };
-    // Of the controllers only the active one knows; brokers hand the question on to it.
+    // Only the active controller can handle DescribeQuorum; brokers forward the request to it.
     let answer = match cluster.of_controllers() {
         true => cluster.controller(&request).await,
         false => cluster.any(&request).await,
@@ -160,7 +161,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     let answer = answer.map_err(|error| Stop::from(Thrown::from(error).calling("describeMetadataQuorum")))?;
     Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
     let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let quorum = partition.ok_or_else(|| Stop::error("the answer names no quorum"))?;
+    let quorum = partition.ok_or_else(|| Stop::error("the DescribeQuorum response contains no partition"))?;
     Thrown::of_item(quorum.error_code, quorum.error_message.as_deref())?;
     let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let leader = leader.ok_or_else(|| Stop::error("No value present"))?;
@@ -172,7 +173,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     Ok(())
 }
 
-/// A number of voters that is no odd one buys nothing: said beside the status, on standard error.
+/// Warns on standard error if the number of voters is even, which adds no fault tolerance.
 fn warn_even(quorum: &PartitionData) {
     if let Some(line) = ottla_config::node::fault_tolerance(quorum.current_voters.len()) {
         runtime::warn(line);
@@ -210,7 +211,8 @@ fn status(
     Ok(())
 }
 
-/// `[{"id": 1, "directoryId": "...", "endpoints": ["CONTROLLER://host:9093"]}]`; what is not known is left out.
+/// Formats replicas as `[{"id": 1, "directoryId": "...", "endpoints": ["CONTROLLER://host:9093"]}]`, omitting
+/// unknown fields.
 fn replicas(replicas: &[ReplicaState], nodes: &[Node]) -> String {
     runtime::java_list(replicas.iter().map(|replica| {
         let mut text = format!("{{\"id\": {}", replica.replica_id);
@@ -283,11 +285,11 @@ fn time(at: i64, human: bool, what: &str) -> Result<String, Stop> {
     Ok(format!("{} ms ago", now - at))
 }
 
-/// A controller as its own file describes it.
+/// A controller to add, as described by its configuration file.
 struct NewController {
     id: i32,
     directory: Uuid,
-    /// Listener's name, host, port.
+    /// The listener name, host and port of each endpoint.
     endpoints: Vec<(String, String, u16)>,
 }
 
@@ -315,7 +317,7 @@ impl NewController {
         known.extend(listeners(properties.get("advertised.listeners").unwrap_or_default()));
         let mut endpoints = Vec::new();
         for name in names.split(',').map(|name| name.trim().to_uppercase()) {
-            // What is advertised counts before what is only listened on.
+            // An advertised listener takes precedence over the bound one.
             let found = known.iter().rev().find(|(known, _, _)| *known == name);
             let (_, host, port) = found.ok_or_else(|| {
                 Stop::error(format!("Cannot find information about controller listener name: {name}"))
@@ -367,7 +369,7 @@ fn directory_id(dir: &str) -> Result<Uuid, Stop> {
     }
 }
 
-/// `NAME://host:port,...`, names in capitals.
+/// Parses `NAME://host:port,...`, converting the names to upper case.
 fn listeners(list: &str) -> Vec<(String, String, u16)> {
     let one = |text: &str| {
         let (name, at) = text.trim().split_once("://")?;

@@ -1,5 +1,5 @@
-//! `kafka-replica-verification`: whether all replicas of topics hold the same bytes, compared again and again up to the
-//! high watermark.
+//! `kafka-replica-verification`: continuously checks that all replicas hold the same data, up to the high
+//! watermark.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -24,11 +24,11 @@ use crate::runtime::{self, Out, Stop};
 
 const ABOUT: &str = "Validate that all replicas for a set of topics have the same data.";
 const LOGGER: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
-/// A reader that is no replica, and whom every replica answers.
+/// The replica ID of a debugging consumer, which may fetch from any replica.
 const DEBUGGING_CONSUMER: i32 = -2;
-/// The first version in which topics have ids.
+/// The first Fetch version that uses topic IDs.
 const TOPIC_IDS_FROM: i16 = 13;
-/// How long to wait before a broker that did not answer is asked again.
+/// The backoff after a failed fetch.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the tool.
@@ -98,7 +98,7 @@ fn verify(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// What `--topics-include` means: commas stand for "or".
+/// Compiles `--topics-include`, in which a comma means "or".
 fn included(text: &str) -> Result<JavaPattern, Stop> {
     let pattern = text.trim().replace(',', "|").replace(' ', "");
     let pattern = pattern.trim_matches(['"', '\'']);
@@ -107,7 +107,7 @@ fn included(text: &str) -> Result<JavaPattern, Stop> {
     })
 }
 
-/// `yyyy-MM-dd HH:mm:ss,SSS` here.
+/// Returns the local time as `yyyy-MM-dd HH:mm:ss,SSS`.
 fn moment() -> String {
     let now = OffsetDateTime::now_local().unwrap_or_else(|_| OffsetDateTime::now_utc());
     let (year, month, day) = now.to_calendar_date();
@@ -121,9 +121,9 @@ struct Watched {
     at: TopicPartition,
     topic_id: Uuid,
     replicas: Vec<i32>,
-    /// Everything before it is the same everywhere.
+    /// All replicas are identical below this offset.
     offset: i64,
-    /// How far the highest of the replicas' high watermarks is away from it.
+    /// The distance from `offset` to the highest high watermark of any replica.
     lag: i64,
 }
 
@@ -151,7 +151,7 @@ async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<Watch
     Ok(partitions)
 }
 
-/// Where the comparison begins. Without a record at or after a time it begins at the end.
+/// Sets the start offsets. A partition without a record at or after the timestamp starts at its end.
 async fn begin(cluster: &Cluster, partitions: &mut [Watched], spec: OffsetSpec) -> Result<(), Stop> {
     let ask = async |spec| {
         let wanted: Vec<_> = partitions.iter().map(|watched| (watched.at.clone(), spec)).collect();
@@ -163,7 +163,7 @@ async fn begin(cluster: &Cluster, partitions: &mut [Watched], spec: OffsetSpec) 
         match found.get(at) {
             Some(Ok(found)) => Ok(found.offset),
             Some(Err(code)) => Err(Stop::error(format!("{at}: {}", exception::text(*code, None)))),
-            None => Err(Stop::error(format!("{at}: it is not there any more"))),
+            None => Err(Stop::error(format!("{at}: the partition no longer exists"))),
         }
     };
     for watched in partitions {
@@ -173,14 +173,14 @@ async fn begin(cluster: &Cluster, partitions: &mut [Watched], spec: OffsetSpec) 
     Ok(())
 }
 
-/// What one replica has of a partition.
+/// One replica's fetch result for a partition.
 #[derive(Debug, Clone, Default)]
 struct Part {
     high_watermark: i64,
     records: Bytes,
 }
 
-/// Asks every broker for its replicas, side by side, and compares what came.
+/// Fetches from all brokers concurrently and compares the results.
 async fn round(cluster: &Cluster, partitions: &mut [Watched], wish: &Wish) -> Vec<Complaint> {
     let mut brokers: Vec<i32> = partitions.iter().flat_map(|watched| &watched.replicas).copied().collect();
     brokers.sort_unstable();
@@ -202,7 +202,7 @@ async fn round(cluster: &Cluster, partitions: &mut [Watched], wish: &Wish) -> Ve
                     parts.entry(at).or_default().insert(broker, part);
                 }
             }
-            // Its partitions wait until it is back.
+            // The broker's partitions make no progress until it is reachable again.
             Ok((_, Err(()))) => silent = true,
             Err(gone) => std::panic::resume_unwind(gone.into_panic()),
         }
@@ -221,7 +221,7 @@ async fn round(cluster: &Cluster, partitions: &mut [Watched], wish: &Wish) -> Ve
     complaints
 }
 
-/// What a broker has, and whether it refused any of it.
+/// A broker's fetch results, and whether any partition had an error.
 type Fetched = (Vec<(TopicPartition, Part)>, bool);
 
 async fn fetch(
@@ -242,7 +242,7 @@ async fn fetch(
                 partitions: Vec::new(),
             });
         }
-        let topic = topics.last_mut().expect("one has just been put there");
+        let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(FetchPartition {
             partition: watched.at.partition,
             current_leader_epoch: -1,
@@ -267,7 +267,7 @@ async fn fetch(
         min_bytes: 1,
         max_bytes: i32::MAX,
         session_id: 0,
-        // Outside of any session.
+        // A sessionless fetch.
         session_epoch: -1,
         topics,
         ..FetchRequest::default()
@@ -302,16 +302,16 @@ fn parts(answer: FetchResponse, own: &[Watched]) -> Fetched {
     (parts, refused)
 }
 
-/// Something that replicas do not agree on.
+/// A difference between replicas.
 #[derive(Debug, PartialEq, Eq)]
 struct Complaint {
     text: String,
-    /// Their batches are not even at the same offsets.
+    /// Whether the batches have different offsets, which ends the verification.
     ends_it: bool,
 }
 
-/// Compares batch by batch what the replicas of a partition have below their high watermarks, and moves on over what
-/// all of them have.
+/// Compares the replicas' batches below their high watermarks, and advances past the batches that all of them
+/// have.
 fn compare(watched: &mut Watched, parts: &BTreeMap<i32, Part>, complaints: &mut Vec<Complaint>) {
     let at = &watched.at;
     let highest = parts.values().map(|part| part.high_watermark).max().unwrap_or(-1);
@@ -322,7 +322,7 @@ fn compare(watched: &mut Watched, parts: &BTreeMap<i32, Part>, complaints: &mut 
     'batches: loop {
         let mut first: Option<(i32, i64, i64, u32)> = None;
         for (replica, high_watermark, walk) in &mut walks {
-            // A batch that was cut off by the size of the answer comes whole the next time.
+            // A batch truncated by the fetch size is fetched again in the next round.
             let Some(Ok(batch)) = walk.next() else { break 'batches };
             let header = batch.header();
             let (last, crc) = (header.last_offset(), header.crc);

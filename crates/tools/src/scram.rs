@@ -1,4 +1,4 @@
-//! SCRAM credentials as command lines write them, and what is sent or stored of them: never the password.
+//! Parses SCRAM credentials from command lines. Only salted hashes are sent or stored, never the password.
 
 use std::num::NonZeroU32;
 
@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 const MOST_ITERATIONS: i32 = 16_384;
 
-/// The mechanism of that name.
+/// Returns the hash function of the SCRAM mechanism `name`.
 pub(crate) fn hash(name: &str) -> Option<Hash> {
     [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| hash.mechanism() == name)
 }
@@ -24,8 +24,8 @@ fn salted(hash: Hash, password: &str, salt: &[u8], iterations: i32) -> Vec<u8> {
     hash.salted_password(password, salt, rounds.expect("TOOLS-1 the number of iterations is checked"))
 }
 
-/// What `kafka-configs --add-config 'SCRAM-SHA-256=[iterations=8192,password=secret]'` asks for. No message has the
-/// password in it.
+/// Parses the credential of `kafka-configs --add-config 'SCRAM-SHA-256=[iterations=8192,password=secret]'`.
+/// Error messages never contain the password.
 pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<ScramCredentialUpsertion, String> {
     let mechanism = hash.mechanism();
     let wrong = || format!("Invalid credential property {mechanism}=[hidden]");
@@ -59,7 +59,7 @@ pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<ScramCred
     })
 }
 
-/// The first record of a user that `kafka-storage format --add-scram` names, with the sentences of Kafka's
+/// Parses an argument of `kafka-storage format --add-scram` into a bootstrap record. The errors match Kafka's
 /// `ScramParser`.
 pub(crate) fn record(argument: &str) -> Result<UserScramCredentialRecord, String> {
     let text = argument.trim();
@@ -79,7 +79,7 @@ pub(crate) fn record(argument: &str) -> Result<UserScramCredentialRecord, String
         let decoded = || {
             use base64::Engine as _;
             let bytes = base64::engine::general_purpose::STANDARD.decode(value);
-            bytes.map_err(|_| format!("Failed to decode given {key}: it is no base64"))
+            bytes.map_err(|_| format!("Failed to decode given {key}: it is not valid base64"))
         };
         match key.trim() {
             "name" => name = Some(value.to_owned()),

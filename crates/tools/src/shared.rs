@@ -1,21 +1,21 @@
-//! Options that several of the tools here have in the same words, each once.
+//! Options that several tools share, with identical help text.
 
 options! {
-    /// Where the brokers are.
+    /// `--bootstrap-server`.
     pub(crate) KAFKA_SERVER
 
     Text "--bootstrap-server" <"server to connect to">, "REQUIRED: The Kafka server to connect to.";
 }
 
 options! {
-    /// The same, as `kafka-broker-api-versions` and `kafka-delete-records` say it.
+    /// `--bootstrap-server`, as worded by `kafka-broker-api-versions` and `kafka-delete-records`.
     pub(crate) BOOTSTRAP
 
     Text "--bootstrap-server" <"server(s) to use for bootstrapping">, "REQUIRED: The server to connect to.";
 }
 
 options! {
-    /// The same, as tools say it that may ask a controller instead.
+    /// `--bootstrap-server`, as worded by the tools that also take `--bootstrap-controller`.
     pub(crate) BROKERS
 
     Text "--bootstrap-server" <>,
@@ -24,7 +24,7 @@ options! {
 }
 
 options! {
-    /// The client's configuration.
+    /// `--command-config`.
     pub(crate) ADMIN_CONFIG
 
     Text "--command-config" <"command config property file">,
@@ -32,7 +32,7 @@ options! {
 }
 
 options! {
-    /// The same, as `kafka-reassign-partitions` and `kafka-log-dirs` call it.
+    /// `--command-config`, as worded by `kafka-reassign-partitions` and `kafka-log-dirs`.
     pub(crate) ADMIN_FILE
 
     Text "--command-config" <"Admin client property file">,
@@ -40,7 +40,7 @@ options! {
 }
 
 options! {
-    /// What the tools of share and streams groups have.
+    /// The options common to the share and streams group tools.
     pub(crate) GROUPS
 
     Long "--timeout" <"timeout (ms)"> = "30000",
@@ -55,7 +55,7 @@ options! {
 }
 
 options! {
-    /// Offsets are reset to the first or the last record.
+    /// The options that reset to the earliest or latest offset.
     pub(crate) TO_AN_END
 
     Flag "--to-earliest", "Reset offsets to earliest offset.";
@@ -63,7 +63,7 @@ options! {
 }
 
 options! {
-    /// What every tool of groups has that resets offsets.
+    /// The reset options common to all group tools.
     pub(crate) RESET
 
     Flag "--to-current", "Reset offsets to current offset.";

@@ -1,5 +1,5 @@
-//! `kafka-streams-application-reset`: an application of Kafka Streams made to begin anew: its offsets are moved, its
-//! internal topics deleted.
+//! `kafka-streams-application-reset`: resets a Kafka Streams application's offsets and deletes its internal
+//! topics, so that it reprocesses its input (Kafka's `StreamsResetter`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -32,7 +32,7 @@ You need to call KafkaStreams#cleanUp() in your application or manually delete t
 *** Warning! This tool makes irreversible changes to your application. It is strongly recommended that you run this once with \"--dry-run\" to preview your changes before making them.
 
 ";
-/// How offsets may be chosen; one at most.
+/// The mutually exclusive reset scenarios.
 const SCENARIOS: [&str; 7] =
     ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 const TIMEOUT_MS: i32 = 30_000;
@@ -102,7 +102,7 @@ fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
         let mut application = Application { cluster: &cluster, found: &found, topics: Vec::new() };
         match application.reset(out).await {
             Ok(true) => Ok(()),
-            // A topic was not there; what was is done.
+            // A topic was missing; the others have been reset.
             Ok(false) => Err(Stop::quiet(1)),
             Err(End::Stop(stop)) => Err(stop),
             Err(End::Thrown(thrown)) => Err(failed(&thrown)),
@@ -134,7 +134,7 @@ impl From<std::io::Error> for End {
 struct Application<'a> {
     cluster: &'a Cluster,
     found: &'a Found,
-    /// Every topic of the cluster that is not Kafka's own.
+    /// All topics of the cluster except Kafka's internal ones.
     topics: Vec<String>,
 }
 
@@ -147,7 +147,7 @@ impl Application<'_> {
         self.found.has("dry-run")
     }
 
-    /// Whether every topic that was named is there.
+    /// Runs the reset and returns whether all named topics exist.
     async fn reset(&mut self, out: &mut Out) -> Result<bool, End> {
         self.empty_group(out).await?;
         let metadata = self.cluster.metadata(None).await.map_err(Thrown::from)?;
@@ -160,7 +160,7 @@ impl Application<'_> {
             )?;
         }
         let moved = self.move_offsets(out).await;
-        // Kafka's tool says it of what it expects to go wrong here: files, and texts that are not what they should be.
+        // Kafka's tool prints this line only for the I/O and parse errors that it expects.
         if let Err(End::Thrown(thrown)) = &moved
             && ["java.io.IOException", "java.text.ParseException"].contains(&thrown.class)
         {
@@ -171,7 +171,8 @@ impl Application<'_> {
         Ok(are_there)
     }
 
-    /// A running application would go on where it is: its group must have no members.
+    /// Ensures that the group has no members, because a running application would continue from its current
+    /// position.
     async fn empty_group(&self, out: &mut Out) -> Result<(), End> {
         let id = self.id();
         let group = match server::describe(self.cluster, id).await {
@@ -213,7 +214,7 @@ impl Application<'_> {
         let answer = answer.map_err(|error| crate::consumer_groups::executed(error.into()))?;
         Thrown::of_item(answer.error_code, None)?;
         for member in answer.members {
-            // One that has left by itself in the meantime is gone all the same.
+            // A member that has left in the meantime counts as removed.
             if ErrorCode::from_i16(member.error_code) != Some(ErrorCode::UnknownMemberId) {
                 Thrown::of_item(member.error_code, None)?;
             }
@@ -277,7 +278,7 @@ impl Application<'_> {
                     let message = format!("no offset is given for partition {at}");
                     return Err(Thrown::new("java.lang.NullPointerException", message)
                         .caused(
-                            "    next: a line TOPIC,PARTITION,OFFSET for every partition of the input topics",
+                            "    next: add a line TOPIC,PARTITION,OFFSET for every partition of the input topics",
                         )
                         .into());
                 };
@@ -303,7 +304,7 @@ impl Application<'_> {
         Ok(all_there)
     }
 
-    /// Where the input topics are moved to.
+    /// Computes the new offsets of the input topics.
     async fn targets(&self, partitions: &[TopicPartition], out: &mut Out) -> Result<Offsets, End> {
         let found = self.found;
         let at = async |spec| server::offsets(self.cluster, partitions, spec).await;
@@ -313,7 +314,8 @@ impl Application<'_> {
         let wanted: Offsets = if let Some(offset) = found.long("to-offset") {
             partitions.iter().map(|at| (at.clone(), offset)).collect()
         } else if let Some(by) = found.long("shift-by") {
-            // From where the group stands; where it has no offset, from the end: a consumer's auto.offset.reset.
+            // Shift from the committed offset, or without one from the end, like a consumer's default
+            // auto.offset.reset.
             let committed = server::committed(self.cluster, self.id()).await?;
             let ends = at(OffsetSpec::Latest).await?;
             let stands = |at: &TopicPartition| {
@@ -406,7 +408,7 @@ impl Application<'_> {
 
 type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// A text that is no time: what the tools of groups throw within another exception, this one throws as it is.
+/// Unwraps a timestamp parse error: the group tools wrap it in another exception, but this tool does not.
 fn unwrapped(thrown: Thrown) -> Thrown {
     match thrown.cause {
         Some(cause) => cause.caused(&thrown.causes),
@@ -414,7 +416,7 @@ fn unwrapped(thrown: Thrown) -> Thrown {
     }
 }
 
-/// `TOPIC,PARTITION,OFFSET`, a line each.
+/// Parses lines of `TOPIC,PARTITION,OFFSET`.
 fn from_csv(text: &str) -> Result<Offsets, Thrown> {
     const PARSE: &str = "java.text.ParseException";
     if text.is_empty() {
@@ -440,7 +442,7 @@ fn from_csv(text: &str) -> Result<Offsets, Thrown> {
     Ok(offsets)
 }
 
-/// Offsets brought between the beginning and the end of each log. Partitions that are not there are left out.
+/// Clamps offsets to each log's start and end offset, omitting partitions that do not exist.
 fn within(wanted: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
     let (mut offsets, mut notices) = (Offsets::new(), Vec::new());
     for (at, &offset) in wanted {
@@ -463,7 +465,7 @@ fn within(wanted: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<S
     (offsets, notices)
 }
 
-/// Whether a topic's name is one that Kafka Streams gives to its own topics of an application.
+/// Returns whether `topic` is named like an internal topic of the Kafka Streams application.
 pub(crate) fn is_internal(topic: &str, application: &str) -> bool {
     let of_application = topic.strip_prefix(application).is_some_and(|rest| rest.starts_with('-'));
     let ends =

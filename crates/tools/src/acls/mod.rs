@@ -1,4 +1,4 @@
-//! `kafka-acls`: access control lists shown, added and removed.
+//! `kafka-acls`: lists, adds and removes ACLs (Kafka's `AclCommand`).
 
 mod options;
 mod rules;
@@ -31,7 +31,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-acls", args, acls)
 }
 
-/// Why the tool ended: a misuse shows the usage, everything else is Kafka's one sentence.
+/// A failure of the tool. A usage error prints the usage; an exception prints Kafka's one-line message.
 #[derive(Debug)]
 enum Failure {
     Stop(Stop),
@@ -74,7 +74,7 @@ fn acls(args: &[String], out: &mut Out) -> Result<(), Stop> {
     options::check(&p, &found, out)?;
     let properties = runtime::properties(found.value("command-config"))?;
     let (server, controller) = (found.value("bootstrap-server"), found.value("bootstrap-controller"));
-    // What is wrong with the options is said before anybody is asked.
+    // Validate the options before connecting.
     let plan = Plan::of(&p, &found)?;
     runtime::block_on(async {
         let cluster = runtime::open_either(server, controller, &properties).await;
@@ -111,7 +111,8 @@ impl Plan {
     }
 }
 
-/// Kafka's client asks any broker, and of controllers the active one.
+/// Sends a request to any broker, or to the active controller with `--bootstrap-controller`, as Kafka's admin
+/// client does.
 async fn ask<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, Thrown>
 where
     R::Response: ErrorCodes,
@@ -123,7 +124,7 @@ where
     answer.map_err(|error| executed(error.into()))
 }
 
-/// The rules of the resources that are meant; without one, all of them.
+/// Fetches the ACLs that match a resource filter, or all ACLs without one.
 async fn existing(cluster: &Cluster, meant: Option<&ResourcePattern>) -> Result<Rules, Thrown> {
     let request = DescribeAclsRequest {
         resource_type_filter: meant.map_or(Resource::Any, |meant| meant.resource).code(),
@@ -235,13 +236,14 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
     Ok(())
 }
 
-/// Asks on standard output and reads the answer's line. Kafka fails without a terminal; here a pipe may answer.
+/// Prompts on standard output and reads one line. Unlike Kafka's tool, this also works when standard input is
+/// a pipe.
 fn confirmed(question: &str, out: &mut Out) -> Result<bool, Failure> {
     writeln!(out, "{question}")?;
     out.flush()?;
     let mut answer = String::new();
     if io::stdin().read_line(&mut answer)? == 0 {
-        let nobody = Thrown::new("java.lang.NullPointerException", "nobody answers on standard input");
+        let nobody = Thrown::new("java.lang.NullPointerException", "no confirmation on standard input");
         return Err(nobody.caused("    next: --force assumes yes").into());
     }
     Ok(answer.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))

@@ -1,4 +1,4 @@
-//! The options of `kafka-acls`, and which of them go together.
+//! The options of `kafka-acls` and their validation.
 
 use super::words::Operation;
 use crate::args::jopt::{Found, Parser};
@@ -79,7 +79,7 @@ options! {
         grant CreateTokens or DescribeTokens permission on a given user principal.";
 }
 
-/// What the help says of `--operation`.
+/// Returns the help text of `--operation`.
 fn operations() -> String {
     let operations: String =
         Operation::ALL_OF_THEM.iter().skip(2).map(|it| format!("\t{}\n", it.pascal())).collect();

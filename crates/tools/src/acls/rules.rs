@@ -1,4 +1,4 @@
-//! Which ACLs the options mean: pure.
+//! Translates the options of `kafka-acls` into ACL bindings. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,14 @@ use crate::args::jopt::{Found, Parser};
 use crate::args::nearest;
 use crate::runtime::{self, Thrown};
 
-/// Entries by the resource they are for.
+/// Access control entries by resource pattern.
 pub(super) type Rules = BTreeMap<ResourcePattern, BTreeSet<Entry>>;
 
-/// The only name that the resource of type CLUSTER has.
+/// The fixed name of the CLUSTER resource.
 const CLUSTER: &str = "kafka-cluster";
 const EVERY_HOST: &str = "*";
 
-/// `--resource-pattern-type`.
+/// Parses `--resource-pattern-type`.
 pub(super) fn pattern(found: &Found) -> Result<Pattern, Thrown> {
     let text = found.value("resource-pattern-type").unwrap_or_default();
     let known = Pattern::ALL_OF_THEM.iter().copied();
@@ -30,7 +30,7 @@ pub(super) fn pattern(found: &Found) -> Result<Pattern, Thrown> {
     }
 }
 
-/// The resources that are named; none if that is allowed.
+/// Returns the resources named by the options. With `must_name_one`, naming none is a usage error.
 pub(super) fn resources(
     p: &Parser,
     found: &Found,
@@ -66,7 +66,7 @@ fn cluster() -> ResourcePattern {
     ResourcePattern { resource: Resource::Cluster, name: CLUSTER.into(), pattern: Pattern::Literal }
 }
 
-/// The rules to add. Every resource needs someone who is allowed or denied.
+/// Returns the ACLs to add. Every resource needs at least one allowed or denied principal.
 pub(super) fn to_add(p: &Parser, found: &Found) -> Result<Rules, Failure> {
     let pattern = pattern(found)?;
     if !matches!(pattern, Pattern::Literal | Pattern::Prefixed) {
@@ -82,7 +82,7 @@ pub(super) fn to_add(p: &Parser, found: &Found) -> Result<Rules, Failure> {
     Ok(rules)
 }
 
-/// The rules that the options mean. A resource without entries means all that it has.
+/// Returns the ACLs described by the options. A resource without entries stands for all of its ACLs.
 pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
     use Operation::{Create, Describe, IdempotentWrite, Read, Write};
     let mut rules = Rules::new();
@@ -157,7 +157,7 @@ fn entries(found: &Found, operations: &[Operation]) -> Result<BTreeSet<Entry>, T
     Ok(entries)
 }
 
-/// The principals that an option names, each once, in the order of the command line.
+/// Returns the distinct principals of an option, in command-line order.
 pub(super) fn principals(found: &Found, option: &str) -> Result<Vec<String>, Thrown> {
     let mut principals = Vec::new();
     for text in found.values(option) {

@@ -1,4 +1,4 @@
-//! Which rules the options of kafka-acls mean.
+//! Tests of how `kafka-acls` translates options into ACLs.
 
 use super::words::{Operation, Resource};
 use super::{Plan, options};
@@ -13,7 +13,7 @@ fn plan(line: &str) -> Result<Plan, Stop> {
     Ok(Plan::of(&p, &found)?)
 }
 
-/// The rules of `--add` or `--remove`, a line each.
+/// Returns the ACLs of `--add` or `--remove`, one per line.
 fn rules(line: &str) -> Vec<String> {
     match plan(line) {
         Ok(Plan::Add(rules) | Plan::Remove(rules)) => rules

@@ -1,11 +1,11 @@
-//! The words of access control, their codes on the wire and how Kafka's classes print them.
+//! ACL types, with their wire codes and the text that Kafka's classes print.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::runtime::Thrown;
 
-/// A code on the wire with the name of Kafka's enum constant.
+/// Defines an enum whose variants have a wire code and the name of Kafka's enum constant.
 macro_rules! codes {
     ($(#[$about:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $code:literal $text:literal,)* }) => {
         $(#[$about])*
@@ -37,7 +37,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What an ACL is about (Kafka's `ResourceType`).
+    /// The type of resource that an ACL applies to (Kafka's `ResourceType`).
     Resource {
         Unknown = 0 "UNKNOWN",
         Any = 1 "ANY",
@@ -51,7 +51,7 @@ codes! {
 }
 
 codes! {
-    /// How a resource's name is read (Kafka's `PatternType`).
+    /// How a resource name is matched (Kafka's `PatternType`).
     Pattern {
         Unknown = 0 "UNKNOWN",
         Any = 1 "ANY",
@@ -62,7 +62,7 @@ codes! {
 }
 
 codes! {
-    /// What is done to a resource (Kafka's `AclOperation`).
+    /// An operation on a resource (Kafka's `AclOperation`).
     Operation {
         Unknown = 0 "UNKNOWN",
         Any = 1 "ANY",
@@ -84,7 +84,7 @@ codes! {
 }
 
 codes! {
-    /// Whether it may be done (Kafka's `AclPermissionType`).
+    /// Whether an operation is allowed or denied (Kafka's `AclPermissionType`).
     Permission {
         Unknown = 0 "UNKNOWN",
         Any = 1 "ANY",
@@ -94,7 +94,7 @@ codes! {
 }
 
 impl Operation {
-    /// The operations that `--operation` takes, as the help says them: `DescribeConfigs`.
+    /// Returns the name in the spelling of `--operation`, such as `DescribeConfigs`.
     pub(crate) fn pascal(self) -> String {
         let word = |word: &str| {
             let (first, rest) = word.split_at(1);
@@ -103,14 +103,14 @@ impl Operation {
         self.name().split('_').map(word).collect()
     }
 
-    /// What `--operation` says: in any case, without underscores. What nobody knows is `Unknown`.
+    /// Parses a value of `--operation`: case-insensitive, without underscores. Anything else is `Unknown`.
     pub(crate) fn named(text: &str) -> Operation {
         let known = Operation::ALL_OF_THEM.iter().copied();
         let mut named = known.filter(|operation| operation.pascal().eq_ignore_ascii_case(text));
         named.next().unwrap_or(Operation::Unknown)
     }
 
-    /// What can be done to a resource of this kind, `All` included (Kafka's `AclEntry.supportedOperations`).
+    /// Returns the operations of a resource type, including `All` (Kafka's `AclEntry.supportedOperations`).
     pub(crate) fn of_resource(resource: Resource) -> BTreeSet<Operation> {
         use Operation::*;
         let supported: &[Operation] = match resource {
@@ -128,7 +128,7 @@ impl Operation {
     }
 }
 
-/// A resource by its name, or which resources are meant.
+/// A resource pattern or pattern filter (Kafka's `ResourcePattern`).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ResourcePattern {
     pub(crate) resource: Resource,
@@ -143,7 +143,7 @@ impl fmt::Display for ResourcePattern {
     }
 }
 
-/// Who may or may not do what from where.
+/// Allows or denies an operation to a principal from a host (Kafka's `AccessControlEntry`).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entry {
     pub(crate) principal: String,

@@ -1,4 +1,5 @@
-//! `kafka-configs`: the configuration of topics, brokers, groups, clients and whatever else has one.
+//! `kafka-configs`: describes and alters dynamic configurations, quotas and SCRAM credentials (Kafka's
+//! `ConfigCommand`).
 
 mod names;
 mod options;
@@ -31,7 +32,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-configs", args, configs)
 }
 
-/// Why it did not work: refused here, or by the cluster.
+/// A failure: a local validation error, or an exception from the cluster.
 enum Failure {
     Stop(Stop),
     Thrown(Thrown),
@@ -61,7 +62,7 @@ impl From<ClusterError> for Failure {
     }
 }
 
-/// What Kafka refuses with an `IllegalArgumentException`: the message alone.
+/// Fails with the message alone, as Kafka's tool does for an `IllegalArgumentException`.
 fn refuse<T>(message: impl std::fmt::Display) -> Result<T, Failure> {
     Err(Failure::Stop(Stop::error(message)))
 }
@@ -86,7 +87,7 @@ fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     });
     done.map_err(|failure| match failure {
         Failure::Stop(stop) => stop,
-        // Topics are a broker's business: Kafka's client does not even ask a controller.
+        // Only brokers serve topic metadata: Kafka's admin client fails without contacting the controller.
         Failure::Thrown(thrown)
             if found.has("bootstrap-controller")
                 && thrown.reason == Reason::Unsupported(ApiKey::Metadata) =>
@@ -101,7 +102,7 @@ fn configs(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// Kafka says what it was doing before it shows the exception; passwords are left out here.
+/// Prints the arguments before the exception, as Kafka's tool does, but hides passwords.
 fn while_executing(args: &[String], thrown: &Thrown) -> Stop {
     let shown = args.iter().map(|arg| match arg.split_once("password=") {
         Some((before, _)) => format!("{before}password=[hidden]"),
@@ -148,7 +149,7 @@ async fn describe(
     }
 }
 
-/// A kind without its last letter, as Kafka makes it singular.
+/// Drops the last letter of an entity type, which is how Kafka forms the singular.
 fn singular(kind: &str) -> &str {
     &kind[..kind.len() - 1]
 }

@@ -1,5 +1,5 @@
-//! The keys that each kind of entity may have, as the help of `kafka-configs` lists them (those of topics:
-//! [`crate::topics::CONFIGS`]).
+//! The configuration keys of each entity type, as listed by `kafka-configs --help`. Topic keys are in
+//! [`crate::topics::CONFIGS`].
 
 /// Keys of brokers.
 pub(super) const BROKERS: [&str; 102] = [

@@ -1,4 +1,4 @@
-//! The options of `kafka-configs`, which entities they mean, and which go together.
+//! The options of `kafka-configs`, the entities they select, and their validation.
 
 use std::collections::BTreeSet;
 use std::net::ToSocketAddrs;
@@ -16,9 +16,9 @@ pub(super) const USERS: &str = "users";
 pub(super) const IPS: &str = "ips";
 pub(super) const CLIENT_METRICS: &str = "client-metrics";
 pub(super) const GROUPS: &str = "groups";
-/// As Kafka's message lists them.
+/// The entity types, in the order of Kafka's error message.
 const TYPES: [&str; 8] = [TOPICS, CLIENTS, USERS, BROKERS, IPS, CLIENT_METRICS, GROUPS, LOGGERS];
-/// The short flags with a name.
+/// The shorthand options that take an entity name.
 const NAMED: [(&str, &str); 8] = [
     ("topic", TOPICS),
     ("client", CLIENTS),
@@ -29,7 +29,7 @@ const NAMED: [(&str, &str); 8] = [
     ("client-metrics", CLIENT_METRICS),
     ("group", GROUPS),
 ];
-/// The short flags for what holds where nothing else is set.
+/// The shorthand options that select a default entity.
 const DEFAULTS: [(&str, &str); 4] = [
     ("client-defaults", CLIENTS),
     ("user-defaults", USERS),
@@ -97,7 +97,7 @@ fn add_config_help() -> String {
     help + "Entity types 'users' and 'clients' may be specified together to update config for clients of a specific user."
 }
 
-/// The entities a command line means: kinds and names. An empty name is the default of its kind.
+/// The entity types and names of a command line. An empty name is the default entity of its type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entities {
     pub(super) types: Vec<String>,
@@ -113,7 +113,7 @@ impl Entities {
         let (named, defaults) = (given(&NAMED), given(&DEFAULTS));
         let mut types = own("entity-type");
         types.extend(named.iter().chain(&defaults).map(|(_, kind)| (*kind).to_owned()));
-        // Names and defaults belong to the kinds in the order in which they were given.
+        // Names and defaults are paired with the types in command-line order.
         let mut listed = own("entity-name").into_iter();
         let mut names: Vec<String> = Vec::new();
         for option in found.order() {
@@ -133,7 +133,7 @@ impl Entities {
     }
 }
 
-/// Everything that Kafka's tool checks before it connects.
+/// Performs the checks that Kafka's tool makes before it connects.
 pub(super) fn check(p: &Parser, found: &Found, entities: &Entities) -> Result<(), Stop> {
     if found.has("alter") == found.has("describe") {
         return Err(p.usage("Command must include exactly one action: --describe, --alter"));
@@ -197,7 +197,7 @@ fn check_names(entities: &Entities) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Whether there may be a default for all of the kind.
+/// Returns whether the entity type has a default entity.
 fn has_default(entities: &Entities) -> bool {
     [USERS, CLIENTS, BROKERS, IPS].iter().any(|kind| entities.has_type(kind))
 }

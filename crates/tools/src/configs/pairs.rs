@@ -1,11 +1,11 @@
-//! `k1=v1,k2=[v1,v2],k3=v3`: the configurations of a command line or of a file.
+//! Parses configuration values from a file or from the `k1=v1,k2=[v1,v2],k3=v3` syntax.
 
 use ottla_client::Properties;
 
 use crate::args::jopt::Found;
 use crate::runtime::Stop;
 
-/// What is to be set, each key once.
+/// Returns the keys and values to set. The last value of a key wins.
 pub(super) fn to_add(found: &Found) -> Result<Vec<(String, String)>, Stop> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     if let Some(file) = found.value("add-config-file") {
@@ -26,7 +26,7 @@ pub(super) fn to_add(found: &Found) -> Result<Vec<(String, String)>, Stop> {
     }
 }
 
-/// The keys that are to be removed.
+/// Returns the keys to delete.
 pub(super) fn to_delete(found: &Found) -> Vec<String> {
     found.values("delete-config").into_iter().map(|key| key.trim().to_owned()).collect()
 }
@@ -50,7 +50,7 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, Stop> {
     Ok(pairs)
 }
 
-/// The parts between separators that stand outside of square brackets.
+/// Splits `text` at separators outside square brackets.
 fn split(text: &str, separator: char) -> Vec<&str> {
     let mut parts = Vec::new();
     let mut start = 0;

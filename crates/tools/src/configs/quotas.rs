@@ -1,4 +1,4 @@
-//! Quotas of users, clients and addresses, and the SCRAM credentials of users.
+//! Quotas of users, clients and IP addresses, and the SCRAM credentials of users.
 
 use std::io::Write;
 
@@ -23,7 +23,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
-/// What a kind is called in quotas.
+/// Returns the quota API's name for an entity type.
 fn wire(kind: &str) -> &'static str {
     match kind {
         USERS => "user",
@@ -197,7 +197,7 @@ pub(super) async fn describe_users_and_clients(
     Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
     for result in answer.results {
         let user = &result.user;
-        // RESOURCE_NOT_FOUND: a user without credentials is passed over in silence.
+        // RESOURCE_NOT_FOUND: silently skip a user who has no credentials.
         if result.error_code == 91 {
             continue;
         }

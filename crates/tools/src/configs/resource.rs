@@ -19,7 +19,7 @@ use crate::topics::filter;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// What a kind is on the wire, and the source that is its own dynamic configuration.
+/// Returns an entity's resource type and the config source of its own dynamic configuration.
 fn wire(kind: &str, name: &str) -> (i8, Option<i8>) {
     match kind {
         TOPICS => (2, Some(1)),
@@ -31,7 +31,7 @@ fn wire(kind: &str, name: &str) -> (i8, Option<i8>) {
     }
 }
 
-/// The names of the sources, as Kafka prints them.
+/// Returns Kafka's name for a config source.
 fn source(source: i8) -> &'static str {
     match source {
         1 => "DYNAMIC_TOPIC_CONFIG",
@@ -46,7 +46,7 @@ fn source(source: i8) -> &'static str {
     }
 }
 
-/// The broker that alone can answer for a resource.
+/// Returns the broker that must handle the request, or `None` if any can.
 fn only_at(kind: &str, name: &str) -> Result<Option<i32>, Failure> {
     if !(kind == LOGGERS || kind == BROKERS && !name.is_empty()) {
         return Ok(None);
@@ -162,7 +162,7 @@ pub(super) async fn describe(
     Ok(())
 }
 
-/// Every entity of a kind that is there.
+/// Lists all existing entities of a type.
 async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Failure> {
     Ok(match kind {
         TOPICS => cluster.metadata(None).await?.topics.into_iter().filter_map(|topic| topic.name).collect(),
@@ -174,7 +174,7 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
                 Thrown::of_item(answer.error_code, None)?;
                 groups.extend(answer.groups.into_iter().map(|group| group.group_id));
             }
-            // An older broker does not list groups that have nothing but a configuration.
+            // Older brokers cannot list groups that exist only as a configuration.
             match with_configs(cluster, wire(kind, "").0).await {
                 Ok(named) => groups.extend(named),
                 Err(Failure::Thrown(thrown)) if thrown.class == super::UNSUPPORTED => {}
@@ -192,7 +192,8 @@ async fn with_configs(cluster: &Cluster, resource_type: i8) -> Result<BTreeSet<S
     Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
-/// The configurations of one entity, by name: all, or those that were set for it.
+/// Fetches an entity's configuration, sorted by name: every key with `all`, otherwise only its dynamic
+/// overrides.
 async fn configs(
     cluster: &Cluster,
     kind: &str,

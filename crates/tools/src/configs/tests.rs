@@ -1,4 +1,4 @@
-//! Which entities are meant, and what is refused before anything is sent.
+//! Tests of entity selection and of validation before connecting.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! What the tools of consumer, share and streams groups do alike: read their options, open the cluster, say an error, list
-//! groups, choose those that an action means, and delete one.
+//! Code shared by the consumer, share and streams group tools: parsing options, connecting, reporting errors,
+//! and listing, selecting and deleting groups.
 
 use std::io::Write;
 
@@ -12,19 +12,19 @@ use super::{Failure, error_line, executed, rethrown, server};
 use crate::args::jopt::{Found, Parser};
 use crate::runtime::{self, Out, Reason, Stop, Thrown};
 
-/// One of the tools.
+/// The description of one group tool.
 pub(crate) struct Command {
-    /// The kind of groups, as its messages spell it.
+    /// The group type, as the tool's messages spell it.
     pub(crate) kind: &'static str,
     pub(crate) parser: fn() -> Parser,
-    /// Which options go together; help and version are answered there.
+    /// Validates the options, and handles `--help` and `--version`.
     pub(crate) check: fn(&Parser, &Found, &mut Out) -> Result<(), Stop>,
-    /// What is said beside the error of a cluster that has no such groups.
+    /// A hint added to the error when the cluster does not support this group type.
     pub(crate) not_served: Option<&'static str>,
 }
 
 impl Command {
-    /// The options of a command line. joptsimple's exceptions leave these tools uncaught.
+    /// Parses and validates the command line. Kafka's group tools do not catch joptsimple's exceptions.
     pub(crate) fn read(&self, args: &[String], out: &mut Out) -> Result<(Parser, Found), Stop> {
         let mut parser = (self.parser)();
         let found =
@@ -33,7 +33,7 @@ impl Command {
         Ok((parser, found))
     }
 
-    /// Runs `act` on the cluster that the options name.
+    /// Connects to the cluster named by the options and runs `act`.
     pub(crate) fn on_cluster(
         &self,
         parser: &Parser,
@@ -55,7 +55,7 @@ impl Command {
         })
     }
 
-    /// A cluster that does not answer, in the words of the call for which it was needed.
+    /// Converts a connection failure to the exception that the action's first admin call throws in Kafka.
     fn unreached(&self, thrown: Thrown, found: &Found) -> Thrown {
         if thrown.class == exception::CONFIG_EXCEPTION {
             let causes = thrown.text();
@@ -66,7 +66,7 @@ impl Command {
             let thrown = no_brokers(&thrown);
             return if named { executed(thrown) } else { unlisted(self.kind, thrown) };
         }
-        // What the first call of each action is named.
+        // The name of each action's first admin call.
         let call = match (self.kind, found.has("delete")) {
             (_, true) => "deleteConsumerGroups(api=FIND_COORDINATOR)".to_owned(),
             (kind, _) => format!("describe{}Groups(api=FIND_COORDINATOR)", capital(kind)),
@@ -74,7 +74,7 @@ impl Command {
         executed(thrown.calling(&call))
     }
 
-    /// An error on standard output, as these tools say it. Kafka ends with 0 all the same; here it is 1.
+    /// Reports an error on standard output, as Kafka's tools do. The exit status is 1, although Kafka's is 0.
     pub(crate) fn stop(&self, failure: Failure, parser: &Parser) -> Stop {
         match failure {
             Failure::Thrown(thrown) if thrown.class == "java.lang.IllegalArgumentException" => {
@@ -96,12 +96,12 @@ impl Command {
 
 const KAFKA_EXCEPTION: &str = "org.apache.kafka.common.KafkaException";
 
-/// What ListGroups says, which asks every broker and therefore for the brokers first, when there is none.
+/// Returns the exception of ListGroups, which needs the broker list first, when no broker is reachable.
 pub(crate) fn no_brokers(thrown: &Thrown) -> Thrown {
     Thrown::new(KAFKA_EXCEPTION, "Failed to find brokers to send ListGroups").caused(&thrown.causes)
 }
 
-/// Why groups of a kind were not listed: the tool of share groups tells the bare cause.
+/// Wraps a listing failure as the tool of this group type does. The share group tool reports the bare cause.
 fn unlisted(kind: &str, thrown: Thrown) -> Thrown {
     if kind.eq_ignore_ascii_case("share") { thrown } else { rethrown(thrown) }
 }
@@ -111,7 +111,8 @@ fn capital(word: &str) -> String {
     letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }
 
-/// The groups of one type, as ListGroups spells it, in `states` or in any.
+/// Lists the groups of type `of` (spelled as in ListGroups) that are in one of `states`, or in any state if
+/// it is empty.
 pub(crate) async fn listed(
     cluster: &Cluster,
     of: &str,
@@ -120,7 +121,7 @@ pub(crate) async fn listed(
     server::list(cluster, &[of.to_owned()], states, None).await
 }
 
-/// `--list` of a tool of one type: names alone, or with their states.
+/// Implements `--list` for one group type, with or without states.
 pub(crate) async fn list(
     cluster: &Cluster,
     of: &str,
@@ -141,7 +142,7 @@ pub(crate) async fn list(
     Ok(())
 }
 
-/// The groups that `--all-groups` or `--group` mean.
+/// Returns the groups selected by `--all-groups` or `--group`.
 pub(crate) async fn names(cluster: &Cluster, of: &str, found: &Found) -> Result<Vec<String>, Failure> {
     if found.has("all-groups") {
         let groups = listed(cluster, of, &[]).await.map_err(|thrown| unlisted(of, thrown))?;
@@ -157,10 +158,11 @@ pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), Thrown>
     answer.results.iter().try_for_each(|result| Thrown::of_item(result.error_code, None))
 }
 
-/// What `--describe` shows of a group of any kind, one at a time.
+/// The mutually exclusive views of `--describe`, for all group types.
 pub(crate) const VIEWS: [&str; 3] = ["members", "offsets", "state"];
 
-/// What the tools of share and streams groups look at first: options that mean nothing alone, help, the server, `--describe`.
+/// Runs the first checks of the share and streams group tools: dependent options, help, the server and
+/// `--describe`.
 pub(crate) fn check_first(
     p: &Parser,
     found: &Found,
@@ -177,7 +179,7 @@ pub(crate) fn check_first(
     check_describe(p, found, views)
 }
 
-/// What goes with `--describe`.
+/// Validates the options of `--describe`.
 pub(crate) fn check_describe(p: &Parser, found: &Found, views: &[&str]) -> Result<(), Stop> {
     if !found.has("describe") {
         return Ok(());
@@ -195,7 +197,8 @@ pub(crate) fn check_describe(p: &Parser, found: &Found, views: &[&str]) -> Resul
     Ok(())
 }
 
-/// That `--reset-offsets` is told to plan or to do, and not both.
+/// Checks that `--reset-offsets` does not have both `--dry-run` and `--execute`, and has one unless
+/// `may_be_neither`.
 pub(crate) fn check_dry_or_real(p: &Parser, found: &Found, may_be_neither: bool) -> Result<(), Stop> {
     match (found.has("dry-run"), found.has("execute")) {
         (true, true) => Err(p.usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]")),
@@ -206,7 +209,7 @@ pub(crate) fn check_dry_or_real(p: &Parser, found: &Found, may_be_neither: bool)
     }
 }
 
-/// That at most one of `scenarios` is given.
+/// Checks that at most one of `scenarios` is given.
 pub(crate) fn check_scenarios(p: &Parser, found: &Found, scenarios: &[&str]) -> Result<(), Stop> {
     for scenario in scenarios {
         let others: Vec<&str> = scenarios.iter().copied().filter(|other| other != scenario).collect();
@@ -215,7 +218,7 @@ pub(crate) fn check_scenarios(p: &Parser, found: &Found, scenarios: &[&str]) -> 
     Ok(())
 }
 
-/// The first line of what a tool says to a command line that it refuses.
+/// Returns the first line of a tool's error for an invalid command line.
 #[cfg(test)]
 pub(crate) fn refused(tool: fn(&[String], &mut Out) -> Result<(), Stop>, line: &str) -> String {
     let words = ["--bootstrap-server", "h:1"].into_iter().chain(line.split(' '));

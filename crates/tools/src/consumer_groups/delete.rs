@@ -1,4 +1,4 @@
-//! Groups deleted, and offsets of groups deleted.
+//! `--delete` and `--delete-offsets`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -78,7 +78,7 @@ pub(crate) async fn of_topics(
     finish(cluster, group, &partitions, results, out).await
 }
 
-/// The same for partitions.
+/// Deletes the offsets of a group in the given partitions.
 pub(crate) async fn of_partitions(
     cluster: &Cluster,
     group: &str,
@@ -119,7 +119,8 @@ async fn finish(
     if rows.iter().all(|(_, result)| result.is_ok()) { Ok(()) } else { Err(Stop::quiet(1).into()) }
 }
 
-/// Asks for the deletion and notes what became of each partition; the error that counts for the whole is given back.
+/// Sends OffsetDelete and records each partition's result. Returns the top-level error, or else the first
+/// partition error.
 async fn delete_offsets(
     cluster: &Cluster,
     group: &str,
@@ -131,7 +132,7 @@ async fn delete_offsets(
         if topics.last().is_none_or(|topic| topic.name != *at.topic) {
             topics.push(OffsetDeleteRequestTopic { name: at.topic.to_string(), partitions: Vec::new() });
         }
-        let topic = topics.last_mut().expect("one has just been put there");
+        let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(OffsetDeleteRequestPartition { partition_index: at.partition });
     }
     let request = OffsetDeleteRequest { group_id: group.to_owned(), topics };

@@ -1,4 +1,4 @@
-//! Consumer groups described: offsets and lag, members, or the state.
+//! `--describe`: offsets and lag, members, or state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -57,7 +57,7 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
     Ok(())
 }
 
-/// The error for a name that no consumer group has, with the tool or the name that was meant.
+/// Returns the error for an unknown consumer group, suggesting the right tool or a similar name.
 async fn not_found(cluster: &Cluster, name: &str, thrown: Thrown) -> Thrown {
     let others = server::list(cluster, &["Share".to_owned(), "Streams".to_owned()], &[], None).await;
     if let Some(other) = others.unwrap_or_default().iter().find(|group| group.group_id == name) {
@@ -65,13 +65,13 @@ async fn not_found(cluster: &Cluster, name: &str, thrown: Thrown) -> Thrown {
         return executed(thrown)
             .caused(&format!("    next: it is a {kind} group: kafka-{kind}-groups describes it"));
     }
-    // What Kafka's tool said before 4.0; what 4.3's says follows.
+    // Print the message of Kafka before 4.0 first; the message of 4.3 follows.
     let hint = absent::hint(name, &absent::groups(cluster).await);
     eprintln!("Error: Consumer group '{name}' does not exist.{hint}");
     executed(thrown)
 }
 
-/// Says what the state of a group means, and whether there is anything to show.
+/// Prints Kafka's notice for the group's state, and returns whether there is a table to print.
 fn may_show(group: &Group, rows: usize, out: &mut Out) -> Result<bool, Failure> {
     let name = &group.id;
     match group.state.as_str() {
@@ -98,7 +98,7 @@ async fn rows(cluster: &Cluster, group: &Group) -> Result<Vec<OffsetRow>, Failur
     Ok(table(group, &committed, &ends))
 }
 
-/// The partitions that a group has to do with.
+/// Returns the partitions that a group is assigned or has committed offsets for.
 pub(crate) fn partitions_of<'a>(
     group: &'a Group,
     committed: &'a BTreeMap<TopicPartition, (i64, Option<i32>)>,
@@ -107,7 +107,7 @@ pub(crate) fn partitions_of<'a>(
     committed.keys().chain(owned).collect()
 }
 
-/// Those of the partitions that have a leader, and the topics that are no more.
+/// Returns the partitions that have a leader, and the topics that no longer exist.
 pub(crate) async fn led<'a>(
     cluster: &Cluster,
     partitions: &BTreeSet<&'a TopicPartition>,
@@ -129,7 +129,7 @@ pub(crate) async fn led<'a>(
     Ok((led.collect(), gone))
 }
 
-/// Where partitions end; a partition without a leader has no end to tell.
+/// Fetches the log end offsets, skipping partitions without a leader.
 async fn ends(
     cluster: &Cluster,
     partitions: &BTreeSet<&TopicPartition>,
@@ -147,8 +147,8 @@ async fn ends(
     Ok(server::offsets(cluster, led, OffsetSpec::Latest).await?)
 }
 
-/// The rows of a group: members with most partitions first, then what nobody owns; within one owner by topic and
-/// partition.
+/// Builds a group's rows: members with the most partitions first, then unassigned partitions. Each member's
+/// rows are sorted by topic and partition.
 pub(crate) fn table(
     group: &Group,
     committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,

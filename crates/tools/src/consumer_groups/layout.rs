@@ -1,4 +1,4 @@
-//! The tables of `kafka-consumer-groups`: pure, from what is known to text.
+//! Formats the tables of `kafka-consumer-groups`. No I/O.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 
 use super::server::{Group, Member};
 
-/// What stands where nothing is known.
+/// The placeholder for an unknown value.
 pub(super) const MISSING: &str = "-";
 
 /// The table of groups with types, states or both.
@@ -44,14 +44,14 @@ pub(crate) struct OffsetRow {
 }
 
 impl OffsetRow {
-    /// How many records are behind it; unknown without an offset or an end.
+    /// Returns the lag, or `None` without a committed offset or a log end offset.
     pub(crate) fn lag(&self) -> Option<i64> {
         let offset = self.offset.filter(|offset| *offset != -1)?;
         Some(self.end? - offset)
     }
 }
 
-/// A group's offsets, with an empty line before and the end of the last line after them.
+/// Formats a group's offsets, with a leading empty line and a trailing newline.
 pub(super) fn offsets(group: &str, rows: &[OffsetRow], verbose: bool) -> String {
     let widest =
         |cell: fn(&OffsetRow) -> &str| rows.iter().map(|row| length(cell(row))).max().unwrap_or(0).max(15);
@@ -110,7 +110,7 @@ pub(super) fn offsets(group: &str, rows: &[OffsetRow], verbose: bool) -> String 
     text
 }
 
-/// A group's members. Kafka prints the head even when it has said that there is none.
+/// Formats a group's members. Like Kafka, prints the header even if there are none.
 pub(super) fn members(group: &str, all: &[Member], verbose: bool, shown: bool) -> String {
     let known: &[Member] = if shown { all } else { &[] };
     let widest =
@@ -193,7 +193,7 @@ fn instance(member: &Member) -> &str {
     member.instance.as_deref().unwrap_or_default()
 }
 
-/// `topic:0,1;other:2`.
+/// Formats an assignment as `topic:0,1;other:2`.
 pub(crate) fn assignment(partitions: &[TopicPartition]) -> String {
     if partitions.is_empty() {
         return MISSING.to_owned();
@@ -212,7 +212,7 @@ pub(crate) fn assignment(partitions: &[TopicPartition]) -> String {
     parts.join(";")
 }
 
-/// A group's state.
+/// Formats a group's state.
 pub(super) fn state(group: &Group, verbose: bool) -> String {
     let at = &group.coordinator;
     let coordinator = format!("{}:{}  ({})", at.host, at.port, at.id);
@@ -253,7 +253,7 @@ pub(super) fn state(group: &Group, verbose: bool) -> String {
     text
 }
 
-/// Offsets to which groups are reset, in the order given.
+/// Formats the new offsets of reset groups, in the order given.
 pub(crate) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String {
     let group_width = groups.iter().map(|(group, _)| length(group)).max().unwrap_or(0).max(15);
     let partitions = groups.iter().flat_map(|(_, offsets)| offsets);
@@ -281,7 +281,7 @@ pub(crate) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String 
     text
 }
 
-/// What became of each partition whose offsets were to be deleted; -1 stands for a topic as a whole.
+/// Formats the per-partition results of `--delete-offsets`. Partition -1 stands for a whole topic.
 pub(crate) fn deleted(rows: &[(TopicPartition, Result<(), String>)]) -> String {
     let width = rows.iter().map(|(at, _)| length(&at.topic)).max().unwrap_or(0).max(15);
     let mut text = String::new();
@@ -310,12 +310,12 @@ fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-/// Java counts UTF-16 units.
+/// Returns the length in UTF-16 units, as Java counts it.
 pub(crate) fn length(text: &str) -> usize {
     text.encode_utf16().count()
 }
 
-/// `%-WIDTHs`.
+/// Appends `cell` padded like Java's `%-WIDTHs`.
 pub(crate) fn pad(text: &mut String, cell: &str, width: usize) {
     let blanks = width.saturating_sub(length(cell));
     write!(text, "{cell}{:blanks$}", "").expect("writing to a String cannot fail");

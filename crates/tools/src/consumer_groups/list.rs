@@ -1,4 +1,4 @@
-//! Consumer groups listed, with their types and states if asked.
+//! `--list`: consumer groups, optionally with their types and states.
 
 use std::io::Write;
 
@@ -28,7 +28,7 @@ pub(super) async fn list(cluster: &Cluster, found: &Found, out: &mut Out) -> Res
     Ok(())
 }
 
-/// `--state stable,empty`; nothing means all.
+/// Parses `--state stable,empty`. An empty list means all states.
 pub(super) fn states(input: &str) -> Result<Vec<String>, Thrown> {
     named(input, &STATES).ok_or_else(|| {
         Thrown::illegal_argument(format!(
@@ -38,7 +38,7 @@ pub(super) fn states(input: &str) -> Result<Vec<String>, Thrown> {
     })
 }
 
-/// `--type classic,consumer`; nothing means all.
+/// Parses `--type classic,consumer`. An empty list means all types.
 pub(super) fn types(input: &str) -> Result<Vec<String>, Thrown> {
     let lower = input.to_lowercase();
     named(&lower, &TYPES).ok_or_else(|| {

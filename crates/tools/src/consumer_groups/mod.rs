@@ -1,4 +1,5 @@
-//! `kafka-consumer-groups`: groups listed, described and deleted, their offsets reset and deleted.
+//! `kafka-consumer-groups`: lists, describes and deletes groups, and resets and deletes their offsets
+//! (Kafka's `ConsumerGroupCommand`).
 
 pub(crate) mod command;
 pub(crate) mod delete;
@@ -55,12 +56,12 @@ async fn act(cluster: &Cluster, parser: &Parser, found: &Found, out: &mut Out) -
     }
 }
 
-/// Why an action did not come to its end.
+/// The failure of an action.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// As Java's exception leaves the action: an IllegalArgumentException shows the usage.
+    /// An exception thrown by the action. An `IllegalArgumentException` prints the usage.
     Thrown(Thrown),
-    /// Everything is decided.
+    /// A failure whose output and exit status are already determined.
     Stop(Stop),
 }
 
@@ -83,23 +84,23 @@ impl From<std::io::Error> for Failure {
 }
 
 impl From<ClusterError> for Failure {
-    /// What a future's `get` throws.
+    /// Converts the error to the exception that Java's `Future.get` throws.
     fn from(error: ClusterError) -> Failure {
         executed(error.into()).into()
     }
 }
 
-/// `ExecutionException`: its message is the text of its cause.
+/// Wraps `cause` in an `ExecutionException`, whose message is the text of the cause.
 pub(crate) fn executed(cause: Thrown) -> Thrown {
     cause.within("java.util.concurrent.ExecutionException")
 }
 
-/// `RuntimeException` around what [`executed`] gives.
+/// Wraps the result of [`executed`] in a `RuntimeException`.
 pub(crate) fn rethrown(cause: Thrown) -> Thrown {
     executed(cause).within("java.lang.RuntimeException")
 }
 
-/// How the group tools say an error on standard output: an empty line before it.
+/// Formats an error as the group tools print it on standard output, after an empty line.
 pub(crate) fn error_line(message: &str) -> String {
     format!("\nError: {message}")
 }

@@ -1,4 +1,4 @@
-//! The options of `kafka-consumer-groups`, and which of them go together.
+//! The options of `kafka-consumer-groups` and their validation.
 
 use super::command;
 use crate::args::jopt::{Found, Parser};
@@ -147,7 +147,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     Ok(())
 }
 
-/// joptsimple's `availableIf`: options that mean nothing without one of others.
+/// Rejects options that are valid only together with one of some others, like joptsimple's `availableIf`.
 pub(crate) fn available(found: &Found, rules: &[(&str, &[&str])]) -> Result<(), Stop> {
     for (option, with) in rules {
         if found.has(option) && !with.iter().any(|other| found.has(other)) {

@@ -1,4 +1,4 @@
-//! Where offsets are reset to: pure. Scopes, files, times and ranges in; offsets out.
+//! Computes the offsets of a reset: parses scopes, CSV files, timestamps and durations. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::runtime::{Thrown, java};
 /// Offsets by partition.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 
-/// `topic:0,1,2`.
+/// Parses `topic:0,1,2`.
 pub(crate) fn topic_with_partitions(arg: &str) -> Result<Vec<TopicPartition>, Thrown> {
     let parts: Vec<&str> = arg.trim_end_matches(':').split(':').collect();
     let [topic, partitions] = parts.as_slice() else {
@@ -29,7 +29,7 @@ pub(crate) fn topic_with_partitions(arg: &str) -> Result<Vec<TopicPartition>, Th
     partitions.trim_end_matches(',').split(',').map(one).collect()
 }
 
-/// Partitions as a Java `HashMap` of them is gone through.
+/// Sorts partitions into the iteration order of a Java `HashMap`.
 pub(crate) fn java_order<T>(items: Vec<(TopicPartition, T)>) -> Vec<(TopicPartition, T)> {
     java::hash_order_by(items, |(at, _)| hash_code(at))
 }
@@ -40,7 +40,7 @@ fn hash_code(at: &TopicPartition) -> u32 {
     partition.wrapping_mul(31).wrapping_add(java::string_hash(&at.topic))
 }
 
-/// Requested offsets brought between the beginning and the end of each log; what was changed is told.
+/// Clamps offsets to each log's start and end offset. Also returns a warning for each changed offset.
 pub(crate) fn within(requested: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
     let mut warnings = Vec::new();
     let mut offsets = Offsets::new();
@@ -81,10 +81,11 @@ pub(crate) fn shifted(
     partitions.iter().map(one).collect()
 }
 
-/// A plan as `--export` writes it: `topic,partition,offset` if one group is meant, else with the group first.
+/// Parses a plan in the format of `--export`: `topic,partition,offset` for a single group, otherwise with the
+/// group first.
 ///
 /// # Errors
-/// What Java's CSV reader finds wrong, with the line.
+/// Fails, naming the line, on input that Java's CSV reader rejects.
 pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, Offsets>, Thrown> {
     let lines: Vec<(usize, &str)> = files::csv_lines(text).collect();
     let is_short = lines.first().is_some_and(|(_, line)| fields(line).len() <= 3);
@@ -104,12 +105,12 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
             let columns =
                 if single.is_some() { "topic,partition,offset" } else { "group,topic,partition,offset" };
             Thrown::new("java.lang.RuntimeException", format!("line {number}: {what}: \"{line}\""))
-                .caused(&format!("    next: each line of the file is {columns}, without a head"))
+                .caused(&format!("    next: each line of the file must be {columns}, with no header line"))
         };
         let (Some(topic), Some(partition), Some(offset), None) =
             (fields.next(), fields.next(), fields.next(), fields.next())
         else {
-            return Err(bad("not as many columns as a plan has"));
+            return Err(bad("wrong number of columns"));
         };
         let partition = partition.trim().parse().map_err(|_| bad("the partition is not a number"))?;
         let offset: i64 = offset.trim().parse().map_err(|_| bad("the offset is not a number"))?;
@@ -122,7 +123,8 @@ pub(crate) fn from_csv(text: &str, groups: &[&str]) -> Result<BTreeMap<String, O
     Ok(plan)
 }
 
-/// One line of a CSV file: columns, an empty one at the end if there is one left out, and quotes doubled within quotes.
+/// Splits a CSV line into fields. An empty last field is dropped, and a doubled quote inside quotes is one
+/// quote.
 pub(crate) fn fields(line: &str) -> Vec<String> {
     let mut fields = vec![String::new()];
     let separator = files::separator(line);
@@ -147,7 +149,7 @@ pub(crate) fn fields(line: &str) -> Vec<String> {
     fields
 }
 
-/// The plan as a file: Java's CSV writer quotes what is long or has something to quote.
+/// Formats a plan as CSV. Like Java's CSV writer, quotes fields that are long or contain special characters.
 pub(crate) fn to_csv(groups: &[(String, Vec<(TopicPartition, i64)>)], with_group: bool) -> String {
     let mut text = String::new();
     for (group, offsets) in groups {
@@ -188,8 +190,8 @@ fn quoted(field: &str) -> String {
     field.to_owned()
 }
 
-/// `YYYY-MM-DDThh:mm:ss.sss`, with `Z`, `+hh:mm` or `+hh` after it or UTC without: ms since 1970 (Kafka's
-/// `Utils.getDateTime`).
+/// Parses `YYYY-MM-DDThh:mm:ss.sss` with an optional `Z`, `+hh:mm` or `+hh` (UTC by default) into
+/// milliseconds since the epoch, like Kafka's `Utils.getDateTime`.
 pub(crate) fn date_time(text: &str) -> Result<i64, Thrown> {
     let bad = |message: String| {
         Thrown::new("java.text.ParseException", message).within("java.lang.RuntimeException")
@@ -226,7 +228,7 @@ fn instant(text: &str) -> Option<i64> {
     Some(millis - offset_minutes(rest)? * 60_000)
 }
 
-/// Digits up to a separator, which is taken too.
+/// Consumes a number and the separator after it.
 fn number(rest: &mut &str, separator: &str) -> Option<i64> {
     let digits = rest.len() - rest.trim_start_matches(|letter: char| letter.is_ascii_digit()).len();
     let value = rest[..digits].parse().ok()?;
@@ -234,7 +236,7 @@ fn number(rest: &mut &str, separator: &str) -> Option<i64> {
     Some(value)
 }
 
-/// `Z`, `+hh:mm` or `+hh`; what comes after it does not count.
+/// Parses `Z`, `+hh:mm` or `+hh`, ignoring any trailing text.
 fn offset_minutes(text: &str) -> Option<i64> {
     if text.starts_with('Z') {
         return Some(0);
@@ -250,7 +252,7 @@ fn offset_minutes(text: &str) -> Option<i64> {
     Some(sign * (hours * 60 + minutes.filter(|minutes| (0..60).contains(minutes)).unwrap_or(0)))
 }
 
-/// `PnDTnHnMnS` in ms (Java's `Duration.parse`).
+/// Parses `PnDTnHnMnS` into milliseconds, like Java's `Duration.parse`.
 pub(crate) fn duration_ms(text: &str) -> Result<i64, Thrown> {
     duration(text).ok_or_else(|| {
         Thrown::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration")

@@ -1,4 +1,4 @@
-//! Offsets reset: shown (`--dry-run`), written down (`--export`) or done (`--execute`).
+//! `--reset-offsets` with `--dry-run`, `--export` or `--execute`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -21,7 +21,7 @@ struct Reset<'a> {
     cluster: &'a Cluster,
     parser: &'a Parser,
     found: &'a Found,
-    /// Whether something has been said that makes this a failure, although other groups go on.
+    /// Whether an error was reported for a group. The remaining groups are still processed.
     has_failed: bool,
 }
 
@@ -77,7 +77,7 @@ impl Reset<'_> {
         Ok(offsets)
     }
 
-    /// What is in scope.
+    /// Returns the partitions in the scope of the reset.
     async fn partitions(&self, group: &str) -> Result<Vec<TopicPartition>, Failure> {
         if self.found.has("all-topics") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
@@ -141,7 +141,7 @@ impl Reset<'_> {
     }
 }
 
-/// The partitions that `topic` and `topic:0,1` mean.
+/// Expands `topic` and `topic:0,1` arguments into partitions.
 pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<TopicPartition>, Thrown> {
     let (with, without): (Vec<&str>, Vec<&str>) = topics.iter().partition(|topic| topic.contains(':'));
     let mut partitions = Vec::new();
@@ -157,7 +157,7 @@ pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<Topi
     Ok(partitions)
 }
 
-/// Offsets brought into the logs; what is changed is logged.
+/// Clamps offsets to each log's range and logs every change.
 pub(crate) async fn within(cluster: &Cluster, wanted: &Offsets) -> Result<Offsets, Thrown> {
     let starts = server::offsets(cluster, wanted.keys(), OffsetSpec::Earliest).await?;
     let ends = server::offsets(cluster, wanted.keys(), OffsetSpec::Latest).await?;
@@ -168,7 +168,7 @@ pub(crate) async fn within(cluster: &Cluster, wanted: &Offsets) -> Result<Offset
     Ok(offsets)
 }
 
-/// Where a group stands; in a partition in which it stands nowhere yet, the end.
+/// Returns the committed offsets, or the log end offset for a partition without one.
 pub(crate) async fn current(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -180,7 +180,7 @@ pub(crate) async fn current(
     Ok(offsets)
 }
 
-/// The first offset at or after a time; a partition that has none goes to its end.
+/// Returns the first offset at or after `timestamp`, or the log end offset if there is none.
 pub(crate) async fn at_time(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -209,18 +209,18 @@ pub(crate) async fn at_time(
     Ok(offsets)
 }
 
-/// The milliseconds since 1970, now.
+/// Returns the current time in milliseconds since the epoch.
 pub(crate) fn now_ms() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// The text of a plan's file.
+/// Reads a plan file.
 pub(crate) fn file(path: &str) -> Result<String, Thrown> {
     files::read(path).map_err(|thrown| thrown.within("java.lang.RuntimeException"))
 }
 
-/// Every partition must be there and have a leader.
+/// Checks that every partition exists and has a leader.
 pub(crate) async fn check(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -274,7 +274,7 @@ pub(crate) async fn commit(
                 partitions: Vec::new(),
             });
         }
-        let topic = topics.last_mut().expect("one has just been put there");
+        let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(OffsetCommitRequestPartition {
             partition_index: at.partition,
             committed_offset: *offset,

@@ -1,4 +1,4 @@
-//! What the group tools ask of a cluster: groups listed and described, offsets they have committed, ends of logs.
+//! Admin requests of the group tools: listing and describing groups, and fetching committed and log offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::{Failure, executed, rethrown};
 use crate::runtime::{Thrown, java};
 
-/// A group, whichever of the two protocols its members speak.
+/// A group of the classic or the consumer (KIP-848) protocol.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     pub(crate) id: String,
@@ -40,15 +40,15 @@ pub(crate) struct Member {
     pub(crate) assignment: Vec<TopicPartition>,
     pub(crate) target: Vec<TopicPartition>,
     pub(crate) epoch: Option<i32>,
-    /// Whether a member of a KIP-848 group speaks the new protocol; `None` where the server does not tell.
+    /// Whether a member of a KIP-848 group uses the new protocol; `None` if the broker does not report it.
     pub(crate) upgraded: Option<bool>,
-    /// The epoch of the assignment that the group is going to.
+    /// The epoch of the target assignment.
     pub(crate) target_epoch: Option<i32>,
 }
 
-/// Types of groups, as Java's client spells them; servers send them in any case.
+/// Group types in the Java client's spelling. Brokers may use any letter case.
 pub(crate) const TYPES: [&str; 4] = ["Classic", "Consumer", "Share", "Streams"];
-/// States of groups, likewise.
+/// Group states in the Java client's spelling.
 const STATES: [&str; 8] = [
     "PreparingRebalance",
     "CompletingRebalance",
@@ -60,7 +60,7 @@ const STATES: [&str; 8] = [
     "NotReady",
 ];
 
-/// A word of a server in the spelling of Java's client; nothing stays nothing.
+/// Converts a broker's type or state to the Java client's spelling. An empty string stays empty.
 pub(crate) fn spelled(known: &[&str], word: &str) -> String {
     let spelled = known.iter().find(|known| known.eq_ignore_ascii_case(word));
     match spelled {
@@ -70,12 +70,12 @@ pub(crate) fn spelled(known: &[&str], word: &str) -> String {
     }
 }
 
-/// The exception of an error code, as a future's `get` throws it.
+/// Converts a nonzero error code to its exception.
 pub(crate) fn refused(code: i16, message: Option<&str>) -> Result<(), Thrown> {
     Thrown::of_item(code, message)
 }
 
-/// The groups of all brokers that pass the filters, in the order of the map that Java's client gives.
+/// Lists the matching groups of all brokers, in the iteration order of the Java client's map.
 pub(crate) async fn list(
     cluster: &Cluster,
     types: &[String],
@@ -98,14 +98,14 @@ pub(crate) async fn list(
     Ok(java::hash_order(groups.into_values().collect(), |group| &group.group_id))
 }
 
-/// The groups that consumers may be members of.
+/// Lists the classic and KIP-848 consumer groups.
 pub(crate) async fn list_consumer_groups(cluster: &Cluster) -> Result<Vec<String>, Thrown> {
     let types = ["Classic".to_owned(), "Consumer".to_owned()];
     let groups = list(cluster, &types, &[], Some(&["", "consumer"])).await.map_err(rethrown)?;
     Ok(groups.into_iter().map(|group| group.group_id).collect())
 }
 
-/// The node that keeps a group.
+/// Finds a group's coordinator.
 pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> Result<Node, Thrown> {
     let mut found = cluster.find_coordinators(CoordinatorKind::Group, &[group]).await?;
     match found.remove(group) {
@@ -115,7 +115,8 @@ pub(crate) async fn coordinator(cluster: &Cluster, group: &str) -> Result<Node, 
     }
 }
 
-/// A group described: as a group of KIP-848, else as a classic one.
+/// Describes a group with ConsumerGroupDescribe (KIP-848), falling back to DescribeGroups for a classic
+/// group.
 pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Thrown> {
     let node = coordinator(cluster, group).await?;
     let request = ConsumerGroupDescribeRequest {
@@ -214,12 +215,12 @@ fn of_classic(described: describe_groups_response::DescribedGroup, coordinator: 
     }
 }
 
-/// The offsets a group has committed: partition to (offset, leader epoch). A partition with none is not there.
+/// Fetches a group's committed offsets and their leader epochs. Partitions without an offset are omitted.
 pub(crate) async fn committed(
     cluster: &Cluster,
     group: &str,
 ) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, Thrown> {
-    // Before version 8 a request names one group at its top, from then on a list of groups.
+    // Before version 8, OffsetFetch names one group at the top level; later versions have a list of groups.
     let node = coordinator(cluster, group).await?;
     let line = cluster.connection(node.id).await?;
     let request = if line.version_of::<OffsetFetchRequest>().is_ok_and(|version| version < 8) {
@@ -266,7 +267,7 @@ fn ids(metadata: &MetadataResponse) -> BTreeMap<Uuid, String> {
     topics.filter_map(|topic| Some((topic.topic_id, topic.name.clone()?))).collect()
 }
 
-/// What the cluster knows of some topics; one that is not there is an error, as in Java's `describeTopics`.
+/// Fetches topic metadata. A missing topic is an error, as in Java's `describeTopics`.
 pub(crate) async fn topics(cluster: &Cluster, names: &BTreeSet<&str>) -> Result<MetadataResponse, Thrown> {
     if names.is_empty() {
         return Ok(MetadataResponse::default());
@@ -279,7 +280,7 @@ pub(crate) async fn topics(cluster: &Cluster, names: &BTreeSet<&str>) -> Result<
     Ok(answer)
 }
 
-/// Offsets of partitions of one kind; one that has none fails the whole, as Java's `all()` does.
+/// Lists the `spec` offset of each partition. One failed partition fails the call, like Java's `all()`.
 pub(crate) async fn offsets(
     cluster: &Cluster,
     partitions: impl IntoIterator<Item = &TopicPartition>,
@@ -304,7 +305,7 @@ pub(crate) async fn offsets(
     Ok(offsets)
 }
 
-/// For `?` on a Thrown that a future gave.
+/// Wraps an error in the `ExecutionException` that Java's `Future.get` throws.
 pub(crate) fn got<T>(result: Result<T, Thrown>) -> Result<T, Failure> {
     result.map_err(|thrown| executed(thrown).into())
 }

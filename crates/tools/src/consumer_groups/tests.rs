@@ -1,4 +1,4 @@
-//! What kafka-consumer-groups plans and prints.
+//! Tests of the reset plans and the output of `kafka-consumer-groups`.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! Which partitions are meant: Kafka's `TopicPartitionFilter`.
+//! Selects partitions, like Kafka's `TopicPartitionFilter`.
 
 use crate::runtime::Thrown;
 use crate::topics::filter::TopicPattern;
 
-/// Rules of which one must hold.
+/// Matches a partition if any of its rules does.
 pub(super) struct PartitionFilter(Vec<Rule>);
 
 struct Rule {
@@ -12,14 +12,14 @@ struct Rule {
 }
 
 enum Partitions {
-    /// These; all if there are none.
+    /// The listed partitions, or all if the list is empty.
     Set(Vec<i32>),
-    /// From the first, below the second.
+    /// A half-open range.
     Range(i32, i32),
 }
 
 impl PartitionFilter {
-    /// `topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3`.
+    /// Parses `topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3`.
     pub(super) fn of_patterns(patterns: &str) -> Result<PartitionFilter, Thrown> {
         patterns
             .trim_end_matches(',')
@@ -29,7 +29,7 @@ impl PartitionFilter {
             .map(PartitionFilter)
     }
 
-    /// A pattern of topics (all without one) and a list of ids (all without one).
+    /// Builds a filter from a topic pattern and a partition list. A missing argument matches everything.
     pub(super) fn of_topic_and_partitions(
         topic: Option<&str>,
         partitions: Option<&str>,

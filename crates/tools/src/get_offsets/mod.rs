@@ -1,4 +1,5 @@
-//! `kafka-get-offsets`: where partitions begin and end.
+//! `kafka-get-offsets`: prints the earliest, latest or timestamp offsets of partitions (Kafka's
+//! `GetOffsetShell`).
 
 mod filter;
 
@@ -95,7 +96,7 @@ async fn offsets(
 ) -> Result<Vec<(TopicPartition, i64)>, Stop> {
     let exclude = found.has("exclude-internal-topics");
     let all = cluster.metadata(None).await.map_err(|error| failed(error.into()))?;
-    // In the order of their text: t-10 before t-2.
+    // Sorted as text, so t-10 comes before t-2.
     let mut wanted: BTreeMap<String, TopicPartition> = BTreeMap::new();
     for topic in all.topics.iter().filter(|topic| !(exclude && topic.is_internal)) {
         let Some(name) = topic.name.as_deref() else { continue };

@@ -7,7 +7,7 @@ use ottla_metadata::image::Image;
 use super::glob;
 use crate::runtime::{Out, Stop};
 
-/// A command: its name, its arguments as its usage shows them, its argument's name and help, what it does.
+/// A shell command with its usage and help text.
 struct Command {
     name: &'static str,
     usage: &'static str,
@@ -113,14 +113,14 @@ positional arguments:
                          structure.
 ";
 
-/// Whether the shell goes on.
+/// Whether the shell continues after a command.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Ended {
     Command,
     Exit,
 }
 
-/// The metadata, where the user stands, and what was typed.
+/// The shell's state: the metadata image, the working directory and the history.
 pub(super) struct Shell {
     image: Image,
     interactive: bool,
@@ -133,7 +133,7 @@ impl Shell {
         Shell { image, interactive, working_directory: "/".to_owned(), history: Vec::new() }
     }
 
-    /// Keeps a line for `history`; empty ones and repetitions of the last one are not kept.
+    /// Adds a line to the history, unless it is empty or repeats the previous one.
     pub(super) fn remember(&mut self, line: &str) {
         let line = line.trim();
         if !line.is_empty() && self.history.last().is_none_or(|last| last != line) {
@@ -141,7 +141,7 @@ impl Shell {
         }
     }
 
-    /// Runs one command, whose words these are.
+    /// Runs one command, given as words.
     pub(super) fn run(&mut self, words: &[String], out: &mut Out) -> Result<Ended, Stop> {
         let used = words.iter().rposition(|word| !word.is_empty()).map_or(0, |last| last + 1);
         let Some((name, arguments)) = words[..used].split_first() else { return Ok(Ended::Command) };
@@ -153,7 +153,7 @@ impl Shell {
         Ok(Ended::Command)
     }
 
-    /// The command, or what argparse4j says.
+    /// Looks up a command and checks its arguments. The errors match argparse4j's.
     fn choose(&self, name: &str, arguments: &[String]) -> Result<&'static Command, String> {
         let known = || COMMANDS.iter().filter(|command| self.interactive || !command.interactive);
         let Some(command) = known().find(|command| command.name == name) else {
@@ -296,7 +296,7 @@ impl Shell {
     }
 }
 
-/// The paths to look at: where the user stands, if none is given.
+/// Returns the given paths, or the working directory if there are none.
 fn effective(paths: &[String]) -> Vec<&str> {
     let paths: Vec<&str> = paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     if paths.is_empty() { vec!["."] } else { paths }
@@ -342,7 +342,7 @@ fn entries(intro: &str, width: Option<usize>, entries: &[String], out: &mut Out)
     Ok(())
 }
 
-/// The widths of as many columns as fit, and how many entries each holds.
+/// Returns the widths of as many columns as fit, and the number of entries per column.
 fn columns(width: Option<usize>, entries: &[String]) -> (Vec<usize>, usize) {
     let one = || {
         let longest = entries.iter().map(|entry| entry.chars().count() + 2).max();
@@ -363,7 +363,7 @@ fn columns(width: Option<usize>, entries: &[String]) -> (Vec<usize>, usize) {
     one()
 }
 
-/// A line as words: blanks part them, quotes and backslashes keep them together.
+/// Splits a line into words at whitespace, honoring quotes and backslashes.
 pub(super) fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

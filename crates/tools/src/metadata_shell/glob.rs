@@ -1,15 +1,15 @@
-//! Paths with wildcards: `*`, `?`, `{a,b}` and backslash escapes, a component at a time.
+//! Matches paths with `*`, `?`, `{a,b}` and backslash escapes, one component at a time.
 
 use ottla_metadata::image::Image;
 
 use super::node::Node;
 
-/// A path as its components: several slashes count as one.
+/// Splits a path into components, ignoring repeated slashes.
 fn split(path: &str) -> Vec<&str> {
     path.split('/').filter(|component| !component.is_empty()).collect()
 }
 
-/// The components of `path`, seen from `working_directory`, without `.` and `..`.
+/// Resolves `path` against `working_directory`, removing `.` and `..`.
 fn absolute(path: &str, working_directory: &str) -> Vec<String> {
     let full = if path.starts_with('/') { path.to_owned() } else { format!("{working_directory}/{path}") };
     let mut out: Vec<String> = Vec::new();
@@ -25,7 +25,7 @@ fn absolute(path: &str, working_directory: &str) -> Vec<String> {
     out
 }
 
-/// What a path names: the components and the node.
+/// A matching node and its path.
 pub(super) struct Found {
     pub(super) path: Vec<String>,
     pub(super) node: Node,
@@ -41,7 +41,7 @@ impl Found {
     }
 }
 
-/// Everything the path names, in the order of names; nothing if it names nothing.
+/// Returns all nodes that match `path`, sorted by name.
 pub(super) fn find(image: &Image, path: &str, working_directory: &str) -> Vec<Found> {
     let mut found = vec![Found { path: Vec::new(), node: Node::Root }];
     for component in absolute(path, working_directory) {
@@ -83,11 +83,11 @@ struct Pattern(Vec<Vec<Piece>>);
 type Paths = Vec<Vec<Piece>>;
 
 impl Pattern {
-    /// `None` where the component can only be meant literally; so can a malformed one.
+    /// Returns `None` if the component has no wildcards or is malformed; it is then matched literally.
     fn parse(component: &str) -> Option<Pattern> {
         let mut wild = false;
         let mut done: Vec<Vec<Piece>> = vec![Vec::new()];
-        // Inside of braces: what was before them, and the alternatives so far.
+        // Inside braces: the prefixes before them, and the alternatives so far.
         let mut group: Option<(Paths, Paths)> = None;
         let mut chars = component.chars();
         let push = |paths: &mut Vec<Vec<Piece>>, piece: &Piece| {
@@ -110,7 +110,7 @@ impl Pattern {
                     group = Some((done.clone(), Vec::new()));
                 }
                 ',' | '}' if group.is_some() => {
-                    let (before, mut alternatives) = group.take().expect("it was looked at");
+                    let (before, mut alternatives) = group.take().expect("checked by the match guard");
                     alternatives.append(&mut done);
                     if c == ',' {
                         done = before.clone();
@@ -132,7 +132,7 @@ impl Pattern {
 }
 
 fn matches(pieces: &[Piece], name: &[char]) -> bool {
-    // Where to go on from when what follows the last `*` does not fit.
+    // `retry` is the position to backtrack to when the text after the last `*` does not match.
     let (mut p, mut n, mut retry) = (0, 0, None);
     loop {
         match pieces.get(p) {

@@ -1,4 +1,4 @@
-//! A snapshot or a log's segment as an image: every whole batch is replayed, as a node would.
+//! Loads a snapshot or a metadata log segment into an image by replaying every complete batch.
 
 use std::fs;
 use std::path::Path;
@@ -11,14 +11,14 @@ use ottla_records::entry::Entry;
 
 use crate::runtime::{self, Stop};
 
-/// The most that one batch of metadata may decompress to.
+/// The maximum decompressed size of a metadata batch.
 const LIMIT: usize = i32::MAX as usize;
 
 fn unexpected(message: impl std::fmt::Display) -> Stop {
     Stop::error(format!("Unexpected error: {message}"))
 }
 
-/// A node holds its directory's lock as long as it runs; a tool that reads the directory takes it too, if it is there.
+/// Takes the log directory's lock, if the lock file exists. A running node holds this lock.
 fn take_lock(path: &Path) -> Result<Option<fs::File>, Stop> {
     let absolute = std::path::absolute(path).map_err(unexpected)?;
     let parent = absolute.parent().unwrap_or(&absolute);
@@ -28,7 +28,7 @@ fn take_lock(path: &Path) -> Result<Option<fs::File>, Stop> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(unexpected(error)),
     };
-    // Kafka's lock is a record lock (fcntl), which is not the same as flock: ask for what Java asks for.
+    // Kafka uses a record lock (fcntl), which is independent of flock, so take the same kind as Java.
     match rustix::fs::fcntl_lock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Some(file)),
         Err(_) => Err(unexpected(format!(
@@ -40,7 +40,7 @@ fn take_lock(path: &Path) -> Result<Option<fs::File>, Stop> {
     }
 }
 
-/// The metadata in the file.
+/// Loads the metadata image from the file.
 pub(super) fn image(path: &Path) -> Result<Image, Stop> {
     let _lock = take_lock(path)?;
     let bytes = fs::read(path).map_err(|error| match error.kind() {
@@ -66,7 +66,7 @@ pub(super) fn image(path: &Path) -> Result<Image, Stop> {
                     bytes.len() - rest.len()
                 ))
                 .and_err(
-                    "    cause: the file is no snapshot and no segment of the metadata log, or it is damaged",
+                    "    cause: the file is damaged, or is neither a snapshot nor a segment of the metadata log",
                 ));
             }
         };

@@ -1,4 +1,4 @@
-//! `kafka-metadata-shell`: the metadata of a snapshot, or of a piece of the metadata log, walked like a file system.
+//! `kafka-metadata-shell`: browses a metadata snapshot or log segment like a file system.
 
 mod commands;
 mod glob;

@@ -34,13 +34,13 @@ pub(super) enum Node {
     Scram,
     ScramOf(i8),
     Tokens,
-    /// A file and what is in it.
+    /// A file and its contents.
     File(String),
 }
 
 /// SCRAM mechanisms by their codes.
 const MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
-/// What begins the name of a feature's file.
+/// The prefix of a feature's file name.
 const FINALIZED: &str = "finalized_";
 
 impl Node {
@@ -48,7 +48,7 @@ impl Node {
         !matches!(self, Node::File(_))
     }
 
-    /// The children's names, in Java's order of strings.
+    /// Returns the children's names, in Java's string order.
     pub(super) fn children(&self, image: &Image) -> Vec<String> {
         let fixed = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let mut names = match self {
@@ -104,7 +104,7 @@ impl Node {
         names
     }
 
-    /// The child of this name.
+    /// Returns the child called `name`.
     pub(super) fn child(&self, image: &Image, name: &str) -> Option<Node> {
         Some(match (self, name) {
             (Node::Root, "local") => Node::Local,
@@ -205,7 +205,7 @@ fn resource(name: &str) -> Option<ConfigResource> {
     Some(ConfigResource::new(*code, name))
 }
 
-/// `clientId(c)_ip(i)_user(u)`; the names that are not there, the defaults, leave nothing, as in Kafka.
+/// Formats a quota entity as `clientId(c)_ip(i)_user(u)`. As in Kafka, default entities are omitted.
 fn entity_name(entity: &QuotaEntity) -> String {
     let escaped = |text: &str| text.replace('\\', "\\\\").replace('(', "\\(").replace(')', "\\)");
     let parts = [("client-id", "clientId"), ("ip", "ip"), ("user", "user")];

@@ -1,4 +1,4 @@
-//! What the files of the tree say: the text forms of Kafka's own classes.
+//! The contents of the shell's files, formatted like the `toString` of Kafka's classes.
 
 use std::fmt::Write as _;
 
@@ -15,12 +15,12 @@ fn ids(ids: &[Uuid]) -> String {
     list(ids.iter().map(uuid_text::encode))
 }
 
-/// Where the image stands, with the time in UTC.
+/// Formats the image's offset, epoch and UTC time.
 pub(super) fn provenance(p: &Provenance) -> String {
     format!("offset {}, epoch {}, time {}", p.offset, p.epoch, utc(p.timestamp_ms))
 }
 
-/// `DateTimeFormatter.ISO_ZONED_DATE_TIME` in UTC: as many digits of the fraction as there are.
+/// Formats like `DateTimeFormatter.ISO_ZONED_DATE_TIME` in UTC, without trailing zeros in the fraction.
 fn utc(ms: i64) -> String {
     let (days, in_day) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000));
     let (year, month, day) = civil(days);
@@ -178,7 +178,7 @@ pub(super) fn scram(c: &ScramCredential) -> String {
     )
 }
 
-/// Unbalanced parentheses and all, as Kafka prints it.
+/// Formats a token exactly as Kafka does, including the unbalanced parentheses.
 pub(super) fn token(t: &Token) -> String {
     format!(
         "DelegationTokenDatatokenId={}(owner={}(tokenRequester={}(renewers={}, issueTimestamp={}, maxTimestamp={}), \

@@ -1,4 +1,4 @@
-//! Several things asked for at once: what was done is said, what failed as well, and makes the exit code.
+//! Per-resource results of an admin command: prints successes and failures and derives the exit status.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use super::status::plain;
 use crate::absent::hint;
 use crate::answer;
 
-/// What was asked for, in the order in which it was answered.
+/// The results of a command's operations, in response order.
 #[derive(Default)]
 pub(super) struct Deeds(Vec<Deed>);
 
@@ -22,20 +22,20 @@ struct Deed {
     failure: Option<Failure>,
 }
 
-/// One of the things.
+/// One operation on a topic or group.
 pub(super) struct Asked {
     /// `topic` or `group`.
     pub(super) kind: &'static str,
     pub(super) name: String,
-    /// What was done, as a word of the past.
+    /// The verb printed on success, such as `created`.
     pub(super) done: &'static str,
-    /// To whom, for people.
+    /// The object of the verb in text output.
     pub(super) what: String,
-    /// What it is like now, for programs.
+    /// The resulting state, for JSON output.
     pub(super) facts: Facts,
 }
 
-/// What programs are told beside the name, as far as there is something to tell.
+/// Optional JSON fields that describe the resource after the operation.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Facts {
     pub(super) partitions: Option<i32>,
@@ -44,7 +44,7 @@ pub(super) struct Facts {
 }
 
 impl Asked {
-    /// Of which there is no more to say than its name.
+    /// Creates an operation that is described by the resource's name alone.
     pub(super) fn plain(kind: &'static str, name: &str, done: &'static str) -> Asked {
         Asked { kind, name: name.to_owned(), done, what: name.to_owned(), facts: Facts::default() }
     }
@@ -56,20 +56,21 @@ struct Failure {
 }
 
 impl Deeds {
-    /// One more with its error code, and the error's message if it came with one.
+    /// Records an operation's error code. Without a `message`, a failure gets Kafka's default one.
     pub(super) fn add(&mut self, asked: Asked, code: i16, message: Option<&str>) {
         let failure =
             (code != 0).then(|| Failure { code, message: message.unwrap_or(meaning(code)).to_owned() });
         self.0.push(Deed { asked, failure });
     }
 
-    /// Whether something failed because its name is not known.
+    /// Returns whether an operation failed because its topic or group does not exist.
     pub(super) fn lacks_a_name(&self) -> bool {
         let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::GroupIdNotFound].map(ErrorCode::code);
         self.0.iter().any(|deed| deed.failure.as_ref().is_some_and(|failure| unknown.contains(&failure.code)))
     }
 
-    /// Says it all; names that are not known are compared with those that are. The exit code is 1 if something failed.
+    /// Prints all results, suggesting names from `known` for misspelled ones. The exit status is 1 if any
+    /// operation failed.
     pub(super) fn end(self, form: Form, known: &[String]) -> ExitCode {
         let failed = self.0.iter().any(|deed| deed.failure.is_some());
         if form == Form::Json {
@@ -89,7 +90,7 @@ impl Deeds {
     }
 }
 
-/// Its kind is the key of its name.
+/// Uses the resource kind (`topic` or `group`) as the key of the name.
 impl Serialize for Deed {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut told = serializer.serialize_map(None)?;
@@ -117,9 +118,9 @@ impl Serialize for Deed {
     }
 }
 
-/// Kafka's words for an error that came without any.
+/// Returns Kafka's default message for an error code.
 pub(super) fn meaning(code: i16) -> &'static str {
-    ErrorCode::from_i16(code).map_or("an error that this release does not know", exception::message)
+    ErrorCode::from_i16(code).map_or("an error code unknown to this release", exception::message)
 }
 
 #[cfg(test)]

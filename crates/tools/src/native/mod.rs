@@ -1,5 +1,7 @@
-//! Ottla's own commands, in their own style beside Kafka's tools: short names, `-o json`, exit codes for scripts (0 well,
-//! 1 an error, 2 a command line that says nothing). They are found by their bare name alone; `kafka-NAME` is Kafka's.
+//! Ottla's native commands, such as `ottla status` and `ottla topic`.
+//!
+//! Unlike Kafka's tools, they have short names and `-o json`. The exit status is 0 on success, 1 on an error
+//! and 2 on a usage error. They are found only by their bare name; `kafka-NAME` always means Kafka's tool.
 
 mod cat;
 pub mod config;
@@ -23,7 +25,7 @@ use ottla_client::{Cluster, ClusterError, ConnectError, Properties};
 
 use crate::Tool;
 
-/// The command of this name, if there is one.
+/// Returns the native command called `name`, if there is one.
 #[must_use]
 pub fn find(name: &str) -> Option<Tool> {
     Some(match name {
@@ -44,28 +46,29 @@ pub fn find(name: &str) -> Option<Tool> {
     })
 }
 
-/// Tutorials of before Kafka 4 start a ZooKeeper first: scripts that do so go on.
+/// Succeeds without doing anything, so that scripts and tutorials written before Kafka 4, which start
+/// ZooKeeper first, keep working.
 fn no_zookeeper(_: &[OsString]) -> ExitCode {
     eprintln!("ZooKeeper is not needed; skip this step. Next: {}", crate::runtime::start_of_stock());
     ExitCode::SUCCESS
 }
 
-/// How an answer is written.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Form {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one JSON value.
+    /// A single JSON value.
     Json,
 }
 
-// How an answer is written; what stands here as `///` would become the help of the whole command.
+// The output options. A `///` comment here would replace the help text of the whole command.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Output {
-    /// For people, or for programs.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "text", global = true)]
     output: Form,
-    /// The same as -o json.
+    /// Same as -o json.
     #[arg(long, global = true)]
     json: bool,
 }
@@ -78,25 +81,26 @@ impl Output {
 
 const COMMAND_CONFIG: &str = "command-config";
 
-/// The file that `--command-config` names to this command.
+/// The path given with `--command-config`.
 static COMMAND_CONFIG_FILE: OnceLock<String> = OnceLock::new();
-/// What `--command-config` says to this command.
+/// The properties loaded from `--command-config`.
 static OWN_PROPERTIES: OnceLock<Properties> = OnceLock::new();
 
-/// The configuration that every client of this command begins with.
+/// Returns the base configuration for every client that this command creates.
 pub(crate) fn own_properties() -> Properties {
     OWN_PROPERTIES.get().cloned().unwrap_or_default()
 }
 
-/// Parses a command line with clap; `Err` is the exit code of what was printed instead. Commands that ask a cluster take
-/// `--command-config`, as Kafka's tools do.
+/// Parses a command line with clap. After printing help or a usage error, returns the exit status as `Err`.
+///
+/// Commands that connect to a cluster also accept `--command-config`, like Kafka's tools.
 pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> {
     let name = OsString::from(format!("ottla {name}"));
     let mut command = P::command();
     let asks = asks_a_cluster(&command);
     if asks {
         let file = clap::Arg::new(COMMAND_CONFIG).long(COMMAND_CONFIG).value_name("FILE").global(true);
-        let help = "A client's configuration: how to reach a cluster that asks for TLS or a login";
+        let help = "Client properties file, for a cluster that requires TLS or SASL authentication";
         command = command.arg(file.env("OTTLA_COMMAND_CONFIG").help(help));
     }
     let parsed = command.try_get_matches_from_mut(std::iter::once(&name).chain(args)).and_then(|matches| {
@@ -118,54 +122,54 @@ pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P,
     Ok(parsed)
 }
 
-/// Whether it, or a command below it, takes `--bootstrap`.
+/// Returns whether the command or one of its subcommands takes `--bootstrap`.
 fn asks_a_cluster(command: &clap::Command) -> bool {
     command.get_arguments().any(|arg| arg.get_long() == Some("bootstrap"))
         || command.get_subcommands().any(asks_a_cluster)
 }
 
-/// The file as the innermost command was told it.
+/// Returns the `--command-config` path. The innermost subcommand's value wins.
 fn login_file(matches: &clap::ArgMatches) -> Option<String> {
     let below = matches.subcommand().and_then(|(_, below)| login_file(below));
     below.or_else(|| matches.try_get_one::<String>(COMMAND_CONFIG).ok().flatten().cloned())
 }
 
-/// The cluster behind `-b`.
+/// Connects to the cluster at `bootstrap`.
 pub(crate) async fn join(bootstrap: &str) -> Result<Cluster, String> {
     join_with(bootstrap, &own_properties()).await
 }
 
-/// The cluster behind `-b`, with settings of its own.
+/// Connects to the cluster at `bootstrap` with the given client properties.
 pub(crate) async fn join_with(bootstrap: &str, properties: &Properties) -> Result<Cluster, String> {
     Cluster::connect(bootstrap, properties).await.map_err(|error| unreachable(bootstrap, &error))
 }
 
-/// What is said when nobody answers for a cluster.
+/// Formats a connection failure with a suggested next step.
 fn unreachable(bootstrap: &str, error: &ClusterError) -> String {
     let waits = error.attempts().iter().any(|(_, why)| matches!(why, ConnectError::NotYet { .. }));
     let next = match error {
         ClusterError::BadBootstrap(_) => {
-            "-b takes HOST:PORT, several separated by commas, as in -b kafka1:9092,kafka2:9092".to_owned()
+            "-b takes a comma-separated list of HOST:PORT, as in -b kafka1:9092,kafka2:9092".to_owned()
         }
-        _ if waits => "start the controllers that are missing".to_owned(),
+        _ if waits => "start the missing controllers".to_owned(),
         _ => format!(
-            "is the cluster up? ottla dev starts one; give its addresses with -b (asked: {bootstrap})"
+            "is the cluster up? Start one with ottla dev, or give its address with -b (tried: {bootstrap})"
         ),
     };
     format!("{error}\n    next: {next}")
 }
 
-/// Runs a command that talks to a cluster, on this thread.
+/// Runs an async command on a single-threaded runtime.
 pub(crate) fn block_on(work: impl Future<Output = ExitCode>) -> ExitCode {
     end(runtime().map(|runtime| runtime.block_on(work)))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, String> {
     let built = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    built.map_err(|error| format!("cannot start: {error}"))
+    built.map_err(|error| format!("failed to start the async runtime: {error}"))
 }
 
-/// Ends a command: what it says goes to standard error.
+/// Converts a command's result to an exit status, printing an error to standard error.
 pub(crate) fn end(done: Result<ExitCode, String>) -> ExitCode {
     done.unwrap_or_else(|message| {
         eprintln!("{}", ottla_record_tools::stdio::without_controls(&message));

@@ -1,5 +1,7 @@
-//! What only a node itself knows, for example of a log that cannot be compacted. Kafka's protocol has no word for it, so the
-//! node is asked at its operations port, where it says that this is.
+//! Fetches node-local warnings, such as a log that cannot be compacted.
+//!
+//! Kafka's protocol cannot carry them, so they are read from the HTTP operations port that each broker
+//! reports.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -16,12 +18,14 @@ use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
-/// An answer has a line for each thing that is not as it should be; more than this is no such answer.
+/// The size limit of a health response. It has one line per problem, so anything larger is not a health
+/// response.
 const MOST_BYTES: usize = 1 << 20;
-/// So much of its metrics is read.
+/// The size limit of a metrics response.
 const METRICS_BYTES: usize = 64 << 20;
 
-/// What the live brokers have to say of themselves, but for lines that are `known`: of a broken directory, for example.
+/// Returns the warnings of all live brokers, except those already in `known` (a failed directory, for
+/// example).
 pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
     let told = of_each(cluster, |cluster, id, host| async move { of(&cluster, id, &host).await }).await;
     let of_one = |(id, told): (i32, Result<Vec<String>, String>)| match told {
@@ -34,30 +38,31 @@ pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec
     told.into_iter().flat_map(of_one).collect()
 }
 
-/// What this broker has to say of itself. Nothing where it is not to be asked from here: it has no such port, or has it at
-/// another address than clients reach it by.
+/// Returns one broker's warnings. The list is empty if the broker has no operations port, or has it on an
+/// address other than the one that clients use.
 ///
 /// # Errors
-/// The port should answer and does not.
+/// Fails if the port should be reachable but does not return this broker's status.
 async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, String> {
     let Some(told) = told_port(cluster, id).await else { return Ok(Vec::new()) };
     let Some(at) = reachable(told, host).await else { return Ok(Vec::new()) };
     let silent =
-        |why: String| format!("broker {id} does not tell how it is: its operations port {at}: {why}");
+        |why: String| format!("failed to get the health of broker {id} from its operations port {at}: {why}");
     let (status, body) = http_get(at, "/healthz?verbose", MOST_BYTES, PATIENCE).await.map_err(silent)?;
-    // Where health is not told without a login either, there is nothing wrong with the node.
+    // The health endpoint requires authentication. That is not a problem of the node.
     if status == 401 {
         return Ok(Vec::new());
     }
-    notices(&body, id, &cluster_id(cluster).await).ok_or_else(|| silent("another program answers".to_owned()))
+    notices(&body, id, &cluster_id(cluster).await)
+        .ok_or_else(|| silent("the response is not from this broker".to_owned()))
 }
 
-/// The `/metrics` of each live broker, or why there are none.
+/// Fetches `/metrics` from each live broker.
 pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String, String>)> {
     of_each(cluster, |cluster, id, host| async move { metrics(&cluster, id, &host).await }).await
 }
 
-/// Asks all live brokers side by side, each by its id and host; the answers are in the order of ids.
+/// Calls `ask` concurrently with the ID and host of each live broker. The results are sorted by ID.
 async fn of_each<F>(cluster: &Cluster, ask: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
 where
     F: Future<Output: Send> + Send + 'static,
@@ -75,12 +80,14 @@ where
 }
 
 async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, String> {
-    let told = told_port(cluster, id).await.ok_or("it tells of no operations port")?;
-    let at = reachable(told, host).await.ok_or("its operations port is not for this machine")?;
+    let told = told_port(cluster, id).await.ok_or("the broker reports no operations port")?;
+    let at = reachable(told, host)
+        .await
+        .ok_or("the broker's operations port is not reachable from this machine")?;
     match http_get(at, "/metrics", METRICS_BYTES, PATIENCE).await.map_err(|why| format!("{at}: {why}"))? {
         (200, body) => Ok(body),
         _ => Err(format!(
-            "{at} does not tell them; where it asks for a login, ottla.ops.open may name metrics"
+            "{at} did not return metrics; if it requires authentication, add metrics to ottla.ops.open"
         )),
     }
 }
@@ -89,7 +96,7 @@ async fn cluster_id(cluster: &Cluster) -> String {
     cluster.describe(false, false).await.map(|cluster| cluster.cluster_id).unwrap_or_default()
 }
 
-/// Apache Kafka's brokers have no such key.
+/// Reads a broker's operations address with DescribeConfigs. Apache Kafka's brokers have no such key.
 async fn told_port(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
@@ -103,13 +110,13 @@ async fn told_port(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
     config.value?.parse().ok()
 }
 
-/// Where the port is for this machine, of a broker that clients reach at `host`.
+/// Returns the address at which this machine reaches the operations port of the broker advertised as `host`.
 async fn reachable(told: SocketAddr, host: &str) -> Option<SocketAddr> {
     let found = timeout(PATIENCE, lookup_host((host, told.port()))).await.ok()?.ok()?;
     place(told, &found.map(|at| at.ip()).collect::<Vec<_>>(), is_here)
 }
 
-/// A broker is asked at its own addresses alone: what it tells must not send anybody elsewhere.
+/// Accepts only the broker's own addresses, so that a broker cannot redirect the tool to another host.
 fn place(told: SocketAddr, broker: &[IpAddr], is_here: impl Fn(IpAddr) -> bool) -> Option<SocketAddr> {
     let first = *broker.first()?;
     match told.ip() {
@@ -119,12 +126,12 @@ fn place(told: SocketAddr, broker: &[IpAddr], is_here: impl Fn(IpAddr) -> bool) 
     }
 }
 
-/// Whether this machine has the address: only then can a socket have it.
+/// Returns whether `ip` belongs to this machine, which is the only case in which binding to it succeeds.
 fn is_here(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-/// What a node says of itself, as far as it matters here.
+/// The fields of a node's health response that are used here.
 #[derive(Deserialize)]
 struct NodeStatus {
     node_id: i32,
@@ -139,13 +146,13 @@ struct Quorum {
     voters: Vec<i32>,
 }
 
-/// The notices in the answer of this very node; nothing when it is somebody else's.
+/// Extracts the warnings from a health response. Returns `None` if it is from another node or cluster.
 fn notices(body: &str, id: i32, cluster_id: &str) -> Option<Vec<String>> {
     let mut told: NodeStatus = serde_json::from_str(body).ok()?;
     if told.node_id != id || told.cluster_id != cluster_id {
         return None;
     }
-    // Said of the whole cluster, and once.
+    // The fault tolerance warning concerns the whole cluster, so it is not repeated for each broker.
     let of_voters = fault_tolerance(told.quorum.voters.len());
     told.notices.retain(|notice| Some(notice) != of_voters.as_ref());
     Some(told.notices)

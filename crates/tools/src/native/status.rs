@@ -1,4 +1,4 @@
-//! `ottla status` and `ottla health`: a cluster on one screen, and in one exit code.
+//! `ottla status` (a one-screen cluster overview) and `ottla health` (a health check for scripts).
 
 mod answer;
 
@@ -16,44 +16,45 @@ use crate::answer::json;
 use crate::stdio::{self, Colour};
 use answer::{HealthAnswer, StatusAnswer};
 
-/// What a cluster consists of, and what is wrong with it.
+/// Show the cluster's brokers, controller quorum and problems.
 #[derive(Debug, Parser)]
 #[command(
     after_help = "Examples:\n  ottla status -b kafka1:9092,kafka2:9092\n  ottla status --watch 1\n  ottla status -o json"
 )]
 struct Arguments {
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
     #[command(flatten)]
     output: Output,
-    /// Again and again, every so many seconds, until Ctrl-C.
+    /// Repeat at this interval until Ctrl-C.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     watch: Option<f64>,
 }
 
-/// Whether a cluster is well: exit code 0 healthy, 1 degraded, 2 down, 3 unreachable.
+/// Check the cluster's health. Exit status: 0 healthy, 1 degraded, 2 down, 3 unreachable.
 #[derive(Debug, Parser)]
 #[command(
-    after_help = "Examples:\n  ottla health || echo look\n  ottla health --wait 30      until it is healthy, at most 30 s"
+    after_help = "Examples:\n  ottla health || echo unhealthy\n  ottla health --wait 30      wait up to 30 s for a healthy cluster"
 )]
 struct HealthArguments {
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
-    /// Ask until it is healthy, at most so many seconds.
+    /// Wait up to this many seconds for the cluster to become healthy.
     #[arg(long, value_name = "SECONDS", default_value_t = 0.0)]
     wait: f64,
     #[command(flatten)]
     output: Output,
 }
 
-/// A cluster that hangs is told of within this, not after the minute that Kafka's tools wait.
+/// Reports a hung cluster sooner than the one-minute timeout of Kafka's tools.
 const PATIENCE_MS: u64 = 5_000;
-/// A server that takes the connection and says nothing is told of earlier.
+/// Shorter than the request timeout, so that a server that accepts the connection but never responds is
+/// reported first.
 const CONNECT_MS: &str = "4000";
 
-/// A cluster as it is asked by `status` and `health`.
+/// Connects with the short timeouts of `status` and `health`.
 pub(super) async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
     let patience = PATIENCE_MS.to_string();
     let properties = own_properties()
@@ -72,7 +73,8 @@ async fn look(bootstrap: &str) -> Result<Survey, ClusterError> {
     view
 }
 
-/// As [`look`], and what the nodes say of themselves: how long a disk lasts, which log cannot be compacted.
+/// Like [`look`], but also fetches node-local warnings, such as a disk that is filling up or a log that
+/// cannot be compacted.
 async fn look_closely(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
     let cluster = connect(bootstrap).await?;
     let view = Survey::ask(&cluster).await;
@@ -150,7 +152,7 @@ pub(super) fn health(args: &[OsString]) -> ExitCode {
     })
 }
 
-/// The word for it; on a terminal one sees it from afar.
+/// Returns the name of the health state, colored on a terminal.
 pub(super) fn coloured(health: Health) -> String {
     let colour = match health {
         Health::Healthy => Colour::Green,
@@ -210,7 +212,7 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
             table(&mut out, &["id", "role", "lag", "caught up"], rows.collect());
         }
         None => {
-            let why = view.no_quorum.as_deref().unwrap_or("not told");
+            let why = view.no_quorum.as_deref().unwrap_or("not reported");
             let _ = writeln!(out, "\nquorum: {why}");
         }
     }
@@ -230,12 +232,12 @@ fn ago(at_ms: i64, now_ms: i64) -> String {
     }
 }
 
-/// What clients call themselves and their groups, on one line and without a say over the terminal.
+/// Replaces control characters, so that client-chosen names cannot break a line or control the terminal.
 pub(super) fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
 
-/// A table whose numbers stand to the right and whose words to the left.
+/// Writes a table. Numeric columns are right-aligned, the others left-aligned.
 pub(super) fn table(out: &mut String, head: &[&str], rows: Vec<Vec<String>>) {
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| plain(cell)).collect()).collect();

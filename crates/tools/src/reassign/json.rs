@@ -1,4 +1,4 @@
-//! JSON files that people write for tools: where they are wrong is told with line and column.
+//! Parses the tools' JSON input files and reports errors with line and column.
 
 use serde_json::{Map, Value};
 
@@ -9,15 +9,14 @@ use crate::runtime::Thrown;
 
 pub(crate) use crate::files::read_json as read;
 
-const WHOLE_OUTPUT: &str = "\n    next: this is all that --generate printed; keep the line below 'Proposed partition reassignment configuration'";
+const WHOLE_OUTPUT: &str = "\n    next: this file is the whole output of --generate; keep only the line below 'Proposed partition reassignment configuration'";
 const MAPPING: &str = "com.fasterxml.jackson.databind.JsonMappingException";
 
-/// Text as JSON; the place of a fault is among the causes.
+/// Parses JSON. The position of a syntax error is added to the exception's causes.
 pub(crate) fn parse(text: &str, path: &str) -> Result<Value, Thrown> {
     files::first_json(text).map_err(|error| {
         let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
-        let odd =
-            look_alike(line).map(|odd| format!("\n    there is {odd} in this line")).unwrap_or_default();
+        let odd = look_alike(line).map(|odd| format!("\n    this line contains {odd}")).unwrap_or_default();
         let whole = if text.starts_with("Current partition") { WHOLE_OUTPUT } else { "" };
         Thrown::new("com.fasterxml.jackson.core.JsonParseException", error.to_string())
             .caused(&format!("{path}: {error}\n    {}{odd}{whole}", line.trim_end()))

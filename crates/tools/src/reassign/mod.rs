@@ -1,4 +1,4 @@
-//! `kafka-reassign-partitions`: partitions moved between brokers and between log directories.
+//! `kafka-reassign-partitions`: moves replicas between brokers and between log directories.
 
 pub(crate) mod json;
 mod options;
@@ -30,14 +30,14 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-reassign-partitions", args, reassign)
 }
 
-/// Why an action ended.
+/// The failure of an action.
 pub(crate) enum Failure {
     Thrown(Thrown),
     Stop(Stop),
 }
 
 impl Failure {
-    /// What happened, without the Java class.
+    /// Returns the error message without the Java class.
     pub(crate) fn text(self) -> String {
         match self {
             Failure::Thrown(Thrown { message, causes, .. }) if causes.is_empty() => message,
@@ -73,7 +73,8 @@ fn terse(message: impl std::fmt::Display) -> Failure {
 fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
     let found = parser.parse(args).map_err(|misuse| {
-        // A number that is none is found when the tool already works, and is said where its errors are.
+        // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
+        // runtime error.
         if misuse.is_conversion() {
             Stop::said(format!("Error: {}", misuse.message()))
         } else {
@@ -195,8 +196,8 @@ fn lines(errors: &BTreeMap<TopicPartition, String>) -> String {
     errors.iter().map(|(at, why)| format!("{at}: {why}")).collect::<Vec<_>>().join("\n")
 }
 
-/// Starts moves between directories. A replica that has just been given to a broker is not there yet: asked again
-/// until `--timeout` is over.
+/// Starts moves between log directories. A broker may not have a newly assigned replica yet, so this retries
+/// until `--timeout` expires.
 async fn move_dirs(
     cluster: &Cluster,
     found: &Found,
@@ -305,7 +306,8 @@ async fn cancel(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out
     clear_throttles(cluster, wanted, out).await
 }
 
-/// Removes every throttle that a reassignment may have set; which brokers were sources is not known any more.
+/// Removes every throttle that a reassignment may have set. The source brokers are no longer known, so all
+/// brokers are cleared.
 async fn clear_throttles(cluster: &Cluster, wanted: &Wanted, out: &mut Out) -> Result<(), Failure> {
     let mut brokers: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
     brokers.extend(wanted.partitions.iter().flat_map(|(_, replicas)| replicas));

@@ -1,4 +1,4 @@
-//! The options of `kafka-reassign-partitions`, and which of them go with which action.
+//! The options of `kafka-reassign-partitions` and their validation for each action.
 
 use crate::args::jopt::{Found, Parser};
 use crate::runtime::{Out, Stop};

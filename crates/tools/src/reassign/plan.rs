@@ -1,4 +1,4 @@
-//! Reassignments as files and as arithmetic: pure.
+//! Parses, validates and formats reassignments, and computes their throttles. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,17 +12,17 @@ use super::json;
 use crate::answer;
 use crate::runtime::{Thrown, java_list};
 
-/// A directory that does not matter.
+/// The `log_dirs` entry that lets the broker choose the directory.
 pub(crate) const ANY_LOG_DIR: &str = "any";
 const COMMAND_FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 const OPERATION: &str = "org.apache.kafka.server.common.AdminOperationException";
 
 /// Replicas by partition.
 pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
-/// Reassignments under way.
+/// The ongoing reassignments.
 pub(crate) type Ongoing = BTreeMap<TopicPartition, OngoingPartitionReassignment>;
 
-/// One replica of a partition, in the order in which Kafka names them.
+/// One replica of a partition. Sorts in the order of Kafka's output.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Replica {
     pub(crate) broker: i32,
@@ -35,7 +35,8 @@ impl fmt::Display for Replica {
     }
 }
 
-/// What a file wants: partitions in its order, duplicates kept, and log directories of replicas.
+/// A parsed reassignment file: its partitions in file order, including duplicates, and the requested log
+/// directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
@@ -53,7 +54,7 @@ fn version(data: &serde_json::Map<String, Value>) -> Result<(), Thrown> {
     }
 }
 
-/// The file of `--reassignment-json-file`.
+/// Parses the file of `--reassignment-json-file`.
 pub(super) fn reassignment(text: &str, path: &str) -> Result<Wanted, Thrown> {
     let data = json::parse(text, path)
         .map_err(|thrown| Thrown { message: format!("{}: {}", thrown.class, thrown.message), ..thrown })?;
@@ -85,7 +86,7 @@ pub(super) fn reassignment(text: &str, path: &str) -> Result<Wanted, Thrown> {
     Ok(wanted)
 }
 
-/// What `--execute` accepts: no partition twice, no replica twice, none empty.
+/// Validates a file for `--execute`: no duplicate partitions or replicas, and no empty replica lists.
 pub(super) fn executable(wanted: &Wanted) -> Result<Assignment, Thrown> {
     if wanted.partitions.is_empty() {
         return Err(command_failed("Partition reassignment list cannot be empty"));
@@ -116,7 +117,7 @@ pub(super) fn executable(wanted: &Wanted) -> Result<Assignment, Thrown> {
     Ok(wanted.partitions.iter().cloned().collect())
 }
 
-/// The topics of `--topics-to-move-json-file` and the brokers of `--broker-list`.
+/// Parses `--broker-list` and the topics of `--topics-to-move-json-file`.
 pub(super) fn to_generate(text: &str, path: &str, brokers: &str) -> Result<(Vec<i32>, Vec<String>), Thrown> {
     let number = |text: &str| {
         let message = || format!("For input string: \"{text}\"");
@@ -148,25 +149,25 @@ pub(super) fn to_generate(text: &str, path: &str, brokers: &str) -> Result<(Vec<
     Ok((brokers, topics))
 }
 
-/// The file that `--reassignment-json-file` takes, keys in Kafka's order.
+/// The format of `--reassignment-json-file`, with keys in Kafka's order.
 #[derive(Serialize)]
 pub(crate) struct ReassignmentFile<'a> {
     pub(crate) version: i32,
     pub(crate) partitions: Vec<ReassignedPartition<'a>>,
 }
 
-/// A partition in it.
+/// One partition of a [`ReassignmentFile`].
 #[derive(Serialize)]
 pub(crate) struct ReassignedPartition<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) replicas: &'a [i32],
-    /// One for each replica, or [`ANY_LOG_DIR`]; may be left out.
+    /// A directory or [`ANY_LOG_DIR`] for each replica. Optional.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_dirs: Option<Vec<&'a str>>,
 }
 
-/// An assignment as that file.
+/// Formats an assignment as a reassignment file.
 pub(super) fn to_json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>) -> String {
     let partitions = assignment.iter().map(|(at, replicas)| {
         let dir = |broker: &i32| {
@@ -189,7 +190,7 @@ pub(super) fn join<T: ToString>(items: &[T], separator: &str) -> String {
     items.iter().map(T::to_string).collect::<Vec<_>>().join(separator)
 }
 
-/// The lines of `--list`.
+/// Formats the output of `--list`.
 pub(super) fn listed(ongoing: &Ongoing) -> String {
     if ongoing.is_empty() {
         return "No partition reassignments found.".to_owned();
@@ -208,14 +209,14 @@ pub(super) fn listed(ongoing: &Ongoing) -> String {
     text
 }
 
-/// Where one partition comes from and goes to.
+/// The source and destination brokers of a partition's move.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Move {
     pub(super) sources: BTreeSet<i32>,
     pub(super) destinations: BTreeSet<i32>,
 }
 
-/// Everything that moves: what moves already, and what is proposed on top of it.
+/// Combines the ongoing reassignments with the proposed ones.
 pub(crate) fn moves(
     ongoing: &Ongoing,
     proposed: &Assignment,
@@ -238,7 +239,8 @@ pub(crate) fn moves(
     moves
 }
 
-/// `leader.replication.throttled.replicas` and its sibling of the followers, per topic. The parts are sorted as text.
+/// Returns each topic's `leader.replication.throttled.replicas` and
+/// `follower.replication.throttled.replicas`, with entries sorted as text.
 pub(crate) fn throttles(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<String, (String, String)> {
     let mut parts: BTreeMap<String, (BTreeSet<String>, BTreeSet<String>)> = BTreeMap::new();
     for (at, of) in moves {
@@ -251,7 +253,7 @@ pub(crate) fn throttles(moves: &BTreeMap<TopicPartition, Move>) -> BTreeMap<Stri
     parts.into_iter().map(|(topic, (leaders, followers))| (topic, (text(leaders), text(followers)))).collect()
 }
 
-/// Where a replica's directory stands against the one it should be in.
+/// The state of a replica's move between log directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DirMove {
     MissingDir,
@@ -261,7 +263,7 @@ pub(super) enum DirMove {
 }
 
 impl DirMove {
-    /// From the directories that the broker tells: the one it is in, and the one it is going to.
+    /// Derives the state from the current and future directories that the broker reports.
     pub(super) fn of(target: &str, current: Option<&str>, future: Option<&str>) -> DirMove {
         match (current, future) {
             (None, _) => DirMove::MissingDir,
@@ -293,7 +295,7 @@ impl DirMove {
     }
 }
 
-/// What `--verify` says of one partition; `current` is `None` while it moves.
+/// Formats the `--verify` line of a partition. `current` is `None` while it is being reassigned.
 pub(super) fn verified(at: &TopicPartition, current: Option<&[i32]>, target: &[i32]) -> String {
     match current {
         None => format!("Reassignment of partition {at} is still in progress."),

@@ -1,4 +1,4 @@
-//! What `kafka-reassign-partitions` asks of a cluster.
+//! The admin requests of `kafka-reassign-partitions`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,15 +28,15 @@ const BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// What limits copies between brokers, in bytes per second.
+/// The throttles for replication between brokers, in bytes per second.
 pub(crate) const REPLICATION_RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
-/// What limits copies between directories of one broker.
+/// The throttle for moves between the log directories of a broker.
 pub(crate) const DIR_RATE: [&str; 1] = ["replica.alter.log.dirs.io.max.bytes.per.second"];
 const THROTTLED_REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// The directories of a replica: where it is, and where it is being copied to.
+/// A replica's current log directory, and its future one during a move.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Dirs {
     pub(super) current: Option<String>,
@@ -47,7 +47,7 @@ fn refused(code: i16, message: Option<&str>) -> Result<(), Failure> {
     Thrown::of_item(code, message).map_err(|thrown| executed(thrown).into())
 }
 
-/// All reassignments under way.
+/// Lists all ongoing reassignments.
 pub(crate) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, Failure> {
     let request = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
     let answer = cluster.controller(&request).await?;
@@ -61,7 +61,7 @@ pub(crate) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, Failure> {
     Ok(ongoing)
 }
 
-/// The replicas of the topics that are there; a topic that is not is left out.
+/// Fetches the assignment of `topics`, skipping those that do not exist.
 pub(super) async fn replicas_there(
     cluster: &Cluster,
     topics: &BTreeSet<&str>,
@@ -87,7 +87,7 @@ pub(super) async fn replicas_there(
     Ok(replicas)
 }
 
-/// The same, but every topic must be there.
+/// Fetches the assignment of `topics`, which must all exist.
 pub(super) async fn replicas_of_topics(
     cluster: &Cluster,
     topics: &BTreeSet<&str>,
@@ -99,7 +99,7 @@ pub(super) async fn replicas_of_topics(
     }
 }
 
-/// The replicas of these partitions, which must all be there.
+/// Fetches the assignment of `partitions`, which must all exist.
 pub(super) async fn replicas_of(
     cluster: &Cluster,
     partitions: BTreeSet<TopicPartition>,
@@ -119,14 +119,15 @@ fn unknown(message: String) -> Failure {
     executed(Thrown::new(exception::class(ErrorCode::UnknownTopicOrPartition), message)).into()
 }
 
-/// Every replica of an assignment.
+/// Returns every replica of an assignment.
 pub(super) fn replicas(assignment: &Assignment) -> BTreeSet<Replica> {
     let all = assignment.iter();
     all.flat_map(|(at, brokers)| brokers.iter().map(|broker| Replica { broker: *broker, at: at.clone() }))
         .collect()
 }
 
-/// The directories of replicas, asked of their brokers. A replica in no live directory has none.
+/// Fetches the replicas' log directories from their brokers. A replica that is in no online directory is
+/// omitted.
 pub(super) async fn dirs(
     cluster: &Cluster,
     replicas: &BTreeSet<Replica>,
@@ -158,7 +159,7 @@ pub(super) async fn dirs(
     Ok(found)
 }
 
-/// Random bits for placement.
+/// The source of randomness for replica placement.
 struct Dice;
 
 impl Random for Dice {
@@ -167,7 +168,7 @@ impl Random for Dice {
     }
 }
 
-/// A candidate assignment: every topic placed anew on the given brokers, as the controller places new topics.
+/// Proposes an assignment by placing every topic on the given brokers with the controller's replica placer.
 pub(super) fn propose(
     cluster: &Cluster,
     current: &Assignment,
@@ -196,7 +197,8 @@ pub(super) fn propose(
     for (topic, partitions) in topics {
         let factor = i16::try_from(partitions[0].len()).unwrap_or(i16::MAX);
         let placed = place(&usable, partitions.len(), factor, &mut Dice).map_err(|refusal| {
-            Thrown::of_item(refusal.code.into(), refusal.message.as_deref()).expect_err("a refusal")
+            Thrown::of_item(refusal.code.into(), refusal.message.as_deref())
+                .expect_err("a placement error has a nonzero code")
         })?;
         for (partition, replicas) in (0..).zip(placed) {
             proposed.insert(TopicPartition::new(topic, partition), replicas);
@@ -205,7 +207,7 @@ pub(super) fn propose(
     Ok(proposed)
 }
 
-/// Asks for other replicas (`None`: back to what they were); errors by partition.
+/// Sends AlterPartitionReassignments (`None` cancels a reassignment) and returns the errors by partition.
 pub(crate) async fn alter(
     cluster: &Cluster,
     wanted: BTreeMap<TopicPartition, Option<Vec<i32>>>,
@@ -216,7 +218,7 @@ pub(crate) async fn alter(
         if topics.last().is_none_or(|topic| topic.name != *at.topic) {
             topics.push(ReassignableTopic { name: at.topic.to_string(), partitions: Vec::new() });
         }
-        let topic = topics.last_mut().expect("one has just been put there");
+        let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(ReassignablePartition { partition_index: at.partition, replicas });
     }
     let request = AlterPartitionReassignmentsRequest {
@@ -240,7 +242,7 @@ pub(crate) async fn alter(
     Ok(errors)
 }
 
-/// Asks brokers to move replicas to other directories; those that have begun are given back.
+/// Sends AlterReplicaLogDirs and returns the replicas whose move has started.
 pub(crate) async fn alter_dirs(
     cluster: &Cluster,
     wanted: &BTreeMap<Replica, String>,
@@ -266,7 +268,7 @@ pub(crate) async fn alter_dirs(
                 let replica = Replica { broker, at };
                 match Thrown::of_item(partition.error_code, None) {
                     Ok(()) => begun.push(replica),
-                    // The broker does not have it yet.
+                    // The broker does not have the replica yet.
                     Err(_) if partition.error_code == ErrorCode::ReplicaNotAvailable as i16 => {}
                     Err(thrown) => {
                         let failed = command_failed(format!("Failed to alter dir for {replica}"));
@@ -280,7 +282,7 @@ pub(crate) async fn alter_dirs(
     Ok(begun)
 }
 
-/// A broker takes its own configurations alone; those of topics go to the controller.
+/// Alters configurations. Each broker's go to that broker, and those of topics to the controller.
 async fn set(cluster: &Cluster, resources: Vec<AlterConfigsResource>) -> Result<(), Failure> {
     let mut calls: BTreeMap<Option<i32>, Vec<AlterConfigsResource>> = BTreeMap::new();
     for resource in resources {
@@ -317,7 +319,7 @@ fn resource(
     }
 }
 
-/// Names the replicas of topics that copy with a limit.
+/// Sets the topics' lists of throttled replicas.
 pub(crate) async fn throttle_topics(
     cluster: &Cluster,
     throttles: &BTreeMap<String, (String, String)>,
@@ -329,7 +331,7 @@ pub(crate) async fn throttle_topics(
     set(cluster, throttles.iter().map(of).collect()).await
 }
 
-/// Sets limits of brokers.
+/// Sets the brokers' throttle rates.
 pub(crate) async fn throttle_brokers(
     cluster: &Cluster,
     brokers: &BTreeSet<i32>,
@@ -340,7 +342,7 @@ pub(crate) async fn throttle_brokers(
     set(cluster, brokers.iter().map(|broker| resource(BROKER, broker.to_string(), values())).collect()).await
 }
 
-/// Takes all limits of brokers away.
+/// Removes the brokers' throttle rates.
 pub(crate) async fn clear_broker_throttles(
     cluster: &Cluster,
     brokers: &BTreeSet<i32>,
@@ -349,7 +351,7 @@ pub(crate) async fn clear_broker_throttles(
     set(cluster, brokers.iter().map(|broker| resource(BROKER, broker.to_string(), keys())).collect()).await
 }
 
-/// Takes the lists of limited replicas of topics away.
+/// Removes the topics' lists of throttled replicas.
 pub(crate) async fn clear_topic_throttles(cluster: &Cluster, topics: &BTreeSet<&str>) -> Result<(), Failure> {
     let topics = java::hash_order(topics.iter().copied().collect(), |topic: &&str| topic);
     let keys = || THROTTLED_REPLICAS.into_iter().map(|key| (key, None));

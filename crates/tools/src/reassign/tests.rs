@@ -1,4 +1,4 @@
-//! Plans read, made and printed.
+//! Tests of parsing, generating and printing reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,7 +105,7 @@ fn throttles_name_sources_for_leaders_and_newcomers_for_followers() {
     let proposed = Assignment::from([(at("t", 0), vec![2, 4]), (at("t", 10), vec![1, 3])]);
     let current = Assignment::from([(at("t", 0), vec![9]), (at("t", 10), vec![1, 2])]);
     let moves = plan::moves(&ongoing(), &proposed, &current);
-    // What moves already keeps its sources.
+    // An ongoing reassignment keeps its sources.
     assert_eq!(moves[&at("t", 0)].sources, BTreeSet::from([1, 2]));
     assert_eq!(moves[&at("t", 0)].destinations, BTreeSet::from([4]));
     let throttles = plan::throttles(&moves);

@@ -1,4 +1,4 @@
-//! The tables of `kafka-share-groups`, some of which `kafka-streams-groups` has too: pure, from what is known to text.
+//! Formats the tables of `kafka-share-groups`, some of which `kafka-streams-groups` shares.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use crate::consumer_groups::layout::{assignment, length, pad};
 use crate::consumer_groups::{Failure, error_line};
 use crate::runtime::{Out, Stop, Thrown, java};
 
-/// Where a group starts to read a partition.
+/// A share group's start offset in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Offset {
     pub(super) start: i64,
@@ -20,7 +20,7 @@ pub(super) struct Offset {
     pub(super) lag: Option<i64>,
 }
 
-/// Cells side by side, each as wide as it is told; the last one as it is.
+/// Joins cells with spaces, padding each to its width. A width of 0 means no padding.
 fn row(cells: &[(&str, usize)]) -> String {
     let mut text = String::new();
     for (at, (cell, width)) in cells.iter().enumerate() {
@@ -36,7 +36,7 @@ fn widest<'a>(cells: impl Iterator<Item = &'a str>) -> usize {
     cells.map(length).max().unwrap_or(0).max(15)
 }
 
-/// `--state stable,empty`; nothing means all.
+/// Parses `--state stable,empty`. An empty list means all states.
 pub(crate) fn states(input: &str, valid: &[&str]) -> Result<Vec<String>, Thrown> {
     if input.is_empty() {
         return Ok(Vec::new());
@@ -51,7 +51,7 @@ pub(crate) fn states(input: &str, valid: &[&str]) -> Result<Vec<String>, Thrown>
     })
 }
 
-/// Groups with their states.
+/// Formats groups with their states.
 pub(crate) fn list(groups: &[ListedGroup]) -> String {
     let width = widest(groups.iter().map(|group| group.group_id.as_str()));
     let mut text = row(&[("GROUP", width), ("STATE", 0)]) + "\n";
@@ -66,7 +66,7 @@ fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// A group's offsets, with an empty line before them and the end of the last line after them.
+/// Formats a group's offsets, with a leading empty line and a trailing newline.
 pub(super) fn offsets(
     group: &str,
     offsets: &BTreeMap<TopicPartition, Option<Offset>>,
@@ -93,7 +93,7 @@ pub(super) fn offsets(
     text + "\n"
 }
 
-/// A group's state.
+/// Formats a group's state.
 pub(super) fn state(group: &DescribedGroup, coordinator: &Node, verbose: bool) -> String {
     let at = format!("{}:{}  ({})", coordinator.host, coordinator.port, coordinator.id);
     let (group_width, at_width) = (length(&group.group_id).max(15), length(&at).max(25));
@@ -127,7 +127,7 @@ fn partitions(member: &Member) -> Vec<TopicPartition> {
         .collect()
 }
 
-/// A group's members.
+/// Formats a group's members.
 pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
     let mut all: Vec<&Member> = group.members.iter().collect();
     all.sort_by(|a, b| a.member_id.cmp(&b.member_id));
@@ -163,7 +163,7 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
     text + "\n"
 }
 
-/// Whether a group in this state may be deleted; `None`: no group of this kind has that name.
+/// Checks that a group in `state` may be deleted. `None` means that no group of this type has that name.
 pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<(), Thrown> {
     let lower = kind.to_lowercase();
     match state {
@@ -186,7 +186,7 @@ pub(crate) fn may_delete(kind: &str, name: &str, state: Option<&str>) -> Result<
     }
 }
 
-/// What became of groups that were to be deleted.
+/// Prints the results of deleting groups.
 pub(crate) fn deletions(
     kind: &str,
     results: BTreeMap<String, Result<(), Thrown>>,
@@ -197,7 +197,7 @@ pub(crate) fn deletions(
         results.iter().filter(|(_, result)| result.is_ok()).map(|(name, _)| format!("'{name}'")).collect();
     let done = done.join(", ");
     if results.iter().all(|(_, result)| result.is_ok()) {
-        // The tool of streams groups quotes the list, not the names in it.
+        // The streams group tool quotes the whole list rather than each name.
         let done = if done.is_empty() && kind == "streams" { "''" } else { &done };
         writeln!(out, "Deletion of requested {kind} groups ({done}) was successful.")?;
         return Ok(());
@@ -216,7 +216,7 @@ pub(crate) fn deletions(
     Err(Stop::quiet(1).into())
 }
 
-/// What became of each topic whose offsets were to be deleted.
+/// Formats the per-topic results of deleting offsets.
 pub(super) fn deleted_offsets(rows: &BTreeMap<&str, Result<(), String>>) -> String {
     let width = widest(rows.keys().copied());
     let mut text = format!("\n{}", row(&[("TOPIC", width), ("STATUS", 0)]));

@@ -1,4 +1,5 @@
-//! `kafka-share-groups`: share groups (KIP-932) listed, described and deleted, their offsets reset and deleted.
+//! `kafka-share-groups`: lists, describes and deletes share groups (KIP-932), and resets and deletes their
+//! offsets.
 
 pub(crate) mod layout;
 mod options;
@@ -33,7 +34,7 @@ use crate::consumer_groups::{Failure, error_line, executed, java_order, server};
 use crate::runtime::{self, Out, Stop, Thrown};
 use layout::Offset;
 
-/// Their type, as ListGroups spells it.
+/// The group type, as ListGroups spells it.
 const OF: &str = "Share";
 /// States that share groups may have.
 const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
@@ -48,7 +49,7 @@ const COMMAND: Command = Command {
     parser: options::parser,
     check: options::check,
     not_served: Some(
-        "    cause: this cluster serves no share groups (KIP-932): they come with the feature share.version\n    next: kafka-groups --list shows the groups that there are",
+        "    cause: this cluster does not support share groups (KIP-932); they require the share.version feature\n    next: kafka-groups --list shows the existing groups",
     ),
 };
 
@@ -71,7 +72,7 @@ async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Fail
     }
 }
 
-/// A group with the node that keeps it.
+/// A share group and its coordinator.
 struct Group {
     described: DescribedGroup,
     coordinator: Node,
@@ -91,7 +92,7 @@ async fn described(cluster: &Cluster, name: &str) -> Result<Group, Thrown> {
     Ok(Group { described, coordinator })
 }
 
-/// A group as tools of consumer groups see it. Nothing where there is none of that name.
+/// Describes a share group in the form of a consumer group. Returns `None` if it cannot be described.
 pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
     let Group { described: group, coordinator } = described(cluster, name).await.ok()?;
     let members = group.members.into_iter().map(|member| {
@@ -121,7 +122,8 @@ pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server
     })
 }
 
-/// The first record of each partition that a group is not done with, and its leader's epoch, as if it had committed them.
+/// Fetches each partition's start offset (its first unfinished record) and leader epoch, in the form of
+/// committed offsets.
 pub(crate) async fn starts(
     cluster: &Cluster,
     name: &str,
@@ -157,7 +159,7 @@ async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
     Ok(())
 }
 
-/// Says what the state of a group means, and whether there is anything to show.
+/// Prints Kafka's notice for the group's state, and returns whether there is a table to print.
 fn may_show(name: &str, state: &str, rows: usize, out: &mut Out) -> Result<bool, Failure> {
     match state {
         "Dead" => writeln!(out, "{}", error_line(&format!("Share group '{name}' does not exist.")))?,
@@ -167,7 +169,7 @@ fn may_show(name: &str, state: &str, rows: usize, out: &mut Out) -> Result<bool,
     Ok(state != "Dead" && rows > 0)
 }
 
-/// Where a group's partitions start; `None` where that is not known yet.
+/// Fetches the group's start offsets. An offset that is not initialized yet is `None`.
 async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Thrown> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
@@ -216,7 +218,7 @@ async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), F
     layout::deletions("share", results, out)
 }
 
-/// Has a group that has no members begin at these offsets.
+/// Sets the start offsets of a group that has no members.
 pub(crate) async fn alter(
     cluster: &Cluster,
     name: &str,
@@ -230,7 +232,7 @@ pub(crate) async fn alter(
                 partitions: Vec::new(),
             });
         }
-        let topic = topics.last_mut().expect("one has just been put there");
+        let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(AlterShareGroupOffsetsRequestPartition {
             partition_index: at.partition,
             start_offset: *offset,

@@ -1,4 +1,4 @@
-//! The options of `kafka-share-groups` as Apache Kafka 4.4 has them, and which of them go together.
+//! The options of `kafka-share-groups`, as of Apache Kafka 4.4, and their validation.
 
 use crate::args;
 use crate::args::jopt::{Found, Parser};

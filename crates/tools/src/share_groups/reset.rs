@@ -1,4 +1,4 @@
-//! Where a share group starts, reset: shown (`--dry-run`), written down (`--export`) or done (`--execute`).
+//! `--reset-offsets` for share groups, with `--dry-run`, `--export` or `--execute`.
 
 use std::io::Write;
 
@@ -37,7 +37,7 @@ pub(super) async fn reset(cluster: &Cluster, found: &Found, out: &mut Out) -> Re
     Ok(())
 }
 
-/// That a group has no members; one that is not there yet has none.
+/// Checks that the group has no members. A group that does not exist passes.
 async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
     match described(cluster, name).await {
         Ok(group) if matches!(group.described.group_state.as_str(), "Empty" | "Dead") => Ok(()),
@@ -50,7 +50,7 @@ async fn inactive(cluster: &Cluster, name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Where the partitions are to start; nothing where a file has no line for the group.
+/// Computes the new start offsets. Returns `None` if the plan file has no line for the group.
 async fn targets(
     cluster: &Cluster,
     found: &Found,

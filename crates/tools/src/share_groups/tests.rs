@@ -1,4 +1,4 @@
-//! What kafka-share-groups takes and prints.
+//! Tests of the options and output of `kafka-share-groups`.
 
 use std::collections::BTreeMap;
 

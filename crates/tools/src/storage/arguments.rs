@@ -7,7 +7,7 @@ use ottla_metadata::MetadataVersion;
 use crate::args::argparse::{Arg, Namespace, Parser};
 use crate::runtime::{Out, Stop};
 
-/// What is to be done.
+/// The subcommand and its arguments.
 #[derive(Debug)]
 pub(super) enum Command {
     Info(ConfigFlag),
@@ -27,37 +27,37 @@ pub(super) struct ConfigFlag {
 pub(super) struct Format {
     /// The configuration file to use.
     pub(super) config: PathBuf,
-    /// The cluster id to use, as random-uuid prints one.
+    /// The cluster ID, as printed by `random-uuid`.
     pub(super) cluster_id: String,
-    /// SCRAM credentials to begin with.
+    /// The initial SCRAM credentials.
     pub(super) add_scram: Vec<String>,
-    /// Pass over directories that are formatted already.
+    /// Skip directories that are already formatted.
     pub(super) ignore_formatted: bool,
-    /// The release whose features the cluster begins with.
+    /// The release that determines the initial feature levels.
     pub(super) release_version: Option<String>,
-    /// Features' levels, as name=level.
+    /// Feature levels, as `name=level`.
     pub(super) feature: Vec<String>,
-    /// This controller is a dynamic quorum of one.
+    /// Make this controller the only voter of a dynamic quorum.
     pub(super) standalone: bool,
-    /// The dynamic quorum's voters are known elsewhere.
+    /// Join a dynamic quorum without being an initial voter.
     pub(super) no_initial_controllers: bool,
-    /// The dynamic quorum's first voters: id@host:port:directory, separated by commas.
+    /// The initial voters of a dynamic quorum: comma-separated `id@host:port:directory`.
     pub(super) initial_controllers: Option<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct VersionMapping {
-    /// The release to look up; the newest if left out.
+    /// The release to look up. Defaults to the latest.
     pub(super) release_version: Option<String>,
 }
 
 #[derive(Debug)]
 pub(super) struct FeatureDependencies {
-    /// Features' levels, as name=level.
+    /// Feature levels, as `name=level`.
     pub(super) feature: Vec<String>,
 }
 
-/// Reads the arguments; help and misuse end the tool.
+/// Parses the arguments. Help and usage errors are returned as `Err`.
 pub(super) fn parse(args: &[String], out: &mut Out) -> Result<Command, Stop> {
     let ns = parser().parse(args, out)?;
     let config = || PathBuf::from(ns.text("config").unwrap_or_default());
@@ -111,7 +111,7 @@ options! {
 }
 
 options! {
-    /// Who the first voters of a dynamic quorum are.
+    /// The options that choose the initial voters of a dynamic quorum.
     QUORUM
 
     Flag "--standalone" | "-s",

@@ -1,4 +1,4 @@
-//! `version-mapping` and `feature-dependencies`: what the feature table of `ottla-metadata` says.
+//! `version-mapping` and `feature-dependencies`: lookups in the feature table of `ottla-metadata`.
 
 use std::process::ExitCode;
 
@@ -10,7 +10,8 @@ use ottla_protocol::metadata_records::MetadataRecord;
 use super::arguments;
 use crate::features::{AS_LISTED, supported_releases};
 
-/// The metadata version of `--release-version`, without it that of new clusters. Those that are only `tested` are named, too.
+/// Resolves `--release-version`, defaulting to the version of new clusters. With `tested`, unstable versions
+/// are accepted too.
 pub(super) fn release(name: Option<&str>, tested: bool) -> Result<MetadataVersion, String> {
     let Some(name) = name else { return Ok(MetadataVersion::LATEST) };
     let known = if tested { MetadataVersion::from_tested_release } else { MetadataVersion::from_release };
@@ -22,7 +23,7 @@ pub(super) fn release(name: Option<&str>, tested: bool) -> Result<MetadataVersio
     })
 }
 
-/// `name=level`.
+/// Parses `name=level`.
 pub(super) fn parse_level(text: &str) -> Result<(String, i16), String> {
     let (name, level) = text
         .split_once('=')
@@ -33,7 +34,7 @@ pub(super) fn parse_level(text: &str) -> Result<(String, i16), String> {
     Ok((name.trim().to_owned(), level))
 }
 
-/// The records a cluster begins with, as Kafka's `BootstrapMetadata` prints itself.
+/// Formats the bootstrap records like Kafka's `BootstrapMetadata.toString`.
 pub(super) fn told(bootstrap: &Bootstrap) -> String {
     let record = |(record, version): &(MetadataRecord, i16)| {
         let text = match record {
@@ -55,7 +56,7 @@ pub(super) fn told(bootstrap: &Bootstrap) -> String {
 
 pub(super) fn version_mapping(wanted: &arguments::VersionMapping) -> Result<ExitCode, String> {
     let version = release(wanted.release_version.as_deref(), true)?;
-    // By the name that was given.
+    // Echo the name as the user gave it.
     let name = wanted.release_version.as_deref().unwrap_or(version.name());
     println!("metadata.version={} ({name})", version.level());
     for name in AS_LISTED {

@@ -1,6 +1,7 @@
-//! Formatting log directories (Kafka's `Formatter`): meta.properties, the first records, the first voters.
+//! Formats log directories (Kafka's `Formatter`): writes `meta.properties`, the bootstrap metadata and the
+//! initial voters.
 //!
-//! Nothing that is there is ever touched: a directory that is formatted already is refused or passed over.
+//! Existing data is never modified: a directory that is already formatted is either an error or skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,21 +24,22 @@ use uuid::Uuid;
 use super::{Hold, arguments, features as feature_flags};
 use crate::{config_file, scram};
 
-/// Which voters a metadata directory is formatted for.
+/// The quorum that a metadata directory is formatted for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Voters {
-    /// `controller.quorum.voters` names them.
+    /// A static quorum, listed in `controller.quorum.voters`.
     Static,
-    /// A dynamic quorum that these voters begin: id, host, port, directory id.
+    /// A dynamic quorum with these initial voters, each as node ID, host, port and directory ID
+    /// (`--initial-controllers` or `--standalone`).
     First(Vec<(i32, String, u16, Uuid)>),
-    /// A dynamic quorum that is known elsewhere.
+    /// A dynamic quorum whose initial voters are formatted on other nodes (`--no-initial-controllers`).
     Elsewhere,
 }
 
-/// What is to be formatted.
+/// The input of [`format()`].
 #[derive(Debug, Clone)]
 pub struct FormatPlan {
-    /// Every log directory, the metadata directory among them.
+    /// All log directories, including the metadata directory.
     pub dirs: Vec<PathBuf>,
     /// The metadata log's directory.
     pub metadata_dir: PathBuf,
@@ -45,13 +47,13 @@ pub struct FormatPlan {
     pub node_id: i32,
     /// The cluster's id.
     pub cluster_id: String,
-    /// The first records.
+    /// The bootstrap metadata records.
     pub bootstrap: Bootstrap,
     /// The voters.
     pub voters: Voters,
-    /// The name of the listener that voters are reached at.
+    /// The name of the voters' controller listener.
     pub controller_listener: String,
-    /// Whether formatted directories are passed over instead of refused.
+    /// Whether to skip formatted directories instead of failing.
     pub ignore_formatted: bool,
 }
 
@@ -60,11 +62,11 @@ pub struct FormatPlan {
 pub struct Formatted {
     /// The directory.
     pub dir: PathBuf,
-    /// Kafka's words for what it is now.
+    /// The directory's role in Kafka's wording, such as "metadata directory".
     pub kind: &'static str,
 }
 
-/// Why nothing was formatted, or not all.
+/// A failure to format or lock directories. The message is ready to print.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FormatError(pub String);
 
@@ -76,7 +78,17 @@ impl std::fmt::Display for FormatError {
 
 impl std::error::Error for FormatError {}
 
-/// Formats what is not formatted. An empty answer: everything was already.
+/// Formats the unformatted directories of `plan` and returns them. The result is empty if all were already
+/// formatted.
+///
+/// Blocks on disk I/O and holds the directories' locks while writing. `meta.properties` is written last, so a
+/// directory whose formatting was interrupted counts as unformatted.
+///
+/// # Errors
+///
+/// Fails before writing if a directory is already formatted (unless `ignore_formatted` is set), belongs to
+/// another cluster or node, or is locked by another process. After an I/O error, some directories may be
+/// formatted.
 pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
     let mut fresh = Vec::new();
     for dir in &plan.dirs {
@@ -121,7 +133,7 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
             let set = voter_set(&plan.controller_listener, voters);
             ottla_quorum::format::write_first_voters(&disk, dir, 1, set, now_ms).map_err(|e| failed(&e))?;
         }
-        // Last: a directory counts as formatted once this file is there.
+        // Write this file last: it marks the directory as formatted.
         MetaProperties::new(plan.cluster_id.as_str(), plan.node_id, directory_id)
             .write(&RealDisk, dir)
             .map_err(|error| cannot(dir, "write meta.properties into", &error))?;
@@ -148,7 +160,8 @@ fn cannot(dir: &Path, what: &str, error: &std::io::Error) -> FormatError {
     FormatError(format!("cannot {what} {}: {error}{who}", dir.display()))
 }
 
-/// Kafka's sentence, then what lies there: deleting it is what people regret.
+/// Returns Kafka's error plus a summary of the directory's contents, so that the user does not delete data by
+/// mistake.
 fn already_formatted(dir: &Path, found: &MetaProperties) -> FormatError {
     let (topics, bytes) = contents(dir);
     let cluster = found.cluster_id.as_deref().unwrap_or("unknown");
@@ -161,7 +174,7 @@ fn already_formatted(dir: &Path, found: &MetaProperties) -> FormatError {
     ))
 }
 
-/// Topics and bytes of logs in a directory.
+/// Counts the topics and the bytes of log segments in a directory.
 fn contents(dir: &Path) -> (usize, u64) {
     let mut topics = std::collections::BTreeSet::new();
     let mut bytes = 0;
@@ -183,7 +196,7 @@ fn contents(dir: &Path) -> (usize, u64) {
     (topics.len(), bytes)
 }
 
-/// With `--ignore-formatted` a directory may stay, but not one of another cluster or node.
+/// Checks that a directory skipped by `--ignore-formatted` belongs to this cluster and node.
 fn check_same(plan: &FormatPlan, dir: &Path, found: &MetaProperties) -> Result<(), FormatError> {
     let other = |what: &str, theirs: &str, ours: &str| {
         Err(FormatError(format!(
@@ -200,7 +213,7 @@ fn check_same(plan: &FormatPlan, dir: &Path, found: &MetaProperties) -> Result<(
     Ok(())
 }
 
-/// The command.
+/// Runs `kafka-storage format`.
 pub(super) fn run(wanted: &arguments::Format) -> Result<ExitCode, String> {
     let loaded = config_file::load(&wanted.config, &[])?;
     let config = &loaded.config;
@@ -322,7 +335,7 @@ fn voters(config: &NodeConfig, wanted: &arguments::Format) -> Result<Voters, Str
 fn initial_controller(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     let bad = || {
         format!(
-            "'{text}' is no initial controller; expected id@host:port:directory, as in 0@example.com:9093:JEXY6aqzQY-32P5TStzaFg"
+            "'{text}' is not a valid initial controller; expected id@host:port:directory, as in 0@example.com:9093:JEXY6aqzQY-32P5TStzaFg"
         )
     };
     let (address, directory) = text.rsplit_once(':').ok_or_else(bad)?;

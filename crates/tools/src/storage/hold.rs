@@ -1,4 +1,4 @@
-//! Directories that nobody else works in: whoever writes to them holds their locks first, as a server does.
+//! Exclusive locks on log directories. Any writer takes them first, as a server does.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use ottla_log::{DirOptions, LOCK_FILE, LogDir};
 
 use super::FormatError;
 
-/// The locks of directories. They are given back when it is dropped, and a lock file that was not there is gone again.
+/// Holds the locks of log directories. Dropping it releases them and removes the lock files that it created.
 #[derive(Debug)]
 pub struct Hold {
     made: Vec<PathBuf>,
@@ -14,10 +14,11 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Takes the locks of directories that are there.
+    /// Locks the given directories, which must exist.
     ///
     /// # Errors
-    /// Another process works in one of them, which is named; or a lock cannot be taken.
+    /// Fails if another process holds one of the locks (the message names the directory), or if a lock cannot
+    /// be taken.
     pub fn of<P: AsRef<Path>>(dirs: impl IntoIterator<Item = P>) -> Result<Hold, FormatError> {
         let mut hold = Hold { made: Vec::new(), _dirs: Vec::new() };
         for dir in dirs {
@@ -75,7 +76,7 @@ mod tests {
             crate::storage::run(&words.into_iter().chain([file.clone().into()]).collect::<Vec<_>>());
             std::fs::read_dir(&data).unwrap().count()
         };
-        // A server that runs, and whose meta.properties somebody has deleted.
+        // A running server whose meta.properties has been deleted.
         let server = LogDir::open(&data, DirOptions::default()).unwrap();
         assert_eq!(format(), 1, "its lock file alone");
         drop(server);

@@ -1,4 +1,4 @@
-//! `kafka-storage info`: which directories there are, what they are formatted for, and what does not fit together.
+//! `kafka-storage info`: prints the log directories, their `meta.properties` and any inconsistencies.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -63,7 +63,7 @@ pub(super) fn run(wanted: &arguments::ConfigFlag) -> Result<ExitCode, String> {
     Ok(ExitCode::from(1))
 }
 
-/// The keys as Kafka prints them: a sorted map in braces.
+/// Formats the properties as Kafka does: a sorted map in braces.
 fn shown(properties: &MetaProperties) -> String {
     let mut keys: Vec<String> = Vec::new();
     if let Some(id) = &properties.cluster_id {

@@ -1,4 +1,4 @@
-//! The tables of `kafka-streams-groups`: pure, from what is known to text.
+//! Formats the tables of `kafka-streams-groups`. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use crate::consumer_groups::java_order;
 use crate::consumer_groups::layout::{length, pad};
 use crate::runtime::Thrown;
 
-/// Where a group stands in a partition.
+/// A group's offsets and lag in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PartitionLag {
     pub(super) committed: Option<i64>,
@@ -20,7 +20,7 @@ pub(super) struct PartitionLag {
     pub(super) lag: i64,
 }
 
-/// Cells, each as wide as it is told and with a blank behind it; the last one as it is.
+/// Formats a line of cells, padding each to its width. A width of 0 means no padding.
 fn row(cells: &[(&str, usize)]) -> String {
     let mut text = String::new();
     for (at, (cell, width)) in cells.iter().enumerate() {
@@ -37,7 +37,7 @@ fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// The partitions that active tasks read.
+/// Returns the partitions that the active tasks read.
 pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPartition>, Thrown> {
     let mut partitions = BTreeSet::new();
     for member in &group.members {
@@ -49,7 +49,7 @@ pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPart
     Ok(partitions)
 }
 
-/// The topics of a topology that are not its inputs: repartition and changelog topics, each once.
+/// Returns a topology's internal topics: the repartition and changelog topics that are not also inputs.
 pub(super) fn made_by_streams(group: &DescribedGroup) -> BTreeSet<String> {
     let parts = subtopologies(group);
     let inputs: BTreeSet<&String> = parts.iter().flat_map(|part| &part.source_topics).collect();
@@ -59,7 +59,7 @@ pub(super) fn made_by_streams(group: &DescribedGroup) -> BTreeSet<String> {
     made.map(|topic| &topic.name).filter(|topic| !inputs.contains(topic)).cloned().collect()
 }
 
-/// A group's offsets.
+/// Formats a group's offsets.
 pub(super) fn offsets(
     group: &str,
     standing: &BTreeMap<TopicPartition, PartitionLag>,
@@ -99,7 +99,7 @@ pub(super) fn offsets(
     text
 }
 
-/// A group's state.
+/// Formats a group's state.
 pub(super) fn state(group: &DescribedGroup, coordinator: &Node, verbose: bool) -> String {
     let at = format!("{}:{} ({})", coordinator.host, coordinator.port, coordinator.id);
     let (group_width, at_width) = (length(&group.group_id).max(15), length(&at).max(25));
@@ -152,7 +152,7 @@ fn given(assignment: &Assignment, prefix: &str) -> String {
         + &tasks(&assignment.warmup_tasks, &format!("{prefix}WARMUP"))
 }
 
-/// A group's members.
+/// Formats a group's members.
 pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
     let widest = |cell: fn(&ottla_protocol::messages::streams_group_describe_response::Member) -> &str| {
         group.members.iter().map(|member| length(cell(member))).max().unwrap_or(0).max(15)
@@ -174,7 +174,7 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
                 (assignments, 0),
             ]);
         }
-        // Kafka's format has no blank behind the topology's epoch.
+        // Kafka's format has no space after the topology epoch.
         let mut epoch_and_id = String::new();
         pad(&mut epoch_and_id, topology, 15);
         pad(&mut epoch_and_id, id, id_width);
@@ -218,7 +218,7 @@ pub(super) fn members(group: &DescribedGroup, verbose: bool) -> String {
     text
 }
 
-/// Offsets to which groups are reset.
+/// Formats the new offsets of reset groups.
 pub(super) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String {
     let line = |group: &str, topic: &str, partition: &str, offset: &str| {
         let text = row(&[(group, 30), (topic, 30), (partition, 10), (offset, 15)]);
@@ -236,7 +236,7 @@ pub(super) fn resets(groups: &[(String, Vec<(TopicPartition, i64)>)]) -> String 
     text + "\n"
 }
 
-/// What became of the internal topics of groups that are gone.
+/// Formats the results of deleting the internal topics of deleted groups.
 pub(super) fn topics_deleted<'a>(
     groups: impl Iterator<Item = &'a String>,
     failed: &[(String, Thrown)],

@@ -1,5 +1,5 @@
-//! `kafka-streams-groups`: groups of Kafka Streams (KIP-1071) listed, described and deleted, their offsets reset and
-//! deleted.
+//! `kafka-streams-groups`: lists, describes and deletes streams groups (KIP-1071), and resets and deletes
+//! their offsets.
 
 mod layout;
 mod options;
@@ -32,12 +32,12 @@ use crate::share_groups::layout as shared;
 use crate::streams_reset::is_internal;
 use layout::PartitionLag;
 
-/// Their type, as ListGroups spells it.
+/// The group type, as ListGroups spells it.
 const OF: &str = "Streams";
-/// States that groups of Kafka Streams may have.
+/// The states of a streams group.
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 const TIMEOUT_MS: i32 = 30_000;
-/// What gives tasks to members; there is one.
+/// The only task assignor.
 const ASSIGNOR: &str = "sticky";
 
 /// Runs the tool.
@@ -50,7 +50,7 @@ const COMMAND: Command = Command {
     parser: options::parser,
     check: options::check,
     not_served: Some(
-        "    cause: this cluster serves no streams groups (KIP-1071): they come with the feature streams.version\n    next: applications with group.protocol=classic are consumer groups: kafka-consumer-groups",
+        "    cause: this cluster does not support streams groups (KIP-1071); they require the streams.version feature\n    next: applications with group.protocol=classic use consumer groups; see kafka-consumer-groups",
     ),
 };
 
@@ -75,12 +75,12 @@ async fn act(cluster: &Cluster, p: &Parser, found: &Found, out: &mut Out) -> Res
     }
 }
 
-/// A group, and the node that keeps it.
+/// Describes a group and returns it with its coordinator.
 async fn described(cluster: &Cluster, name: &str) -> Result<(DescribedGroup, Node), Thrown> {
     described_with(cluster, name, false).await
 }
 
-/// The same, and on demand what its application has said of its topology.
+/// Like [`described`], optionally including the topology description that the application reported.
 async fn described_with(
     cluster: &Cluster,
     name: &str,
@@ -102,8 +102,8 @@ async fn described_with(
     Ok((described, coordinator))
 }
 
-/// A group as tools of consumer groups see it: members with the partitions that their active tasks read. Nothing where
-/// there is none of that name.
+/// Describes a streams group in the form of a consumer group, assigning each member the partitions of its
+/// active tasks. Returns `None` if it cannot be described.
 pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server::Group> {
     let (group, coordinator) = described(cluster, name).await.ok()?;
     let read = |tasks: &Assignment| {
@@ -132,7 +132,7 @@ pub(crate) async fn as_consumers(cluster: &Cluster, name: &str) -> Option<server
     })
 }
 
-/// The parts of a group's topology.
+/// Returns the subtopologies of a group.
 fn subtopologies(group: &DescribedGroup) -> &[Subtopology] {
     group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default()
 }
@@ -162,7 +162,7 @@ async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
     Ok(())
 }
 
-/// What the state of a group means.
+/// Prints Kafka's notice for a dead or empty group.
 fn notice(group: &DescribedGroup, out: &mut Out) -> Result<(), Failure> {
     let name = &group.group_id;
     match group.group_state.as_str() {
@@ -175,7 +175,7 @@ fn notice(group: &DescribedGroup, out: &mut Out) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Where the active tasks of a group stand in their topics.
+/// Fetches the offsets and lag of the partitions that the active tasks read.
 async fn standing(
     cluster: &Cluster,
     group: &DescribedGroup,
@@ -200,7 +200,7 @@ async fn standing(
 /// Committed offsets by partition, each with its leader epoch.
 type Committed = BTreeMap<TopicPartition, (i64, Option<i32>)>;
 
-/// The offsets that a group has committed in topics that it reads.
+/// Fetches a group's committed offsets in its source and repartition topics.
 async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<Committed, Failure> {
     let sources: BTreeSet<&str> = subtopologies(group)
         .iter()
@@ -214,7 +214,7 @@ async fn committed(cluster: &Cluster, group: &DescribedGroup) -> Result<Committe
     Ok(offsets)
 }
 
-/// The offsets that a group has committed in topics that others fill.
+/// Fetches a group's committed offsets in its input topics.
 async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<Committed, Failure> {
     let (group, _) = described(cluster, name).await.map_err(rethrown)?;
     let inputs: BTreeSet<&str> =
@@ -224,7 +224,7 @@ async fn committed_inputs(cluster: &Cluster, name: &str) -> Result<Committed, Fa
     Ok(offsets)
 }
 
-/// The topics that Kafka Streams made for a group.
+/// Returns the internal topics that Kafka Streams created for a group.
 async fn internal_topics(cluster: &Cluster, name: &str, out: &mut Out) -> Result<Vec<String>, Failure> {
     let group = match described(cluster, name).await {
         Ok((group, _)) => group,
@@ -248,7 +248,7 @@ async fn internal_topics(cluster: &Cluster, name: &str, out: &mut Out) -> Result
     Ok(internal)
 }
 
-/// Deletes topics; what could not be deleted has its error.
+/// Deletes topics and returns those that failed, with their errors.
 async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(String, Thrown)>, Thrown> {
     let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..Default::default() };
     let request = DeleteTopicsRequest {

@@ -1,4 +1,4 @@
-//! Offsets of Kafka Streams' groups reset: shown (`--dry-run`), written down (`--export`) or done (`--execute`).
+//! `--reset-offsets` for streams groups, with `--dry-run`, `--export` or `--execute`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -43,7 +43,7 @@ pub(super) async fn reset(
             if !targets.is_empty() {
                 groups::reset::commit(cluster, &name, &targets, Default::default()).await?;
             }
-            // A group that nobody knows has no topics of its own: nothing is deleted in its name.
+            // A group that does not exist has no internal topics, so delete nothing for it.
             has_failed |= group.is_some() && !delete_internal(cluster, found, &name, out).await?;
         }
         done.insert(name, plan::java_order(targets.into_iter().collect()));
@@ -57,7 +57,7 @@ pub(super) async fn reset(
     if has_failed { Err(Stop::quiet(1).into()) } else { Ok(()) }
 }
 
-/// What is in scope: topics that the group has offsets in.
+/// Returns the partitions in the scope of the reset. The group must have committed offsets in them.
 async fn partitions(
     cluster: &Cluster,
     p: &Parser,
@@ -134,7 +134,7 @@ async fn targets(
     Ok(groups::reset::within(cluster, &wanted).await?)
 }
 
-/// Whether the internal topics that were to go are gone.
+/// Deletes the selected internal topics and returns whether that succeeded.
 async fn delete_internal(
     cluster: &Cluster,
     found: &Found,

@@ -1,4 +1,4 @@
-//! What kafka-streams-groups takes and prints.
+//! Tests of the options and output of `kafka-streams-groups`.
 
 use std::collections::BTreeMap;
 

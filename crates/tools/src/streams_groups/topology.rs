@@ -1,4 +1,4 @@
-//! `--describe --topology`: an application's processors, as a broker keeps their description (KIP-1331).
+//! `--describe --topology`: prints the topology description that the broker stores (KIP-1331).
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -13,11 +13,11 @@ use crate::args::jopt::Found;
 use crate::consumer_groups::{Failure, command, error_line, executed};
 use crate::runtime::{Out, Stop};
 
-/// What a broker says of a description that it was asked for.
+/// Values of `topology_description_status`.
 const NOT_STORED: i8 = 1;
 const ERROR: i8 = 2;
 
-/// Types of nodes; the third one is a processor.
+/// Topology node types. Any other node is a processor.
 const SOURCE: i8 = 1;
 const SINK: i8 = 3;
 
@@ -32,7 +32,7 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
     if has_failed { Err(Stop::quiet(1).into()) } else { Ok(()) }
 }
 
-/// A group's topology, or why there is none to show.
+/// Formats a group's topology. The error explains why there is none.
 pub(super) fn shown(group: &DescribedGroup) -> Result<String, String> {
     let name = &group.group_id;
     group.topology_description.as_ref().map(text).ok_or_else(|| match group.topology_description_status {
@@ -44,7 +44,7 @@ pub(super) fn shown(group: &DescribedGroup) -> Result<String, String> {
     })
 }
 
-/// As `Topology.describe()` of Kafka Streams prints it.
+/// Formats a topology like `Topology.describe()` of Kafka Streams.
 fn text(topology: &TopologyDescription) -> String {
     let mut text = String::from("Topologies:\n");
     for part in &topology.subtopologies {

@@ -1,4 +1,4 @@
-//! Topics created, given more partitions, and deleted.
+//! `--create`, `--alter` and `--delete`.
 
 use std::io::Write;
 
@@ -17,7 +17,7 @@ use super::{Failure, must_exist, named, written};
 use crate::args::jopt::Found;
 use crate::runtime::{Out, Thrown, java};
 
-/// How long a controller may take, in ms.
+/// The timeout of controller requests.
 const TIMEOUT_MS: i32 = 30_000;
 
 pub(super) async fn create(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
@@ -81,7 +81,7 @@ pub(super) async fn alter(cluster: &Cluster, found: &Found) -> Result<(), Failur
         let assignments = has_assignment.then(|| {
             let existing = known.iter().find(|topic| topic.name.as_deref() == Some(name));
             let existing = existing.map_or(0, |topic| topic.partitions.len());
-            // Only partitions beyond those that are there are new.
+            // The assignment lists all partitions; send only the new ones.
             let new = assignment.iter().skip(existing).cloned();
             new.map(|broker_ids| CreatePartitionsAssignment { broker_ids }).collect()
         });
@@ -116,7 +116,7 @@ pub(super) async fn delete(cluster: &Cluster, found: &Found) -> Result<(), Failu
     Ok(())
 }
 
-/// `1:2,2:3`: the replicas of each partition.
+/// Parses `--replica-assignment`, such as `1:2,2:3`, into the replicas of each partition.
 pub(super) fn assignment(found: &Found) -> Result<Vec<Vec<i32>>, Thrown> {
     let mut partitions: Vec<Vec<i32>> = Vec::new();
     let Some(text) = found.value("replica-assignment").filter(|text| !text.is_empty()) else {
@@ -151,7 +151,7 @@ pub(super) fn assignment(found: &Found) -> Result<Vec<Vec<i32>>, Thrown> {
     Ok(partitions)
 }
 
-/// `--config name=value`, each once or more; the last one of a name counts.
+/// Parses the `--config name=value` options. The last value of a name wins.
 pub(super) fn configs(given: &[&str]) -> Result<Vec<CreatableTopicConfig>, Thrown> {
     let mut configs: Vec<CreatableTopicConfig> = Vec::new();
     for pair in given {

@@ -1,4 +1,4 @@
-//! Topics described: one line per topic, one per partition, with every report flag.
+//! `--describe`: one line per topic and per partition, with filters such as `--under-replicated-partitions`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -24,7 +24,7 @@ use crate::runtime::{Out, Thrown, java};
 
 /// A topic resource in DescribeConfigs.
 const TOPIC: i8 = 2;
-/// DEFAULT_CONFIG: what nobody has set.
+/// The config source `DEFAULT_CONFIG`.
 const DEFAULT: i8 = 5;
 
 struct Topic {
@@ -38,7 +38,7 @@ struct Partition {
     leader: i32,
     replicas: Vec<i32>,
     isr: Vec<i32>,
-    /// `None`: the server does not tell.
+    /// The eligible leader replicas, or `None` if the broker does not report them.
     elr: Option<Vec<i32>>,
     last_known_elr: Option<Vec<i32>>,
 }
@@ -49,7 +49,8 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
     let id = match found.value("topic-id") {
         Some(text) => {
             let id = uuid_text::decode(text).map_err(|error| {
-                // Java's decoder complains of a single letter behind the last four before anybody counts bytes.
+                // Java's Base64 decoder rejects a single trailing character before the UUID's length is
+                // checked.
                 let single = text.len() % 4 == 1
                     && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
                 Thrown::illegal_argument(match single {
@@ -125,7 +126,8 @@ async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure
             cursor: cursor.clone(),
         };
         let answer = match cluster.any(&request).await {
-            // A server before Kafka 3.8 does not know it, and tells nothing of eligible leaders.
+            // Brokers before Kafka 3.8 lack DescribeTopicPartitions and do not report eligible leader
+            // replicas.
             Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
                 return by_metadata(cluster, &names).await;
             }
@@ -184,7 +186,7 @@ fn sorted(mut topics: Vec<Topic>) -> Vec<Topic> {
     topics
 }
 
-/// The configurations of each topic, in the order of Java's map.
+/// Fetches each topic's configuration, in the iteration order of Java's map.
 async fn configs(
     cluster: &Cluster,
     topics: &[Topic],
@@ -243,7 +245,8 @@ async fn reassignments(cluster: &Cluster, topics: &[Topic]) -> Result<Reassignme
     Ok(ongoing)
 }
 
-/// A describe goes on without what the server cannot or will not tell about reassignments.
+/// Returns whether listing reassignments is unsupported or unauthorized, in which case `--describe` omits
+/// them.
 fn is_unserved(error: &ClusterError) -> bool {
     matches!(error.code(), Some(ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed))
 }
@@ -313,7 +316,7 @@ impl Report<'_> {
 }
 
 impl Partition {
-    /// How many replicas it is to have; while it is moved, those that are added do not count.
+    /// Returns the replication factor. During a reassignment, the replicas being added do not count.
     fn replication_factor(&self, moving: Option<&OngoingPartitionReassignment>) -> usize {
         match moving {
             Some(moving)

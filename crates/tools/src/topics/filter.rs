@@ -1,10 +1,10 @@
-//! Which topics a pattern means: Kafka's `IncludeList`.
+//! Selects topics by pattern, like Kafka's `IncludeList`.
 
 use ottla_pattern::JavaPattern;
 
 use crate::runtime::Thrown;
 
-/// Topics that Kafka itself keeps.
+/// Kafka's internal topics.
 const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__transaction_state"];
 
 /// A pattern, or several separated by commas; a topic must match one as a whole.
@@ -12,7 +12,8 @@ const INTERNAL: [&str; 3] = ["__consumer_offsets", "__share_group_state", "__tra
 pub(crate) struct TopicPattern(JavaPattern);
 
 impl TopicPattern {
-    /// Reads a pattern as Kafka does: commas are alternatives, blanks and quotes around it do not count.
+    /// Parses a pattern as Kafka does: commas separate alternatives, and spaces and surrounding quotes are
+    /// ignored.
     pub(crate) fn new(text: &str) -> Result<TopicPattern, Thrown> {
         let pattern = text.trim().replace(',', "|").replace(' ', "");
         let pattern = pattern.trim_matches(['"', '\'']);
@@ -21,18 +22,18 @@ impl TopicPattern {
             .map_err(|_| Thrown::new("java.lang.RuntimeException", format!("{pattern} is an invalid regex.")))
     }
 
-    /// Whether a topic is meant.
+    /// Returns whether `topic` matches.
     pub(crate) fn allows(&self, topic: &str, exclude_internal: bool) -> bool {
         self.0.matches(topic) == Ok(true) && !(exclude_internal && is_internal(topic))
     }
 }
 
-/// Whether Kafka keeps this topic for itself.
+/// Returns whether `topic` is one of Kafka's internal topics.
 pub(crate) fn is_internal(topic: &str) -> bool {
     INTERNAL.contains(&topic)
 }
 
-/// Whether a topic of this name may exist (Kafka's `Topic.validate`).
+/// Validates a topic name, like Kafka's `Topic.validate`.
 pub(crate) fn validate(topic: &str) -> Result<(), Thrown> {
     const LONGEST: usize = 249;
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');

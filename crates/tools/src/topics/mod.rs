@@ -1,4 +1,4 @@
-//! `kafka-topics`: topics created, listed, described, changed and deleted.
+//! `kafka-topics`: creates, lists, describes, alters and deletes topics (Kafka's `TopicCommand`).
 
 mod change;
 mod describe;
@@ -30,7 +30,8 @@ pub fn run(args: &[OsString]) -> ExitCode {
 fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let mut parser = options::parser();
     let found = parser.parse(args).map_err(|misuse| {
-        // A number that is none is found when the tool already works.
+        // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
+        // runtime error.
         if misuse.is_conversion() {
             Stop::said(format!("Error while executing topic command : {}", misuse.message()))
         } else {
@@ -53,7 +54,7 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// Errors of the cluster are said in this tool's own way; a broken output is not one of them.
+/// Separates exceptions, which get this tool's error format, from other failures such as a broken pipe.
 pub(super) enum Failure {
     Thrown(Thrown),
     Stop(Stop),
@@ -65,10 +66,10 @@ impl<T: Into<Thrown>> From<T> for Failure {
     }
 }
 
-/// Kafka says the message on standard output and logs the exception.
+/// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
 fn said(thrown: &Thrown) -> Stop {
     if thrown.class == exception::CONFIG_EXCEPTION {
-        // The client was not even made: that is said on standard error alone.
+        // A failure to create the client is reported only on standard error.
         return Stop::error("Failed to create new KafkaAdminClient").and_err(thrown.text());
     }
     runtime::log(
@@ -94,12 +95,12 @@ async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Fail
     }
 }
 
-/// What writing came to: a closed pipe is no error of the cluster.
+/// Converts a write error, so that a closed pipe is not reported as an error of the cluster.
 pub(super) fn written(result: std::io::Result<()>) -> Result<(), Failure> {
     result.map_err(|error| Failure::Stop(error.into()))
 }
 
-/// The topics that are meant, sorted.
+/// Returns the selected topics, sorted.
 async fn named(cluster: &Cluster, found: &Found) -> Result<Vec<String>, Failure> {
     let exclude = found.has("exclude-internal");
     let pattern = found.value("topic").map(filter::TopicPattern::new).transpose()?;
@@ -115,7 +116,7 @@ async fn named(cluster: &Cluster, found: &Found) -> Result<Vec<String>, Failure>
     Ok(names)
 }
 
-/// Kafka's complaint when a named topic is not there, and the one that may be meant.
+/// Fails with Kafka's error, plus a suggestion, if `--topic` matches nothing.
 async fn must_exist(cluster: &Cluster, topics: &[String], found: &Found) -> Result<(), Thrown> {
     match found.value("topic") {
         Some(name) if !name.is_empty() && !found.has("if-exists") && topics.is_empty() => {

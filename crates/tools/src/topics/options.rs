@@ -1,4 +1,4 @@
-//! The options of `kafka-topics`, and which go together.
+//! The options of `kafka-topics` and their validation.
 
 use std::io::Write;
 
@@ -117,7 +117,7 @@ pub(crate) fn parser() -> Parser {
     Parser::of(&[shared::KAFKA_SERVER, shared::ADMIN_CONFIG, OPTIONS])
 }
 
-/// Everything that Kafka's tool checks before it connects.
+/// Performs the checks that Kafka's tool makes before it connects.
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     p.help_or_version(
         found,

@@ -1,4 +1,4 @@
-//! What is refused before anything is sent.
+//! Tests of validation before connecting.
 
 use super::*;
 use crate::args::jopt::Parser;

@@ -1,4 +1,4 @@
-//! Hanging transactions: open on a partition, and no coordinator knows of them.
+//! `find-hanging`: finds transactions that are open on a partition but unknown to their coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::{failed, now_ms, server};
 use crate::args::argparse::Namespace;
 use crate::runtime::{self, Out, Stop, Thrown};
 
-/// How many topics or partitions one request asks about.
+/// The most partitions in one request.
 const BATCH: usize = 500;
 const MINUTE_MS: i64 = 60_000;
 
@@ -25,7 +25,7 @@ const HEADERS: [&str; 8] = [
     "Duration(min)",
 ];
 
-/// A transaction that has been open for long.
+/// A transaction that has been open for longer than the timeout.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Open {
     pub(super) at: TopicPartition,
@@ -54,7 +54,7 @@ pub(super) async fn find(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Re
     Ok(())
 }
 
-/// The partitions to look at: one, those of a topic, or all; with a broker only those it has a replica of.
+/// Returns the partitions to search: one, a topic's, or all. With `broker`, only those with a replica there.
 async fn scope(cluster: &Cluster, ns: &Namespace, broker: Option<i32>) -> Result<Vec<TopicPartition>, Stop> {
     let topic = ns.text("topic");
     if let (Some(topic), Some(partition)) = (topic, ns.integer("partition")) {
@@ -81,7 +81,8 @@ async fn scope(cluster: &Cluster, ns: &Namespace, broker: Option<i32>) -> Result
     Ok(partitions)
 }
 
-/// Transactions whose producer has said nothing for longer than a transaction may take.
+/// Returns the open transactions whose producer has been idle for longer than the maximum transaction
+/// timeout.
 pub(super) fn long_open(
     producers: BTreeMap<TopicPartition, Vec<ProducerState>>,
     longest_ms: i64,
@@ -121,7 +122,8 @@ async fn unknown_to_coordinators(cluster: &Cluster, open: Vec<Open>) -> Result<V
     Ok(hanging(open, &known))
 }
 
-/// Those whose coordinator is not going to write their marker: it does not have the partition in the transaction.
+/// Keeps the transactions that will never get a marker, because the coordinator does not list the partition
+/// in them.
 pub(super) fn hanging(open: Vec<Open>, known: &BTreeMap<i64, BTreeSet<TopicPartition>>) -> Vec<Open> {
     let is_known = |open: &Open| {
         known.get(&open.producer.producer_id).is_some_and(|partitions| partitions.contains(&open.at))

@@ -1,4 +1,4 @@
-//! `kafka-transactions`: transactions and producers shown, hanging transactions found and aborted.
+//! `kafka-transactions`: describes transactions and producers, and finds and aborts hanging transactions.
 
 mod hanging;
 mod options;
@@ -51,7 +51,7 @@ fn transactions(args: &[String], out: &mut Out) -> Result<(), Stop> {
     })
 }
 
-/// What is wrong with the arguments together is said before anybody is asked.
+/// Validates the combination of arguments before connecting.
 fn check(command: &str, ns: &Namespace) -> Result<(), Stop> {
     let refuse = |wrong: bool, message: &str| if wrong { Err(Stop::error(message)) } else { Ok(()) };
     match command {
@@ -78,7 +78,7 @@ fn check(command: &str, ns: &Namespace) -> Result<(), Stop> {
     }
 }
 
-/// Kafka's sentence for what a command could not do.
+/// Returns Kafka's failure message for a command.
 fn what(command: &str, ns: &Namespace) -> String {
     let id = |name: &str| ns.text(name).unwrap_or_default();
     match command {
@@ -96,7 +96,7 @@ fn what(command: &str, ns: &Namespace) -> String {
     }
 }
 
-/// `printErrorAndExit`.
+/// Formats a failure like Kafka's `printErrorAndExit`.
 fn failed(what: String, thrown: Thrown) -> Stop {
     Stop::error(format!("{what}: {}. Enable debug logging for additional detail.", thrown.message))
         .and_err(thrown.causes)
@@ -216,12 +216,12 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
                 return Err(Stop::error(format!(
                     "Could not find any open transactions starting at offset {start} on partition {at}"
                 ))
-                .and_err("    next: kafka-transactions describe-producers shows where transactions begin"));
+                .and_err("    next: kafka-transactions describe-producers shows the start offsets of open transactions"));
             };
             Marker {
                 at,
                 producer_id: open.producer_id,
-                // Java cuts it to the 16 bits that an epoch has.
+                // Java truncates the epoch to 16 bits too.
                 producer_epoch: open.producer_epoch as i16,
                 coordinator_epoch: open.coordinator_epoch.max(0),
             }
@@ -230,7 +230,8 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
             at,
             producer_id: ns.long("producer_id").unwrap_or_default(),
             producer_epoch: ns.integer("producer_epoch").and_then(|e| e.try_into().ok()).unwrap_or_default(),
-            // A producer whose first transaction hangs is told with -1: no leader's epoch is below 0.
+            // A producer whose first transaction hangs is reported with -1, but a coordinator epoch is never
+            // negative.
             coordinator_epoch: ns.integer("coordinator_epoch").unwrap_or_default().max(0),
         },
     };

@@ -1,4 +1,4 @@
-//! What `kafka-transactions` asks of a cluster, with the exceptions of Kafka's admin client.
+//! The admin requests of `kafka-transactions`. The exceptions match those of Kafka's admin client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -29,21 +29,21 @@ const STATES: [&str; 7] = [
     "Empty",
     "PrepareEpochFence",
 ];
-/// The time that a coordinator has to write down a new epoch: Kafka's `request.timeout.ms`.
+/// The time a coordinator has to persist a new epoch: Kafka's default `request.timeout.ms`.
 const FENCE_TIMEOUT_MS: i32 = 30_000;
 
-/// A state in the spelling of Java's client.
+/// Converts a transaction state to the Java client's spelling.
 pub(super) fn state(word: &str) -> String {
     if word.is_empty() { "Unknown".to_owned() } else { spelled(&STATES, word) }
 }
 
-/// The exception of a code with the words of the client's handler.
+/// Returns the exception of an error code, with the message that the Java client's handler gives it.
 fn thrown(code: i16, message: String) -> Thrown {
     let code = ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
     Thrown::new(exception::class(code), message)
 }
 
-/// The code of an answer that was an error as a whole, for words of our own.
+/// Returns the top-level error code of a failed response, so that the caller can choose the message.
 fn code_of(error: &ClusterError) -> Option<i16> {
     match error {
         ClusterError::Code { code, .. } => Some((*code).into()),
@@ -51,7 +51,7 @@ fn code_of(error: &ClusterError) -> Option<i16> {
     }
 }
 
-/// The transactions of every coordinator, by its id.
+/// Lists the transactions of every coordinator, by broker ID.
 pub(super) async fn list(
     cluster: &Cluster,
     producer_ids: Vec<i64>,
@@ -90,7 +90,7 @@ fn listing_failed(code: i16, sent: &str) -> Thrown {
     thrown(code, format!("{sent} failed with an unexpected exception")).caused(&format!("    cause: {why}"))
 }
 
-/// One transactional id, with the id of its coordinator.
+/// Describes a transactional ID and returns it with its coordinator's ID.
 pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Described), Thrown> {
     let mut found = cluster.find_coordinators(CoordinatorKind::Transaction, &[id]).await?;
     let node = match found.remove(id) {
@@ -127,7 +127,7 @@ pub(super) fn partitions(state: &Described) -> BTreeSet<TopicPartition> {
         .collect()
 }
 
-/// The producers that partitions remember, asked of their leaders or of one broker.
+/// Fetches the partitions' producer states from their leaders, or from `broker`.
 pub(super) async fn producers(
     cluster: &Cluster,
     partitions: &[TopicPartition],
@@ -185,19 +185,19 @@ pub(super) async fn producers(
     Ok(producers)
 }
 
-/// What Kafka's client says when it has looked for a leader for as long as it may.
+/// Returns the exception of Kafka's client for a timeout while looking up a leader.
 fn timed_out_looking(at: &TopicPartition) -> Thrown {
     Thrown::new(
         "org.apache.kafka.common.errors.TimeoutException",
         "Timed out waiting for a node assignment. Call: describeProducers(api=METADATA)",
     )
     .caused(&format!(
-        "    cause: {at} is not there, or has no leader\n    next: kafka-topics --describe --topic {}",
+        "    cause: {at} does not exist or has no leader\n    next: kafka-topics --describe --topic {}",
         at.topic
     ))
 }
 
-/// What ends a transaction of one producer on one partition.
+/// An abort marker for one producer on one partition.
 pub(super) struct Marker {
     pub(super) at: TopicPartition,
     pub(super) producer_id: i64,
@@ -271,7 +271,7 @@ pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thro
     })
 }
 
-/// Gives a transactional id a new epoch, which ends what the old one had begun.
+/// Fences a transactional ID by bumping its epoch, which aborts any open transaction.
 pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), Thrown> {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.to_owned()),
@@ -284,7 +284,7 @@ pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), Thrown> {
     let code = match cluster.coordinator(CoordinatorKind::Transaction, id, &request).await {
         Ok(answer) => answer.error_code,
         Err(error) => match code_of(&error) {
-            // The coordinator was not found: that is no answer to this request.
+            // An error of the coordinator lookup is not a response to this request.
             Some(code) if error_is_of(&error, "InitProducerId") => code,
             _ => return Err(error.into()),
         },

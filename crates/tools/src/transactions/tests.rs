@@ -1,4 +1,4 @@
-//! What kafka-transactions prints and what it takes for hanging.
+//! Tests of the output of `kafka-transactions` and of hanging transaction detection.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `ottla consume`: the records of a topic, formatted.
+//! `ottla consume`: prints the records of a topic.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,56 +16,60 @@ use super::position::Position;
 use super::{connect, no_partition};
 use crate::{absent, answer, stdio};
 
-/// Read records; kcat's letters.
+/// Consume records and print them. The options follow kcat.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
 struct Arguments {
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
+    /// The topic to consume.
     #[arg(short, long)]
     topic: String,
-    /// This partition only.
+    /// Consume only this partition.
     #[arg(short, long)]
     partition: Option<i32>,
-    /// Where to begin, and (with e@) to end: beginning, end, stored, an offset, -N for the last N, s@MILLISECONDS, e@MILLISECONDS.
+    /// Start position (or, with e@, end position): beginning, end, stored, an offset, -N for the last N
+    /// records, s@MILLISECONDS, e@MILLISECONDS.
     #[arg(short = 'o', value_name = "POSITION", allow_hyphen_values = true)]
     position: Vec<Position>,
-    /// Stop at the end instead of waiting for more.
+    /// Exit at the end of the log instead of waiting for new records.
     #[arg(short)]
     exit: bool,
-    /// Stop after so many records.
+    /// Exit after N records.
     #[arg(short, value_name = "N")]
     count: Option<u64>,
-    /// As a member of this group, which shares the partitions and commits.
+    /// Join this consumer group and commit offsets.
     #[arg(short = 'G', long)]
     group: Option<String>,
-    /// %s value, %S its length, %k key, %K its length, %t topic, %p partition, %o offset, %T timestamp, %h headers.
+    /// Output format: %s value, %S value length, %k key, %K key length, %t topic, %p partition, %o offset, %T
+    /// timestamp, %h headers.
     #[arg(short, long)]
     format: Option<String>,
-    /// One JSON object a record; bytes that are no text are {"base64": ...}. ottla produce -J reads it back.
+    /// Print one JSON object per record; binary data becomes {"base64": ...}. ottla produce -J reads this
+    /// format.
     #[arg(short = 'J', long)]
     json: bool,
-    /// What stands between key and value; without it the key is not shown.
+    /// Separator between key and value. Without it, the key is not printed.
     #[arg(short = 'K', value_name = "DELIMITER")]
     key_delimiter: Option<String>,
-    /// What ends a record.
+    /// Record delimiter.
     #[arg(short = 'D', value_name = "DELIMITER", default_value = "\\n")]
     delimiter: String,
-    /// Say nothing beside the records.
+    /// Print only records, no status messages.
     #[arg(short)]
     quiet: bool,
-    /// A setting of the consumer, as in its documentation.
+    /// Set a consumer configuration property.
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     settings: Vec<String>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  ottla consume -t orders -e                              all there is, then end
-  ottla consume -t orders -o -10 -e                       the last ten of each partition
+  ottla consume -t orders -e                              read all records, then exit
+  ottla consume -t orders -o -10 -e                       the last ten records of each partition
   ottla consume -t orders -f '%t[%p]@%o %k: %s\\n'
-  ottla consume -t orders -o s@1767225600000 -J -e        since a moment, as JSON";
+  ottla consume -t orders -o s@1767225600000 -J -e        from a timestamp, as JSON";
 
 pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
     let wanted: Arguments = match parse("consume", args) {
@@ -118,7 +122,7 @@ impl Shown {
     }
 }
 
-/// Why reading ends.
+/// The reason for stopping in the middle of a fetch response.
 enum End {
     Count,
     Pipe,
@@ -161,7 +165,7 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         match polled {
             Polled::Records(mut fetched) => {
                 idle = 0;
-                // A group commits what is shown, and nothing else.
+                // Track the printed records, so that a group commits only those.
                 let mut seen = Seen::default();
                 let mut beyond = Vec::new();
                 let ended = fetched
@@ -184,7 +188,8 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
                     .map_err(|error| error.to_string())?;
                 if ended.is_err() || !beyond.is_empty() {
                     consumer.give_back(&fetched, &seen).map_err(|error| error.to_string())?;
-                    // All that was before the end has been shown, also where that end is no record's place.
+                    // Every record before the end offset has been printed. Seek to it, because there may be
+                    // no record at that offset.
                     for tp in &beyond {
                         consumer.seek(tp, Start::Offset(ends[tp])).map_err(|error| error.to_string())?;
                     }
@@ -201,12 +206,13 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
                     out.flush().map_err(|error| error.to_string())?;
                 }
             }
-            // Nothing is written to tell that nobody reads any more.
+            // While idle there is no failing write to reveal a closed pipe, so check for it.
             Polled::Idle if !stdio::is_read() => break,
             Polled::Idle => {
                 out.flush().map_err(|error| error.to_string())?;
                 idle += 1;
-                // A group's member does not know its end beforehand: a second without a record is one.
+                // A group member does not know its end offsets, so one second without records counts as the
+                // end.
                 if bounded && wanted.group.is_some() && !consumer.assignment().is_empty() && idle >= 5 {
                     break;
                 }
@@ -225,7 +231,9 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
     };
     consumer.close().await.map_err(|error| error.to_string())?;
     match flushed {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(format!("standard output: {error}")),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("failed to write to standard output: {error}"))
+        }
         _ => Ok(()),
     }
 }
@@ -251,7 +259,7 @@ async fn partitions(
     Ok(all.into_iter().map(|partition| TopicPartition::new(wanted.topic.as_str(), partition)).collect())
 }
 
-/// Where each partition ends for `-e` and `e@`.
+/// Returns the end offset of each partition for `-e` and `e@`.
 async fn ends_of(
     consumer: &Consumer,
     partitions: &[TopicPartition],
@@ -302,7 +310,7 @@ async fn starts_of(
     Ok(partitions.iter().map(|tp| (tp.clone(), start(tp))).collect())
 }
 
-/// Whether everything that was there at the beginning has been read.
+/// Returns whether every partition has been consumed up to its end offset.
 fn reached(consumer: &Consumer, ends: &BTreeMap<TopicPartition, i64>) -> bool {
     ends.iter().all(|(tp, end)| *end <= 0 || consumer.position(tp).is_some_and(|position| position >= *end))
 }

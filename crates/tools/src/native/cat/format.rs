@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use ottla_client::ConsumerRecord;
 
-/// A piece of a format.
+/// One token of a format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
     Text(Vec<u8>),
@@ -19,12 +19,12 @@ enum Piece {
     Headers,
 }
 
-/// A format, understood.
+/// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Format(Vec<Piece>);
 
 impl Format {
-    /// `Err` names what is not understood.
+    /// Parses `text`. The error names the invalid specifier or escape.
     pub(super) fn parse(text: &str) -> Result<Format, String> {
         let mut pieces = Vec::new();
         let mut plain = Vec::new();
@@ -52,8 +52,8 @@ impl Format {
                         }
                         other => {
                             return Err(format!(
-                                "%{other} is not known; there are %s value, %S its length, %k key, %K its length, %t topic, \
-                                 %p partition, %o offset, %T timestamp, %h headers, %%"
+                                "unknown format specifier %{other}; use %s value, %S value length, %k key, %K key length, %t topic, \
+                                 %p partition, %o offset, %T timestamp, %h headers or %%"
                             ));
                         }
                     };
@@ -103,9 +103,9 @@ impl Format {
     }
 }
 
-/// `\n`, `\t`, `\xHH` and their like; what follows.
+/// Decodes the escape after a backslash (`\n`, `\t`, `\xHH`, ...) into `out` and returns the remaining text.
 fn escape<'a>(text: &'a str, out: &mut Vec<u8>) -> Result<&'a str, String> {
-    let first = text.chars().next().ok_or("it ends in a backslash; write \\\\ for one")?;
+    let first = text.chars().next().ok_or("trailing backslash; write \\\\ for a literal backslash")?;
     let rest = &text[first.len_utf8()..];
     let byte = match first {
         'n' => b'\n',
@@ -121,13 +121,13 @@ fn escape<'a>(text: &'a str, out: &mut Vec<u8>) -> Result<&'a str, String> {
             );
             return Ok(&rest[2..]);
         }
-        other => return Err(format!("\\{other} is not known; there are \\n \\t \\r \\0 \\\\ \\xHH")),
+        other => return Err(format!("unknown escape \\{other}; use \\n \\t \\r \\0 \\\\ or \\xHH")),
     };
     out.push(byte);
     Ok(rest)
 }
 
-/// A delimiter as it is typed: `\n`, `\t`, `:`, `\x00`.
+/// Parses a delimiter with escapes, such as `\n`, `\t`, `:` or `\x00`.
 pub(super) fn delimiter(text: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     let mut rest = text;

@@ -1,6 +1,6 @@
-//! Records as lines of JSON, there and back: `{"topic":..., "partition":..., "offset":..., "ts":..., "key":...,
-//! "payload":..., "headers":[[name, value], ...]}`. Text is a string and nothing is null; bytes that are no text are
-//! `{"base64": ...}`, so that they come back as they were.
+//! The JSON Lines format of `consume -J` and `produce -J`: `{"topic":..., "partition":..., "offset":...,
+//! "ts":..., "key":..., "payload":..., "headers":[[name, value], ...]}`. UTF-8 data is a string and a null
+//! stays null. Other data is `{"base64": ...}`, so every record survives a round trip.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,10 +8,10 @@ use ottla_client::ConsumerRecord;
 use serde::Serialize;
 use serde_json::Value;
 
-/// Where bytes stand that are no text.
+/// The JSON field that holds binary data.
 const BASE64: &str = "base64";
 
-/// A record as it is written.
+/// A record to serialize.
 #[derive(Serialize)]
 pub(super) struct Written<'a> {
     topic: &'a str,
@@ -23,7 +23,7 @@ pub(super) struct Written<'a> {
     headers: Vec<(Bytes<'a>, Bytes<'a>)>,
 }
 
-/// Text as it is; other bytes say that they are none.
+/// A key, value or header: null, UTF-8 text, or base64-encoded binary data.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Bytes<'a> {
@@ -55,7 +55,7 @@ fn bytes(bytes: Option<&[u8]>) -> Bytes<'_> {
     }
 }
 
-/// A record as it is read back. Its offset is not: it gets a new one.
+/// A parsed record. The offset is ignored, because the broker assigns a new one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Read {
     pub(super) topic: Option<String>,
@@ -67,28 +67,28 @@ pub(super) struct Read {
     pub(super) headers: Headers,
 }
 
-/// Names and values, in their order.
+/// Header names and values, in order.
 type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 impl Read {
-    /// The record that a JSON value says; kcat's `-J` writes headers as one list of names and values, which is read, too.
+    /// Parses a record. Also accepts the headers of kcat's `-J`, a flat list of alternating names and values.
     ///
     /// # Errors
-    /// What of it is no record.
+    /// Returns a message that names the invalid field.
     pub(super) fn of(value: &Value) -> Result<Read, String> {
-        let Value::Object(fields) = value else { return Err(format!("{}: no JSON object", short(value))) };
+        let Value::Object(fields) = value else { return Err(format!("{}: not a JSON object", short(value))) };
         let Some(payload) = fields.get("payload") else {
-            return Err(format!("{}: it has no \"payload\"; null is none", short(value)));
+            return Err(format!("{}: missing \"payload\"; use null for a tombstone", short(value)));
         };
         let number = |name: &str| match fields.get(name) {
             None | Some(Value::Null) => Ok(None),
-            Some(found) => found.as_i64().map(Some).ok_or_else(|| format!("{name} {found}: no number")),
+            Some(found) => found.as_i64().map(Some).ok_or_else(|| format!("{name} {found}: not an integer")),
         };
         let partition = number("partition")?.map(i32::try_from).transpose();
         Ok(Read {
             topic: fields.get("topic").and_then(Value::as_str).map(str::to_owned),
             partition: partition.map_err(|_| "partition: out of range".to_owned())?.filter(|at| *at >= 0),
-            // -1 is what records of before timestamps have.
+            // Records in the oldest message format have the timestamp -1.
             timestamp: number("ts")?.filter(|at| *at >= 0),
             key: bytes_of("key", fields.get("key").unwrap_or(&Value::Null))?,
             value: bytes_of("payload", payload)?,
@@ -101,7 +101,7 @@ fn headers_of(value: &Value) -> Result<Headers, String> {
     let list = match value {
         Value::Null => return Ok(Vec::new()),
         Value::Array(list) => list,
-        other => return Err(format!("headers {}: no list", short(other))),
+        other => return Err(format!("headers {}: not a list", short(other))),
     };
     let pairs: Vec<&[Value]> = match list.iter().all(Value::is_array) {
         true => list.iter().filter_map(Value::as_array).map(Vec::as_slice).collect(),
@@ -122,14 +122,14 @@ fn bytes_of(what: &str, value: &Value) -> Result<Option<Vec<u8>>, String> {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone().into_bytes())),
         Value::Object(fields) if fields.len() == 1 && fields.contains_key(BASE64) => {
-            let text = fields[BASE64].as_str().ok_or_else(|| format!("{what}: {BASE64} is no string"))?;
+            let text = fields[BASE64].as_str().ok_or_else(|| format!("{what}: {BASE64} is not a string"))?;
             STANDARD.decode(text).map(Some).map_err(|error| format!("{what}: {BASE64}: {error}"))
         }
         other => Err(format!("{what} {}: neither a string, null nor {{\"{BASE64}\": ...}}", short(other))),
     }
 }
 
-/// The beginning of a value, for messages.
+/// Returns the first 60 characters of a value, for error messages.
 fn short(value: &Value) -> String {
     let text = value.to_string();
     match text.char_indices().nth(60) {

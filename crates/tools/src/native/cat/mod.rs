@@ -1,4 +1,4 @@
-//! `ottla produce` and `ottla consume`: records from and to a terminal or a pipe, with kcat's letters.
+//! `ottla produce` and `ottla consume`: a console producer and consumer with kcat's options.
 
 mod consume;
 mod format;
@@ -13,7 +13,7 @@ use super::{join_with, own_properties};
 pub(super) use consume::run as consume;
 pub(super) use produce::run as produce;
 
-/// Joins a cluster with `-X key=value` on top.
+/// Connects to the cluster, applying the `-X key=value` overrides.
 async fn connect(bootstrap: &str, settings: &[String], role: Role) -> Result<(Cluster, Properties), String> {
     let mut properties = own_properties();
     for pair in settings {
@@ -26,7 +26,7 @@ async fn connect(bootstrap: &str, settings: &[String], role: Role) -> Result<(Cl
     Ok((cluster, properties))
 }
 
-/// What is said of a partition that a topic does not have.
+/// Returns the error message for a partition that does not exist.
 fn no_partition(topic: &str, partition: i32, count: i32) -> String {
     let those = match count {
         1 => "1 partition, number 0".to_owned(),

@@ -1,20 +1,20 @@
-//! Where to begin and to end: kcat's `-o`.
+//! Start and end positions, in the syntax of kcat's `-o`.
 
 use std::str::FromStr;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Position {
     Beginning,
     End,
-    /// What the group has committed, else the beginning.
+    /// The group's committed offset, or the beginning if there is none.
     Stored,
     Offset(i64),
-    /// So many records before the end.
+    /// This many records before the end.
     Last(i64),
-    /// The first record of this time or later, ms since the epoch.
+    /// The first record at or after this timestamp (milliseconds since the epoch).
     From(i64),
-    /// Up to the first record of this time; an end, not a beginning.
+    /// An end position: stop before the first record at or after this timestamp.
     Until(i64),
 }
 
@@ -33,7 +33,7 @@ impl FromStr for Position {
                 _ => match text.strip_prefix('-') {
                     Some(count) => Position::Last(number(count)?),
                     None => Position::Offset(number(text).map_err(|_| {
-                        format!("'{text}': beginning, end, stored, an offset, -N, s@MILLISECONDS or e@MILLISECONDS")
+                        format!("invalid position '{text}': expected beginning, end, stored, an offset, -N, s@MILLISECONDS or e@MILLISECONDS")
                     })?),
                 },
             },

@@ -1,4 +1,4 @@
-//! `ottla produce`: each line of standard input, or each file, is a record; or what `ottla consume -J` wrote comes back.
+//! `ottla produce`: sends each input line or file as a record, or restores the output of `ottla consume -J`.
 
 mod restore;
 
@@ -22,55 +22,58 @@ use super::{connect, no_partition};
 use crate::absent;
 use crate::files::Beginning;
 
-/// Write records: each line of standard input is one; kcat's letters.
+/// Produce one record for each line of standard input. The options follow kcat.
 #[derive(Debug, Parser)]
 #[command(
-    after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        the file as one record\n  ottla produce -J orders.jsonl              what ottla consume -J wrote, back into its topic"
+    after_help = "Examples:\n  seq 1000 | ottla produce -t orders\n  echo 'k1:hello' | ottla produce -t orders -K: -H source=shell\n  ottla produce -t images picture.png        send the file as one record\n  ottla produce -J orders.jsonl              restore the output of ottla consume -J"
 )]
 struct Arguments {
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
-    /// The topic; with -J the one that each record names if left out.
+    /// The topic. With -J, defaults to the topic named in each record.
     #[arg(short, long, required_unless_present = "json")]
     topic: Option<String>,
-    /// This partition only; -1: as the key says.
+    /// Produce to this partition; -1 partitions by key.
     #[arg(short, long, allow_negative_numbers = true)]
     partition: Option<i32>,
-    /// Records as ottla consume -J writes them: bytes, keys, headers and timestamps as they were, into the partitions that
-    /// they came from.
+    /// Read the output of ottla consume -J, keeping each record's key, value, headers, timestamp and
+    /// partition.
     #[arg(short = 'J', long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null", "header", "lines"])]
     json: bool,
-    /// The same key for every record.
+    /// Use this key for every record.
     #[arg(short, long)]
     key: Option<String>,
-    /// What stands between key and value on a line.
+    /// Separator between key and value in each line.
     #[arg(short = 'K', value_name = "DELIMITER")]
     key_delimiter: Option<String>,
-    /// What ends a record; if left out the end of a line, as Unix or Windows writes it.
+    /// Record delimiter. Defaults to a Unix or Windows line ending.
     #[arg(short = 'D', value_name = "DELIMITER")]
     delimiter: Option<String>,
-    /// An empty value (and an empty key) is none: a tombstone.
+    /// Send empty values and keys as null (a null value is a tombstone).
     #[arg(short = 'Z')]
     null: bool,
+    /// Add this header to every record.
     #[arg(short = 'H', value_name = "NAME=VALUE")]
     header: Vec<String>,
-    /// none, gzip, snappy, lz4 or zstd.
+    /// Compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short = 'z', value_name = "CODEC")]
     compression: Option<String>,
-    /// Stop after so many records.
+    /// Exit after N records.
     #[arg(short = 'c', value_name = "N")]
     count: Option<u64>,
-    /// The files are read line by line, as standard input is.
+    /// Read the files line by line, like standard input.
     #[arg(short = 'l')]
     lines: bool,
-    /// A setting of the producer, as in its documentation.
+    /// Set a producer configuration property.
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     settings: Vec<String>,
+    /// Files to send, each as one record unless -l or -J is given.
     files: Vec<PathBuf>,
 }
 
-/// A record larger than any broker takes is refused before it is read to its end.
+/// The most bytes read from one file. No broker accepts a record this large, so there is no need to read
+/// more.
 const LARGEST: u64 = 1 << 30;
 
 pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
@@ -79,14 +82,14 @@ pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
         Err(code) => return code,
     };
     block_on(async {
-        // Whoever reads a pipe waits for it: what came before is sent meanwhile, on this thread.
+        // Reading a pipe blocks, so do it on another thread. This one keeps sending the earlier records.
         let here = Handle::current();
         let done = tokio::task::spawn_blocking(move || here.block_on(work(&wanted))).await;
         end(done.unwrap_or_else(|error| Err(error.to_string())).map(|()| ExitCode::SUCCESS))
     })
 }
 
-/// How long a topic may take that the brokers make because somebody writes to it.
+/// How long to wait for a topic to be auto-created, or for new partitions.
 const MADE: Duration = Duration::from_secs(10);
 
 async fn work(wanted: &Arguments) -> Result<(), String> {
@@ -98,7 +101,8 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         .header
         .iter()
         .map(|pair| {
-            let (key, value) = pair.split_once('=').ok_or_else(|| format!("-H {pair}: not NAME=VALUE"))?;
+            let (key, value) =
+                pair.split_once('=').ok_or_else(|| format!("-H {pair}: expected NAME=VALUE"))?;
             Ok(Header { key: key.as_bytes(), value: Some(value.as_bytes()) })
         })
         .collect::<Result<Vec<_>, String>>()?;
@@ -116,24 +120,25 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         sender.partitions_of(topic).await?;
     }
     let read = sender.read().await;
-    // What was taken before something went wrong is still sent.
+    // Records accepted before an error are still sent.
     producer.flush().await;
     sender.settle(0).await;
     let failed = sender.failed;
     let sent = producer.stats().delivered;
     producer.close(Duration::from_secs(10)).await;
     match read {
-        Err(why) if sent > 0 => Err(format!("{why}\n    {sent} records before it were written")),
+        Err(why) if sent > 0 => Err(format!("{why}\n    {sent} records were written before the error")),
         Err(why) => Err(why),
         Ok(()) if failed > 0 => Err(format!("{failed} records were not delivered")),
         Ok(()) => Ok(()),
     }
 }
 
-/// What follows an editor's mark, which is no part of the first record.
+/// Returns `input` without its byte order mark, which is not part of the first record.
 ///
 /// # Errors
-/// It is UTF-16, of which no line is what its author sees; bytes that are no text may begin like that.
+/// Fails if `is_text` and the input is UTF-16, which cannot be split into lines. Binary input may start with
+/// the same bytes and is accepted.
 fn begun(mut input: impl Read, shown: &str, is_text: bool) -> Result<impl BufRead, String> {
     let mut first = Vec::new();
     while Beginning::of(&first) == Beginning::Unknown {
@@ -144,20 +149,20 @@ fn begun(mut input: impl Read, shown: &str, is_text: bool) -> Result<impl BufRea
     }
     match Beginning::of(&first) {
         Beginning::Wide if is_text => Err(format!(
-            "{shown}: it is UTF-16, of which no line can be sent as it is\n    \
-             next: save it as UTF-8, or: iconv -f UTF-16 -t UTF-8 FILE | ottla produce ..."
+            "{shown}: UTF-16 input is not supported\n    \
+             next: save it as UTF-8, or run: iconv -f UTF-16 -t UTF-8 FILE | ottla produce ..."
         )),
         Beginning::Marked => Ok(BufReader::new(Cursor::new(Vec::new()).chain(input))),
         _ => Ok(BufReader::new(Cursor::new(first).chain(input))),
     }
 }
 
-/// What is known of a topic that is written to.
+/// Cached state of a destination topic.
 struct Topic {
     partitions: i32,
-    /// It was not there before.
+    /// Whether this run auto-created the topic.
     is_new: bool,
-    /// Whoever brings back records knows that there were more partitions.
+    /// Whether the user has been warned that the restored records had more partitions than the topic.
     is_told_small: bool,
 }
 
@@ -173,7 +178,7 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Standard input, or the files.
+    /// Sends the contents of the files, or of standard input if there are none.
     async fn read(&mut self) -> Result<(), String> {
         let wanted = self.wanted;
         let end = wanted.delimiter.as_deref().unwrap_or("\\n");
@@ -202,7 +207,8 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// How many partitions a topic has, once it is there; one that `-p` names is among them.
+    /// Returns the topic's partition count, waiting for auto-creation if needed. Fails if `-p` is out of
+    /// range.
     async fn partitions_of(&mut self, topic: &str) -> Result<i32, String> {
         if let Some(known) = self.topics.get(topic) {
             return Ok(known.partitions);
@@ -213,14 +219,14 @@ impl Sender<'_> {
         if is_new {
             let hint = absent::hint(topic, &absent::topics(self.cluster).await);
             if !hint.is_empty() {
-                eprintln!("{topic}: there was no such topic before{hint}");
+                eprintln!("{topic}: the topic did not exist{hint}");
             }
         }
         let count = match timeout(MADE, self.producer.partitions_of(topic)).await {
             Ok(count) => count.map_err(|error| error.to_string())?,
             Err(_) => {
                 return Err(format!(
-                    "{topic}: there is no such topic, and the brokers do not make it by themselves\n    \
+                    "{topic}: the topic does not exist and was not auto-created\n    \
                      next: ottla topic create {topic}"
                 ));
             }
@@ -232,7 +238,7 @@ impl Sender<'_> {
         Ok(count)
     }
 
-    /// Every record of a stream, the last one with or without its delimiter.
+    /// Sends each delimited record of `input`. The last record needs no delimiter.
     async fn lines(
         &mut self,
         input: impl Read,
@@ -295,7 +301,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Says which records failed, as soon as it is known; waits until at most so many answers are owed.
+    /// Reports failed deliveries, and waits until at most `most` records are unacknowledged.
     async fn settle(&mut self, most: usize) {
         while let Some(first) = self.waiting.pop_front() {
             let ended = match first.poll_now() {

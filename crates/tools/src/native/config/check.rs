@@ -1,4 +1,4 @@
-//! `ottla config check FILE`: everything that is wrong with a file at once, as the server would say it.
+//! `ottla config check FILE`: reports all problems of a configuration file, with the server's own messages.
 
 use std::process::ExitCode;
 
@@ -34,7 +34,7 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
         .map(|pair| {
             pair.split_once('=')
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .ok_or_else(|| format!("--override {pair}: not KEY=VALUE"))
+                .ok_or_else(|| format!("--override {pair}: expected KEY=VALUE"))
         })
         .collect::<Result<Vec<_>, _>>()?;
     let (errors, warnings) = match config_file::read(&wanted.file, &overrides)? {
@@ -54,9 +54,9 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
                 println!("warning: {warning}");
             }
             match (errors.len(), warnings.len()) {
-                (0, 0) => println!("{shown}: good"),
-                (0, odd) => println!("{shown}: good, {odd} to look at"),
-                (wrong, odd) => println!("{shown}: {wrong} wrong, {odd} to look at"),
+                (0, 0) => println!("{shown}: OK"),
+                (0, odd) => println!("{shown}: OK, {odd} warning(s)"),
+                (wrong, odd) => println!("{shown}: {wrong} error(s), {odd} warning(s)"),
             }
         }
         Form::Json => {

@@ -1,4 +1,4 @@
-//! `ottla config explain KEY`: a key of any kind of resource, in a few lines.
+//! `ottla config explain KEY`: describes a node, topic, group or client metrics configuration key.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -12,12 +12,12 @@ use super::Explain;
 use crate::answer;
 use crate::args::nearest::nearest;
 
-/// So many keys are named whose names have what was typed.
+/// The most keys to suggest for a partial name.
 const SHOWN: usize = 8;
 
 type Find = fn(&str) -> Option<&'static Key>;
 
-/// Where a key is set.
+/// The resource types, each with its key lookup.
 const PLACES: [(&str, Find); 4] = [
     ("node", keys::node_key),
     ("topic", keys::topic_key),
@@ -30,7 +30,7 @@ pub(super) fn run(wanted: &Explain) -> Result<ExitCode, String> {
     let found: Vec<(&str, &'static Key)> =
         PLACES.into_iter().filter_map(|(place, find)| find(name).map(|key| (place, key))).collect();
     if found.is_empty() {
-        return Err(format!("there is no key '{name}'\n    {}", meant(name)));
+        return Err(format!("unknown configuration key '{name}'\n    {}", meant(name)));
     }
     match wanted.output.form() {
         Form::Text => {
@@ -46,7 +46,7 @@ pub(super) fn run(wanted: &Explain) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The keys that the name is a part of, or the nearest one.
+/// Returns a hint for an unknown key: the keys that contain `name`, or else the closest one.
 fn meant(name: &str) -> String {
     let tables =
         [keys::node_keys(), keys::topic_keys(), keys::group_keys(), keys::client_metrics_keys()].into_iter();
@@ -56,7 +56,7 @@ fn meant(name: &str) -> String {
     longer.sort_by_key(|known| (!known.starts_with(name), known.len()));
     longer.truncate(SHOWN);
     if longer.len() > 1 {
-        return format!("keys with it: {}", longer.join(", "));
+        return format!("matching keys: {}", longer.join(", "));
     }
     match longer.first().copied().or_else(|| nearest(name, known)) {
         Some(near) => format!("did you mean: ottla config explain {near}"),
@@ -68,24 +68,22 @@ fn default(key: &Key) -> String {
     match key.default_text() {
         Some("") => "(empty)".to_owned(),
         Some(text) => text.to_owned(),
-        None if key.fallback == ottla_config::key::Fallback::Required => "none: it must be set".to_owned(),
+        None if key.fallback == ottla_config::key::Fallback::Required => "none (required)".to_owned(),
         None => "none".to_owned(),
     }
 }
 
-/// When a change of it takes effect. Nothing asks for formatting anew but what formatting writes.
+/// Describes when a change of the key takes effect. Only `node.id` requires reformatting.
 fn effect(place: &str, key: &Key) -> &'static str {
     if place != "node" {
-        return "at once (kafka-configs --alter)";
+        return "immediately (kafka-configs --alter)";
     }
     match key.update {
         _ if key.name == "node.id" => "never: formatting writes it into the data directories",
-        Update::ReadOnly => "with the next start of the node",
-        Update::PerBroker => {
-            "at once, broker by broker (kafka-configs --entity-type brokers --entity-name ID)"
-        }
+        Update::ReadOnly => "after a restart of the node",
+        Update::PerBroker => "immediately, per broker (kafka-configs --entity-type brokers --entity-name ID)",
         Update::ClusterWide => {
-            "at once, for a broker or all (kafka-configs --entity-type brokers [--entity-default])"
+            "immediately, per broker or cluster-wide (kafka-configs --entity-type brokers [--entity-default])"
         }
     }
 }
@@ -93,9 +91,9 @@ fn effect(place: &str, key: &Key) -> &'static str {
 fn served(key: &Key) -> String {
     match key.support {
         Support::Served => "yes".to_owned(),
-        Support::NoEffect(why) => format!("taken without effect: {why}"),
-        Support::Later(what) => format!("taken, works with {what}"),
-        Support::Refused(what) => format!("a value other than the default is refused until there is {what}"),
+        Support::NoEffect(why) => format!("accepted but ignored: {why}"),
+        Support::Later(what) => format!("accepted, takes effect with {what}"),
+        Support::Refused(what) => format!("only the default is accepted; other values require {what}"),
     }
 }
 
@@ -114,8 +112,8 @@ fn text(place: &str, key: &Key) -> String {
         format!("  {}", key.doc),
         format!("  allowed    {}", key.allowed()),
         format!("  default    {}", default(key)),
-        format!("  a change   {}", effect(place, key)),
-        format!("  served     {}", served(key)),
+        format!("  applies    {}", effect(place, key)),
+        format!("  supported  {}", served(key)),
     ];
     let others = synonyms(place, key);
     if !others.is_empty() {
@@ -125,7 +123,7 @@ fn text(place: &str, key: &Key) -> String {
     lines.join("\n") + "\n"
 }
 
-/// A key as programs are told of it.
+/// The JSON form of a key's description.
 #[derive(Serialize)]
 struct Explained<'a> {
     key: &'static str,

@@ -1,4 +1,5 @@
-//! `ottla config init`: the files of a whole cluster that agree with each other, and how to format its nodes.
+//! `ottla config init`: generates consistent configuration files for a cluster and prints the format
+//! commands.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,10 +12,10 @@ use uuid::Uuid;
 use super::Init;
 use crate::storage;
 
-/// Between the ports of two nodes on one host.
+/// The port offset between two nodes on the same host.
 const STEP: u16 = 10;
 
-/// One node of the cluster to be.
+/// One node of the planned cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Node {
     id: i32,
@@ -24,7 +25,7 @@ struct Node {
     port: u16,
     controller_port: u16,
     data: String,
-    /// The controller's directory id, which dynamic voters are known by.
+    /// The controller's directory ID, which identifies a voter in a dynamic quorum.
     directory: Uuid,
 }
 
@@ -41,7 +42,7 @@ impl Node {
 pub(super) fn run(wanted: &Init) -> Result<ExitCode, String> {
     let cluster_id = match &wanted.cluster_id {
         Some(text) => uuid_text::decode(text).map(|_| text.clone()).map_err(|_| {
-            format!("--cluster-id {text}: not a cluster id\n    next: ottla kafka-storage random-uuid")
+            format!("--cluster-id {text}: not a valid cluster ID\n    next: ottla kafka-storage random-uuid")
         })?,
         None => uuid_text::encode(&uuid_text::random()),
     };
@@ -52,7 +53,7 @@ pub(super) fn run(wanted: &Init) -> Result<ExitCode, String> {
     let paths: Vec<_> = nodes.iter().map(|node| wanted.dir.join(node.file())).collect();
     if let Some(there) = paths.iter().find(|path| path.exists() && !wanted.force) {
         return Err(format!(
-            "{} is there already; nothing was written\n    next: give another --dir, or --force to write over it",
+            "{} already exists; nothing was written\n    next: use another --dir, or --force to overwrite it",
             there.display()
         ));
     }
@@ -67,15 +68,15 @@ pub(super) fn run(wanted: &Init) -> Result<ExitCode, String> {
     let voters = nodes.iter().filter(|node| node.controller).count();
     if voters > 1 && voters % 2 == 0 {
         eprintln!(
-            "warning: {voters} voters survive no more failures than {}; use an odd number of controllers (2 brokers and 1 \
-             controller on a third machine, or 3 of both)",
+            "warning: {voters} voters tolerate no more failures than {}; use an odd number of controllers (2 brokers and 1 \
+             controller on a third machine, or 3 of each)",
             voters - 1
         );
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ids, ports and directories: combined nodes and brokers from 1 on, controllers of their own after them.
+/// Assigns IDs, ports and directories. Brokers are numbered from 1, then the dedicated controllers.
 fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
     let mut on_host: BTreeMap<String, u16> = BTreeMap::new();
     let combined = wanted.controllers.is_empty();
@@ -90,15 +91,16 @@ fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
         if host.is_empty() || host.contains(['/', '@', ' ']) || (host.contains(':') && !host.starts_with('['))
         {
             return Err(format!(
-                "'{host}' is no host name or address\n    next: give hosts alone, as in --nodes kafka1,kafka2,kafka3 (ports: --port)"
+                "'{host}' is not a host name or address\n    next: list hosts without ports, as in --nodes kafka1,kafka2,kafka3 (use --port for ports)"
             ));
         }
         let number = on_host.entry(host.to_owned()).or_default();
         let port = wanted.port.checked_add(*number * STEP).filter(|port| *port < u16::MAX);
         *number += 1;
-        let port =
-            port.ok_or_else(|| format!("too many nodes on {host} for ports from {} on", wanted.port))?;
-        let id = i32::try_from(nodes.len()).expect("few") + 1;
+        let port = port.ok_or_else(|| {
+            format!("not enough ports for the nodes on {host}, starting at port {}", wanted.port)
+        })?;
+        let id = i32::try_from(nodes.len()).expect("the node count fits in an i32") + 1;
         nodes.push(Node {
             id,
             host: host.to_owned(),
@@ -110,7 +112,7 @@ fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
             directory: uuid_text::random(),
         });
     }
-    // All on this machine: data beside the files, so that it can be tried as any user.
+    // For a local cluster, keep the data next to the files, so that no special permissions are needed.
     let here = on_host.keys().all(|host| matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]"));
     let root = match &wanted.data_dir {
         Some(dir) => dir.trim_end_matches('/').to_owned(),
@@ -156,7 +158,7 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
             controllers.iter().map(|node| format!("{}:{}", node.host, node.controller_port)).collect();
         ("controller.quorum.bootstrap.servers", servers.join(","))
     };
-    put("The controllers; the same line on every node.", &[quorum]);
+    put("The controller quorum. Must be the same on every node.", &[quorum]);
     let (mut listeners, mut advertised) = (Vec::new(), Vec::new());
     if node.broker {
         listeners.push(format!("PLAINTEXT://:{}", node.port));
@@ -167,7 +169,7 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
         advertised.push(format!("CONTROLLER://{}:{}", node.host, node.controller_port));
     }
     put(
-        "Where it listens, and what others are told to connect to.",
+        "The addresses to bind, and the addresses advertised to clients and other nodes.",
         &[
             ("listeners", listeners.join(",")),
             ("advertised.listeners", advertised.join(",")),
@@ -178,10 +180,10 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
     if node.broker {
         put("", &[("inter.broker.listener.name", "PLAINTEXT".to_owned())]);
     }
-    put("Where the data lives.", &[("log.dirs", node.data.clone())]);
+    put("Data directories.", &[("log.dirs", node.data.clone())]);
     if node.broker {
         put(
-            "Topics that are created without saying so.",
+            "Defaults for new topics, and settings of the internal topics.",
             &[
                 ("num.partitions", brokers.max(1).to_string()),
                 ("default.replication.factor", replicas.to_string()),
@@ -197,7 +199,7 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
     text.replace("\n# \n", "")
 }
 
-/// What to type now, on which host.
+/// Returns the commands that format and start the nodes, grouped by host.
 fn next(nodes: &[Node], cluster_id: &str, wanted: &Init) -> String {
     let mut text = format!("\ncluster id {cluster_id}\n");
     let initial: Vec<String> = nodes

@@ -1,4 +1,4 @@
-//! `ottla config migrate FILE`: a file of the ZooKeeper era as one of today, written beside the old one.
+//! `ottla config migrate FILE`: converts a ZooKeeper-mode configuration to a new KRaft configuration file.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ pub(super) fn run(wanted: &Migrate) -> Result<ExitCode, String> {
     let old = Properties::parse(&shown, &bytes).map_err(|error| error.to_string())?;
     let Some(new) = ottla_config::node::migrate(&old) else {
         println!(
-            "{shown} has process.roles: it is a file of today, nothing to do\n    next: ottla config check {shown}"
+            "{shown} sets process.roles, so it is already a KRaft configuration; nothing to do\n    next: ottla config check {shown}"
         );
         return Ok(ExitCode::SUCCESS);
     };
@@ -24,13 +24,13 @@ pub(super) fn run(wanted: &Migrate) -> Result<ExitCode, String> {
     });
     if path.exists() {
         return Err(format!(
-            "{} is there already; nothing was written\n    next: give another --to",
+            "{} already exists; nothing was written\n    next: use another --to",
             path.display()
         ));
     }
     std::fs::write(&path, &new.text).map_err(|error| format!("{}: {error}", path.display()))?;
     println!(
-        "{shown} was written for ZooKeeper; {} is the same for today ({shown} is as it was):",
+        "{shown} is a ZooKeeper configuration; wrote the KRaft equivalent to {} ({shown} is unchanged):",
         path.display()
     );
     for change in &new.changes {
@@ -42,7 +42,7 @@ pub(super) fn run(wanted: &Migrate) -> Result<ExitCode, String> {
     );
     println!("      {}", crate::runtime::start_of(&path));
     println!(
-        "several brokers of one cluster: ottla config init --nodes HOST,HOST,HOST makes files that agree"
+        "for a cluster of several brokers, generate matching files with: ottla config init --nodes HOST,HOST,HOST"
     );
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! `ottla config`: configuration files made, checked, explained and brought up to date, without a node.
+//! `ottla config`: generates, checks, explains and migrates configuration files. Needs no running node.
 
 mod check;
 mod explain;
@@ -14,7 +14,7 @@ use clap::{Args, Parser, Subcommand};
 
 use super::{Output, end, parse};
 
-/// Makes, checks and explains configuration files.
+/// Generate, check and explain configuration files.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
 struct Arguments {
@@ -24,60 +24,61 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  ottla config init --nodes kafka1,kafka2,kafka3        three nodes, each broker and controller
+  ottla config init --nodes kafka1,kafka2,kafka3        three combined nodes (broker and controller)
   ottla config init --nodes b1,b2 --controllers c1      two brokers and a controller
-  ottla config init --nodes localhost,localhost         two on one host, with ports of their own
+  ottla config init --nodes localhost,localhost         two nodes on one host, on separate ports
   ottla config check config/server.properties
   ottla config explain min.insync.replicas
-  ottla config migrate server.properties                a file of the ZooKeeper era";
+  ottla config migrate server.properties                convert from ZooKeeper mode to KRaft";
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Write the files of a cluster, and the commands that format its nodes with one cluster id.
+    /// Generate a cluster's configuration files and print the commands that format its nodes.
     Init(Init),
-    /// Say everything that is wrong or odd about a file, with its lines.
+    /// Report all errors and warnings in a configuration file, with line numbers.
     Check(Check),
-    /// Say what a key means, what it may be and when a change takes effect.
+    /// Describe a configuration key: its meaning, valid values and when a change takes effect.
     Explain(Explain),
-    /// Turn a file of the ZooKeeper era into one of today, beside the old one.
+    /// Convert a ZooKeeper-mode configuration to KRaft, keeping the original file.
     Migrate(Migrate),
 }
 
 #[derive(Debug, Args)]
 struct Init {
-    /// Hosts of the brokers, separated by commas, as the others reach them; a host may stand there more than once.
+    /// Comma-separated broker hosts, as other machines reach them. A host may be listed more than once.
     #[arg(long, value_delimiter = ',', required = true)]
     nodes: Vec<String>,
-    /// Hosts of controllers that are no brokers; without them every node of --nodes is a controller too.
+    /// Hosts of dedicated controllers. By default, every node in --nodes is also a controller.
     #[arg(long, value_delimiter = ',')]
     controllers: Vec<String>,
-    /// Where the files are written.
+    /// Output directory.
     #[arg(long, default_value = ".")]
     dir: PathBuf,
-    /// Where the nodes keep their data; each in a directory of its own below it.
+    /// Parent directory for the data; each node gets its own subdirectory.
     #[arg(long)]
     data_dir: Option<String>,
-    /// The first port for clients; the controllers' is the next one.
+    /// The first client port. The controller listener uses the next port.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// A fixed list of voters in every file (controller.quorum.voters) in place of voters in the metadata.
+    /// Use a static quorum (controller.quorum.voters) instead of a dynamic one.
     #[arg(long = "static")]
     fixed: bool,
-    /// The cluster id; a random one if left out.
+    /// The cluster ID. Random by default.
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Write over files that are there.
+    /// Overwrite existing files.
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Debug, Args)]
 struct Check {
+    /// The configuration file to check.
     file: PathBuf,
-    /// A value on top, as kafka-server-start takes it.
+    /// Override a property, as with kafka-server-start.
     #[arg(long = "override", value_name = "KEY=VALUE")]
     overrides: Vec<String>,
-    /// Warnings count as errors.
+    /// Treat warnings as errors.
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -86,6 +87,7 @@ struct Check {
 
 #[derive(Debug, Args)]
 struct Explain {
+    /// The configuration key.
     key: String,
     #[command(flatten)]
     output: Output,
@@ -93,8 +95,9 @@ struct Explain {
 
 #[derive(Debug, Args)]
 struct Migrate {
+    /// The ZooKeeper-mode configuration file.
     file: PathBuf,
-    /// Where the new file is written; FILE.kraft if left out.
+    /// Output file. Defaults to FILE.kraft.
     #[arg(long)]
     to: Option<PathBuf>,
 }

@@ -7,14 +7,14 @@ use ottla_config::{Listener, NodeConfig, Problem};
 use ottla_security::stores::StoreError;
 use ottla_security::tls::{self, ClientAuth, Peers};
 
-/// What is wrong with the stores of a configuration.
+/// The key store and trust store problems of a configuration.
 #[derive(Debug, Default)]
 pub(crate) struct StoreProblems {
     pub(crate) errors: Vec<Problem>,
     pub(crate) warnings: Vec<Problem>,
 }
 
-/// The value of a key for one listener. An empty password differs from none.
+/// Returns a key's value for one listener. An empty password differs from an unset one.
 pub(crate) fn value(settings: &Settings, listener: &str, key: &str) -> Option<String> {
     Some(settings.value_for_listener(listener, key).ok().flatten()?.to_java())
 }
@@ -23,7 +23,7 @@ fn prefixed(listener: &str, key: &str) -> String {
     format!("listener.name.{}.{key}", listener.to_lowercase())
 }
 
-/// The error, if there is one, and the warnings of a listener with TLS.
+/// Checks a TLS listener's stores and returns the error, if any, and the warnings.
 pub(crate) fn of_listener(config: &NodeConfig, listener: &Listener) -> (Option<StoreError>, Vec<StoreError>) {
     const CLIENT_AUTH: &str = "ssl.client.auth";
     let (settings, name) = (config.settings(), &listener.name);
@@ -45,7 +45,8 @@ pub(crate) fn of_listener(config: &NodeConfig, listener: &Listener) -> (Option<S
     }
 }
 
-/// For a broker without a controller listener of its own: that listener's name, and what is wrong with its stores.
+/// Checks the stores with which a broker-only node connects to the controllers. On failure, returns the
+/// controller listener's name and the error.
 pub(crate) fn to_controllers(config: &NodeConfig) -> Option<(&str, StoreError)> {
     let listeners = &config.listeners;
     let name = listeners
@@ -55,7 +56,8 @@ pub(crate) fn to_controllers(config: &NodeConfig) -> Option<(&str, StoreError)> 
     Some((name, tls::client(&|key| value(config.settings(), name, key)).err()?))
 }
 
-/// The problems of all listeners. A store that does not exist is only a warning, since the file may be for another machine.
+/// Checks all listeners. A missing store is only a warning, because the file may be meant for another
+/// machine.
 pub(crate) fn problems(config: &NodeConfig) -> StoreProblems {
     let settings = config.settings();
     let mut problems = StoreProblems::default();

@@ -1,4 +1,5 @@
-//! The cluster in a bundle: what this program's own commands print of it, so that its reader knows each file already.
+//! The cluster part of a debug bundle: the output of the standard commands, whose formats the reader already
+//! knows.
 
 use std::process::{Command, Stdio};
 use std::thread;
@@ -6,8 +7,8 @@ use std::thread;
 use super::Part;
 use crate::native::{COMMAND_CONFIG_FILE, notices, runtime, status};
 
-/// Files, and the commands that print them. None that shows records or delegation tokens belongs here, and not `doctor --config`,
-/// which says whose password can be guessed.
+/// File names and the commands that produce them. Never add a command that prints records or delegation
+/// tokens, or `doctor --config`, which names the users with guessable passwords.
 const COMMANDS: [(&str, &str); 13] = [
     ("status.json", "status --json"),
     ("doctor.txt", "doctor"),
@@ -24,7 +25,8 @@ const COMMANDS: [(&str, &str); 13] = [
     ("configs-of-clients.txt", "kafka-configs --describe --entity-type clients"),
 ];
 
-/// All that the cluster tells. The commands run side by side: one that waits for a broken node keeps no other waiting.
+/// Collects the cluster's files. The commands run concurrently, so one that waits for a failed node delays no
+/// other.
 pub(super) fn parts(bootstrap: &str) -> Vec<Part> {
     let mut parts = match metrics(bootstrap) {
         Ok(parts) => parts,
@@ -33,14 +35,15 @@ pub(super) fn parts(bootstrap: &str) -> Vec<Part> {
     thread::scope(|scope| {
         let running = COMMANDS.map(|(name, line)| (name, scope.spawn(move || printed(line, bootstrap))));
         parts.extend(running.map(|(name, command)| {
-            let text = command.join().unwrap_or_else(|_| Err("it could not be run".to_owned()));
+            let text =
+                command.join().unwrap_or_else(|_| Err("the thread running the command panicked".to_owned()));
             Part::new(format!("cluster/{name}"), text)
         }));
     });
     parts
 }
 
-/// Those of each broker; an error where the cluster is not reached.
+/// Fetches each broker's metrics. Fails if the cluster is unreachable.
 fn metrics(bootstrap: &str) -> Result<Vec<Part>, String> {
     runtime()?.block_on(async {
         let cluster = status::connect(bootstrap).await.map_err(|error| error.to_string())?;
@@ -50,7 +53,8 @@ fn metrics(bootstrap: &str) -> Result<Vec<Part>, String> {
     })
 }
 
-/// What a command prints, also where it ends with a complaint; the complaint where that is all.
+/// Runs a command and returns its stdout and stderr. Returns stderr as the error if it failed with empty
+/// stdout.
 fn printed(line: &str, bootstrap: &str) -> Result<String, String> {
     let mut words = line.split(' ');
     let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
@@ -58,7 +62,8 @@ fn printed(line: &str, bootstrap: &str) -> Result<String, String> {
     let mut reach =
         vec![if line.starts_with("kafka-") { "--bootstrap-server" } else { "--bootstrap" }, bootstrap];
     reach.extend(COMMAND_CONFIG_FILE.get().into_iter().flat_map(|file| ["--command-config", file]));
-    // Kafka's tools want these before their own commands, ours behind them.
+    // Kafka's tools take the connection options before the subcommand; the native commands take them after
+    // it.
     if line.starts_with("kafka-") {
         command.args(reach).args(words);
     } else {

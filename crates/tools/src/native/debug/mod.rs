@@ -1,4 +1,4 @@
-//! `ottla debug bundle`: what somebody who is asked for help wants to see, in one file that has no secret.
+//! `ottla debug bundle`: collects diagnostics for a support request into one archive, without secrets.
 
 mod cluster;
 mod node;
@@ -19,7 +19,7 @@ use time::OffsetDateTime;
 
 use super::{end, parse};
 
-/// Gathers what helps to find a fault.
+/// Collect diagnostics for troubleshooting.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
 struct Arguments {
@@ -29,35 +29,37 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  ottla debug bundle -b kafka1:9092                       a cluster, as this machine reaches it
-  ottla debug bundle --config config/server.properties    and the node on this machine, running or not";
+  ottla debug bundle -b kafka1:9092                       the cluster, as seen from this machine
+  ottla debug bundle --config config/server.properties    also the local node, even if it is stopped";
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Write one archive of a cluster's state and a node's configuration and logs; no passwords, keys or records are in it.
+    /// Archive the cluster's state and a node's configuration and logs. Contains no passwords, keys or
+    /// records.
     Bundle(Wanted),
 }
 
 #[derive(Debug, Args)]
 struct Wanted {
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
-    /// The server.properties of a node on this machine: its settings, the names of its files, and its logs are added.
+    /// The server.properties of a local node. Adds its settings, a listing of its data files, and its logs.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Where that node's server.log is, if not beside its file, in `logs` of this installation or with its data.
+    /// The directory of that node's server.log. By default, looks next to the configuration file, in `logs`
+    /// of this installation, and in the first data directory.
     #[arg(long, value_name = "DIR", env = "LOG_DIR")]
     log_dir: Option<PathBuf>,
-    /// The archive; ottla-debug-DATE-TIME.tar.gz if left out. A file that is there stays.
+    /// Output file. Defaults to ottla-debug-DATE-TIME.tar.gz. An existing file is never overwritten.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
 }
 
-/// So many lines of an error say why a file is missing.
+/// How many lines of an error to print when explaining why a file is missing.
 const CAUSE_LINES: usize = 2;
 
-/// A file of the bundle, or why there is none.
+/// One file of the bundle, or the error that prevented collecting it.
 struct Part {
     name: String,
     text: Result<String, String>,
@@ -92,8 +94,9 @@ fn bundle(wanted: &Wanted) -> Result<ExitCode, String> {
             .flat_map(|node| node.parts(wanted.log_dir.as_deref())),
     );
     let failed =
-        |error: io::Error| format!("{}: {error}\n    next: name another file with --to", path.display());
-    // Before the cluster is asked, which may take its time. Logs and names are not for every user of the machine.
+        |error: io::Error| format!("{}: {error}\n    next: choose another file with --to", path.display());
+    // Create the file before querying the cluster, which can be slow. Only its owner may read it: it has logs
+    // and names.
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
     parts.extend(cluster::parts(&wanted.bootstrap));
     let contents = secrets::without_logins_in_urls(&contents(&parts));
@@ -101,13 +104,13 @@ fn bundle(wanted: &Wanted) -> Result<ExitCode, String> {
     parts.insert(0, Part::new("contents.txt", Ok(contents)));
     write(file, Path::new(&name), &parts, now).inspect_err(|_| _ = fs::remove_file(&path)).map_err(failed)?;
     println!(
-        "{}: names of hosts, users, topics and groups are in it; no passwords, keys or records",
+        "{}: contains host, user, topic and group names, but no passwords, keys or records",
         path.display()
     );
     Ok(ExitCode::SUCCESS)
 }
 
-/// A line for each part.
+/// Returns the table of contents, one line per part.
 fn contents(parts: &[Part]) -> String {
     parts.iter().fold(String::new(), |mut lines, Part { name, text }| {
         let _ = match text {

@@ -1,12 +1,15 @@
-//! What is kept out of a bundle. Secrets are left out by where they stand, and never searched for: the gaps that a password
-//! like `kafka` would leave in the other texts would give it away.
+//! Redaction of secrets in a debug bundle.
+//!
+//! Secrets are removed by position, never by searching for their value: removing every occurrence of a
+//! password such as `kafka` would leave gaps that reveal it.
 
 use ottla_config::Properties;
 use ottla_config::keys::{AUTHORIZER_KEYS, listener_base, looks_like_a_key, node_key};
 
 const HIDDEN: &str = "[hidden]";
 
-/// A node's file without its secrets: passwords, values of keys that nobody knows, and comments, where old passwords stay.
+/// Returns a node's configuration without passwords, values of unknown keys, and comments (which often hold
+/// old passwords).
 pub(super) fn settings(file: &Properties) -> String {
     let line = |key: &str, value: &str| match node_key(listener_base(key).unwrap_or(key)) {
         Some(known) if !known.is_sensitive() => format!("{key}={}\n", value.replace('\n', "\\n")),
@@ -17,7 +20,7 @@ pub(super) fn settings(file: &Properties) -> String {
     file.entries().iter().map(|entry| line(&entry.key, &entry.value)).collect()
 }
 
-/// The text without what its URLs have before their hosts, `https://user:password@host`.
+/// Redacts the credentials of every URL in `text`, as in `https://user:password@host`.
 pub(super) fn without_logins_in_urls(text: &str) -> String {
     let mut pieces = text.split("://");
     let mut out = pieces.next().unwrap_or_default().to_owned();

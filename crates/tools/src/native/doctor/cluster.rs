@@ -1,5 +1,5 @@
-//! A running cluster as this machine reaches it: every address that a broker tells its clients, tried; and what the
-//! cluster says of itself.
+//! `ottla doctor` for a running cluster: connects to every advertised listener from this machine and reports
+//! the cluster's health.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use super::Findings;
 use crate::native::{notices, own_properties};
 
 const PATIENCE: Duration = Duration::from_secs(3);
-/// What a machine has behind VirtualBox's NAT: the same as every other such machine.
+/// The address that VirtualBox's NAT assigns to every guest.
 const NAT: &str = "10.0.2.15";
 
-/// What was found, and how well the cluster is.
+/// Runs the checks and returns the findings and the cluster's health.
 pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
     let mut findings = Findings::default();
     let properties =
@@ -59,7 +59,7 @@ pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
     (findings, health)
 }
 
-/// Whether clients on this machine get to what the broker advertises.
+/// Checks that clients on this machine can reach the broker's advertised address.
 async fn advertised(findings: &mut Findings, id: i32, host: &str, port: u16, bootstrap: &str) {
     let shown = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     if host == NAT {
@@ -78,31 +78,32 @@ async fn advertised(findings: &mut Findings, id: i32, host: &str, port: u16, boo
         }
         Err(_) => {
             return findings
-                .stop(format_args!("broker {id} advertises {shown}, and nobody answers for that name"));
+                .stop(format_args!("broker {id} advertises {shown}, but the DNS lookup timed out"));
         }
     };
-    let mut why = "it has no address".to_owned();
+    let mut why = "the name resolves to no address".to_owned();
     for address in &addresses {
         match timeout(PATIENCE, TcpStream::connect(address)).await {
             Ok(Ok(_)) => {
                 let only = if address.ip().is_loopback() { " (from this machine only)" } else { "" };
-                return findings.good(format_args!("broker {id} is reached at {shown}{only}"));
+                return findings.good(format_args!("broker {id} is reachable at {shown}{only}"));
             }
             Ok(Err(error)) => why = format!("{address}: {error}"),
-            Err(_) => why = format!("{address}: no answer in {} s", PATIENCE.as_secs()),
+            Err(_) => why = format!("{address}: timed out after {} s", PATIENCE.as_secs()),
         }
     }
     findings.stop(format_args!(
-        "broker {id} advertises {shown}, which is not reached from here ({why})\n        \
-         next: is it up? a firewall? or advertised.listeners names an address of another network"
+        "broker {id} advertises {shown}, which is unreachable from here ({why})\n        \
+         next: check that the broker is up, that no firewall blocks it, and that advertised.listeners is an address on this network"
     ));
 }
 
-/// What works today and will hurt.
+/// Warns if the number of voters gives poor fault tolerance.
 fn voters(findings: &mut Findings, view: &Survey) {
     let Some(quorum) = &view.quorum else { return };
     let voters = quorum.members.iter().filter(|member| member.votes).count();
-    // One node for trying out is what it is; several brokers are meant to survive something.
+    // A single node is a test setup and needs no warning. A cluster of several brokers is expected to survive
+    // a failure.
     if let Some(trouble) = fault_tolerance(voters).filter(|_| voters > 1 || view.brokers.len() > 1) {
         findings.know(trouble);
     }

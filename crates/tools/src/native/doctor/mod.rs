@@ -1,5 +1,8 @@
-//! `ottla doctor`: what would not work, before it does not. With `--before-move FILE` it looks at a node of Apache Kafka that
-//! Ottla is to take over, with `--config FILE` at who could come in; without, at a running cluster as this machine reaches it.
+//! `ottla doctor`: read-only diagnostics.
+//!
+//! * Without options, checks a running cluster from this machine.
+//! * `--config FILE` audits the security of a node's configuration.
+//! * `--before-move FILE` checks whether an Apache Kafka node can be migrated to Ottla.
 
 mod cluster;
 mod openings;
@@ -18,17 +21,18 @@ use super::{Form, Output, block_on, end, parse};
 use crate::answer;
 use crate::stdio::{self, Colour};
 
-/// Looks for what would not work; changes nothing. Exit code 0: nothing stands in the way.
+/// Diagnose a cluster or a configuration; changes nothing. Exits with status 0 if there are no blocking
+/// problems.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
 struct Arguments {
-    /// The server.properties of a node of Apache Kafka that is to run as Ottla.
+    /// Check whether the Apache Kafka node with this server.properties can be migrated to Ottla.
     #[arg(long, value_name = "FILE")]
     before_move: Option<PathBuf>,
-    /// The server.properties of a node: what is open, expired or guessable with it.
+    /// Audit this server.properties for unauthenticated access, expired certificates and weak passwords.
     #[arg(long, value_name = "FILE", conflicts_with = "before_move")]
     config: Option<PathBuf>,
-    /// Brokers of a running cluster, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
     #[command(flatten)]
@@ -37,11 +41,11 @@ struct Arguments {
 
 const EXAMPLES: &str = "\
 Examples:
-  ottla doctor -b kafka1:9092                                        a cluster, as this machine reaches it
-  ottla doctor --config config/server.properties                    who could come in with it
-  ottla doctor --before-move /opt/kafka/config/server.properties    a node of Apache Kafka";
+  ottla doctor -b kafka1:9092                                       check a running cluster
+  ottla doctor --config config/server.properties                    security audit of a configuration
+  ottla doctor --before-move /opt/kafka/config/server.properties    check before migrating from Apache Kafka";
 
-/// What was found, in the order in which it was looked for.
+/// The results of the checks, in the order in which they ran.
 #[derive(Debug, Default)]
 struct Findings {
     all: Vec<Finding>,
@@ -63,10 +67,10 @@ struct Finding {
 enum Kind {
     #[serde(rename = "good")]
     Good,
-    /// Works differently, or not for ever.
+    /// Works, but differently from Apache Kafka, insecurely, or only for a limited time.
     #[serde(rename = "know")]
     Know,
-    /// Will not work.
+    /// A blocking problem.
     #[serde(rename = "STOPS")]
     Stops,
 }
@@ -74,9 +78,9 @@ enum Kind {
 impl Kind {
     fn word(self) -> (&'static str, Colour) {
         match self {
-            Kind::Good => ("good", Colour::Green),
-            Kind::Know => ("know", Colour::Yellow),
-            Kind::Stops => ("STOPS", Colour::Red),
+            Kind::Good => ("ok", Colour::Green),
+            Kind::Know => ("warning", Colour::Yellow),
+            Kind::Stops => ("error", Colour::Red),
         }
     }
 }
@@ -102,7 +106,7 @@ impl Findings {
         self.all.iter().filter(|finding| finding.kind == kind).count()
     }
 
-    /// One for each, as they are printed.
+    /// Formats one line per finding.
     fn lines(&self, colours: bool) -> Vec<String> {
         let line = |Finding { kind, what }: &Finding| {
             let (word, colour) = kind.word();
@@ -112,12 +116,13 @@ impl Findings {
         self.all.iter().map(line).collect()
     }
 
-    /// The last line: `good`, or `bad` when something stops it.
+    /// Returns the summary line, which starts with `bad` if there is a blocking problem and with `good`
+    /// otherwise.
     fn verdict(&self, good: &str, bad: &str) -> String {
         match (self.count(Kind::Stops), self.count(Kind::Know)) {
             (0, 0) => good.to_owned(),
-            (0, odd) => format!("{good}, {odd} to know"),
-            (stops, _) => format!("{bad}: {stops} would stop it; nothing was changed"),
+            (0, odd) => format!("{good}, {odd} warning(s)"),
+            (stops, _) => format!("{bad}: {stops} blocking problem(s); nothing was changed"),
         }
     }
 
@@ -143,8 +148,9 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     };
     let form = wanted.output.form();
     if let Some(file) = &wanted.config {
-        return end(openings::look(file)
-            .map(|findings| findings.end(form, "nothing keeps it from running", "not safe")));
+        return end(
+            openings::look(file).map(|findings| findings.end(form, "no blocking problems", "not safe"))
+        );
     }
     match &wanted.before_move {
         Some(file) => {
@@ -152,9 +158,9 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
         }
         None => block_on(async {
             let (findings, health) = cluster::look(&wanted.bootstrap).await;
-            // The same word as that of `health` and `status`.
+            // Use the same terms as `ottla health` and `ottla status`.
             let good = if health == Health::Healthy { "all is well" } else { health.word() };
-            findings.end(form, good, "not well")
+            findings.end(form, good, "unhealthy")
         }),
     }
 }

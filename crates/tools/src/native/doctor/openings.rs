@@ -1,4 +1,5 @@
-//! `ottla doctor --config FILE`: what is open, expired or guessable where a node runs with this file.
+//! `ottla doctor --config FILE`: a security audit that reports unprotected access, expired certificates and
+//! weak passwords.
 
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,11 +17,11 @@ use super::Findings;
 use crate::config_file;
 
 const DAY: i64 = 24 * 60 * 60;
-/// Who renews a certificate needs some time for it.
+/// Warn this many days before a certificate expires, to leave time for renewal.
 const SOON_DAYS: i64 = 30;
-/// A shorter password is tried out in no time.
+/// Shorter passwords can be brute-forced quickly.
 const LEAST: usize = 10;
-/// What everybody tries first, and what stands in documentation.
+/// The most common passwords, including those from documentation examples.
 const COMMON: [&str; 12] = [
     "admin",
     "changeit",
@@ -72,17 +73,18 @@ fn all(findings: &mut Findings, config: &NodeConfig, now: i64) {
     readable(findings, settings);
 }
 
-/// Whether only this machine reaches an address.
+/// Returns whether `host` is a loopback address.
 fn is_local(host: Option<&str>) -> bool {
     let host = host.unwrap_or_default();
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// A value as it counts for one listener.
+/// Returns a key's effective value for one listener.
 fn value(settings: &Settings, listener: &str, key: &str) -> String {
     tls_check::value(settings, listener, key).unwrap_or_default()
 }
 
+/// Reports a listener that lacks authentication, encryption or host name verification.
 fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
     let get = |key: &str| value(settings, &listener.name, key);
     let own = |key: &str| settings.raw(&format!("listener.name.{}.{key}", listener.name.to_lowercase()));
@@ -91,17 +93,17 @@ fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
     let is_local = is_local(listener.host.as_deref());
     match listener.protocol {
         SecurityProtocol::Plaintext if !is_local => findings.know(format_args!(
-            "{listener}: OPEN: whoever reaches it comes in without a name, and others can read what is said"
+            "{listener}: OPEN: no authentication and no encryption"
         )),
         SecurityProtocol::Ssl if get("ssl.client.auth") != "required" => findings.know(format_args!(
-            "{listener}: OPEN: who has no certificate comes in without a name: set listener.name.{}.ssl.client.auth=required",
+            "{listener}: OPEN: clients without a certificate connect anonymously: set listener.name.{}.ssl.client.auth=required",
             listener.name.to_lowercase()
         )),
         SecurityProtocol::SaslPlaintext if !is_local && has("PLAIN") => findings.know(format_args!(
-            "{listener}: OPEN: passwords are sent as they are, and others can read them: use SASL_SSL"
+            "{listener}: OPEN: passwords are sent in clear text: use SASL_SSL"
         )),
         SecurityProtocol::SaslPlaintext if !is_local => {
-            findings.know(format_args!("{listener}: OPEN: others can read what is said: use SASL_SSL"));
+            findings.know(format_args!("{listener}: OPEN: traffic is not encrypted: use SASL_SSL"));
         }
         _ => {}
     }
@@ -109,17 +111,18 @@ fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
     let issuer = own(&format!("oauthbearer.{KEYS}")).map_or_else(|| get(KEYS), str::to_owned);
     if listener.protocol.uses_sasl() && has("OAUTHBEARER") && issuer.trim().is_empty() {
         findings.know(format_args!(
-            "{listener}: OPEN: tokens that nobody has signed let everybody in under any name: set {KEYS}"
+            "{listener}: OPEN: unsigned OAUTHBEARER tokens let any client authenticate as any principal: set {KEYS}"
         ));
     }
     if listener.protocol.uses_tls() && get("ssl.endpoint.identification.algorithm").is_empty() {
         findings.know(format_args!(
-            "{listener}: OPEN: nodes do not look at each other's names: any certificate of the authority will do"
+            "{listener}: OPEN: host name verification is disabled: nodes accept any certificate from a trusted CA"
         ));
     }
 }
 
-/// Reports certificates that have expired or will soon. Unless `is_loaded`, the listener's error has been reported already.
+/// Reports certificates that have expired or will soon. If `is_loaded` is false, the listener's error was
+/// already reported.
 fn certificates(
     findings: &mut Findings,
     settings: &Settings,
@@ -130,9 +133,9 @@ fn certificates(
     let get = |key: &str| tls_check::value(settings, &listener.name, key);
     let mut judge = |whose: &str, end: i64| match (end - now).div_euclid(DAY) {
         ..0 => {
-            findings.stop(format_args!("{listener}: EXPIRED: {whose} ended {} days ago", (now - end) / DAY))
+            findings.stop(format_args!("{listener}: EXPIRED: {whose} expired {} days ago", (now - end) / DAY))
         }
-        days @ 0..SOON_DAYS => findings.know(format_args!("{listener}: {whose} ends in {days} days")),
+        days @ 0..SOON_DAYS => findings.know(format_args!("{listener}: {whose} expires in {days} days")),
         _ => {}
     };
     match KeyStore::load(&get) {
@@ -152,25 +155,27 @@ fn certificates(
     }
     match TrustStore::load(&get) {
         Ok(store) => {
-            store.ends().iter().for_each(|(name, end)| judge(&format!("the authority {name}"), *end))
+            store.ends().iter().for_each(|(name, end)| judge(&format!("the CA certificate {name}"), *end))
         }
         Err(error) if is_loaded => findings.stop(format_args!("{listener}: {error}")),
         Err(_) => {}
     }
 }
 
+/// Reports missing or overly permissive authorization.
 fn rights(findings: &mut Findings, config: &NodeConfig) {
     let settings = config.settings();
     let raw = |key: &str| settings.raw(key).unwrap_or_default().trim().to_owned();
     if raw("authorizer.class.name").is_empty() {
-        findings.know("authorizer.class.name: OPEN: whoever comes in may do everything: set org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+        findings.know("authorizer.class.name: OPEN: no authorizer, so every client may do everything: set org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     } else {
         if raw("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true") {
-            findings.know("allow.everyone.if.no.acl.found: OPEN: what no ACL names is everybody's");
+            findings.know(
+                "allow.everyone.if.no.acl.found: OPEN: every principal can access resources that have no ACL",
+            );
         }
         if raw("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS") {
-            findings
-                .know("super.users: OPEN: who comes in without a name may do everything (User:ANONYMOUS)");
+            findings.know("super.users: OPEN: unauthenticated clients are super users (User:ANONYMOUS)");
         }
     }
     let asks = config.listeners.brokers().any(|listener| listener.protocol != SecurityProtocol::Plaintext);
@@ -179,17 +184,17 @@ fn rights(findings: &mut Findings, config: &NodeConfig) {
         && !asks
     {
         findings.know(format_args!(
-            "ottla.ops.listener: OPEN: whoever reaches {at} reads topics and records there"
+            "ottla.ops.listener: OPEN: anyone who can reach {at} can read topics and records without authentication"
         ));
     }
 }
 
-/// Whether a password is among the first that somebody would try.
+/// Returns whether a password is short, or consists mostly of the user name and common words.
 fn is_guessable(user: &str, password: &str) -> bool {
     let plain = |text: &str| text.to_lowercase().chars().filter(|c| c.is_alphanumeric()).collect::<String>();
     let (user, password) = (plain(user), plain(password));
     let rest = COMMON.iter().fold(password.replace(&*user, ""), |rest, word| rest.replace(word, ""));
-    // What is left when the name and the usual words are taken away is what has to be guessed.
+    // Only the part that remains without the user name and common words has to be guessed.
     password.len() < LEAST || rest.len() < LEAST / 2
 }
 
@@ -206,11 +211,13 @@ fn guessable(findings: &mut Findings, settings: &Settings) {
     }
     const SECRET: &str = "delegation.token.secret.key";
     if settings.raw(SECRET).is_some_and(|secret| is_guessable("", secret)) {
-        findings.know(format_args!("{SECRET}: GUESSABLE: whoever guesses it makes tokens for everybody"));
+        findings.know(format_args!(
+            "{SECRET}: GUESSABLE: anyone who guesses it can forge delegation tokens for any user"
+        ));
     }
 }
 
-/// Files with secrets that every user of this machine may read.
+/// Reports world-readable files that contain secrets.
 fn readable(findings: &mut Findings, settings: &Settings) {
     let mut files: Vec<String> = Vec::new();
     for (key, setting) in settings.iter() {
@@ -232,9 +239,8 @@ fn readable(findings: &mut Findings, settings: &Settings) {
     for file in files {
         let mode = std::fs::metadata(&file).map(|known| known.permissions().mode()).unwrap_or_default();
         if mode & 0o004 != 0 {
-            findings.know(format_args!(
-                "{file}: OPEN: it has secrets, and every user of this machine can read it: chmod o= {file}"
-            ));
+            findings
+                .know(format_args!("{file}: OPEN: contains secrets and is world-readable: chmod o= {file}"));
         }
     }
 }
@@ -279,7 +285,7 @@ mod tests {
              user_alice=\"alice-secret\" user_bob=\"tRq8-xw2Lp0-vvK\";"
         ));
         assert!(stops >= 1 && text.contains("EXPIRED: its certificate (CN=server)"), "{text}");
-        for word in ["the password of alice", "tokens that nobody has signed", "User:ANONYMOUS"] {
+        for word in ["the password of alice", "unsigned OAUTHBEARER tokens", "User:ANONYMOUS"] {
             assert!(text.contains(word), "{word}:\n{text}");
         }
         assert!(!text.contains("of bob") && !text.contains("alice-secret"), "{text}");

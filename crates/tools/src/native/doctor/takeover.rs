@@ -1,5 +1,5 @@
-//! `ottla doctor --before-move FILE`: what would not work if this node of Apache Kafka were started as Ottla, before
-//! anything is touched.
+//! `ottla doctor --before-move FILE`: a read-only check of whether an Apache Kafka node can be started as
+//! Ottla.
 
 use std::path::Path;
 
@@ -32,7 +32,7 @@ fn the_file(findings: &mut Findings, shown: &str, errors: &[Problem], warnings: 
     errors.iter().for_each(|error| findings.stop(error));
     warnings.iter().for_each(|warning| findings.know(warning));
     if errors.is_empty() {
-        findings.good(format_args!("{shown}: every key is served, or has no effect"));
+        findings.good(format_args!("{shown}: every key is supported or has no effect"));
     }
 }
 
@@ -44,13 +44,15 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
             Ok(Some(properties)) if properties.node_id == Some(config.node_id) => {}
             Ok(Some(properties)) => {
                 let stored = properties.node_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
-                findings
-                    .stop(format_args!("{dir}: it is of node {stored}, the file of node {}", config.node_id));
+                findings.stop(format_args!(
+                    "{dir}: belongs to node {stored}, but the configuration is for node {}",
+                    config.node_id
+                ));
                 all = false;
                 continue;
             }
             Ok(None) => {
-                findings.stop(format_args!("{dir}: not formatted, there is nothing to move"));
+                findings.stop(format_args!("{dir}: not formatted, so there is nothing to migrate"));
                 all = false;
                 continue;
             }
@@ -64,7 +66,7 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
             findings.good(format_args!("{dir}: stopped cleanly"));
         } else {
             findings.know(format_args!(
-                "{dir}: its node runs, or did not stop cleanly: stop it with kafka-server-stop.sh first; after a kill either program recovers the directory"
+                "{dir}: the node is running or did not stop cleanly: stop it with kafka-server-stop.sh first; after a kill, either Kafka or Ottla recovers the directory"
             ));
         }
     }
@@ -73,7 +75,7 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
     }
 }
 
-/// Everything that the metadata log says, replayed as a start would.
+/// Replays the metadata log, as startup would.
 fn metadata(findings: &mut Findings, config: &NodeConfig) {
     let dir = Path::new(&config.dirs.metadata);
     let offer = Offer::of(config.settings().boolean("unstable.feature.versions.enable"));
@@ -87,7 +89,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
                 | MetadataRecord::EndTransactionRecord(_)
                 | MetadataRecord::AbortTransactionRecord(_)
         );
-        // What was never committed may not fit; a start cuts it off.
+        // An uncommitted record may fail to apply; startup truncates it.
         if !transaction && let Err(error) = delta.replay(&record) {
             odd.get_or_insert_with(|| error.to_string());
         }
@@ -107,18 +109,18 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         return findings.stop(why);
     }
     if let Some(odd) = odd {
-        findings.know(format_args!("a metadata record does not fit those before it: {odd}"));
+        findings.know(format_args!("a metadata record is inconsistent with earlier records: {odd}"));
     }
     let image = delta.after();
     let version = image.features.metadata_version.map_or("not set yet", |version| version.name());
     findings.good(format_args!(
-        "the metadata is understood: metadata.version {version}, {} topics",
+        "the metadata is supported: metadata.version {version}, {} topics",
         image.topics.len()
     ));
     carried(findings, image, config.node_id);
 }
 
-/// What formatting left for the first leader; every start reads it.
+/// Checks the bootstrap metadata that formatting wrote for the first leader. Every startup reads it.
 fn first_records(dir: &Path, offer: Offer) -> Result<(), String> {
     let Some(values) = format::read_bootstrap(&RealDisk, dir).map_err(|error| error.to_string())? else {
         return Ok(());
@@ -127,7 +129,7 @@ fn first_records(dir: &Path, offer: Offer) -> Result<(), String> {
     values.iter().try_for_each(|value| understood_by(offer, value).map(drop)).map_err(named)
 }
 
-/// What is in the metadata and cannot go on here, or not without a pause.
+/// Reports topics that Ottla cannot serve, or that are unavailable during the migration.
 fn carried(findings: &mut Findings, image: &Image, node: i32) {
     let set =
         |topic: &str, key: &str| image.configs.get(&ConfigResource::topic(topic), key).map(str::to_owned);
@@ -147,13 +149,13 @@ fn carried(findings: &mut Findings, image: &Image, node: i32) {
         .collect();
     if !alone.is_empty() {
         findings.know(format_args!(
-            "topics with partitions on this node alone are away while it moves: {}",
+            "topics whose only replica of a partition is on this node are unavailable during the migration: {}",
             some(&alone)
         ));
     }
 }
 
-/// The first few names.
+/// Joins the first five names and counts the rest.
 fn some(names: &[String]) -> String {
     let more = if names.len() > 5 { format!(" and {} more", names.len() - 5) } else { String::new() };
     format!("{}{more}", names[..names.len().min(5)].join(", "))
@@ -233,7 +235,7 @@ mod tests {
         let findings = look(&file).unwrap();
         let text = findings.lines(false).join("\n");
         assert_eq!(findings.count(Kind::Stops), 0, "{text}");
-        for word in ["on this node alone", "did not stop cleanly", "1 topics"] {
+        for word in ["only replica of a partition is on this node", "did not stop cleanly", "1 topics"] {
             assert!(text.contains(word), "{word}:\n{text}");
         }
         assert_eq!(std::fs::read_dir(file.with_file_name("data")).unwrap().count(), before);
@@ -246,15 +248,15 @@ mod tests {
         let findings = look(&file).unwrap();
         assert_eq!(findings.count(Kind::Stops), 1);
         let text = findings.lines(false).join("\n");
-        assert!(text.contains("STOPS") && text.contains("offset 0") && text.contains("99"), "{text}");
-        // What a newer release formatted, and nobody has started yet.
+        assert!(text.contains("error   ") && text.contains("offset 0") && text.contains("99"), "{text}");
+        // A directory that a newer release formatted but never started.
         let (_dir, file) = formatted("");
         let level = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 34 };
         let level = MetadataRecord::from(level).encode_framed(0).unwrap().into();
         let disk: std::sync::Arc<dyn ottla_log::fs::Disk> = std::sync::Arc::new(RealDisk);
         format::write_bootstrap(&disk, &file.with_file_name("data"), &[level], 5).unwrap();
         let text = look(&file).unwrap().lines(false).join("\n");
-        assert!(text.contains("STOPS") && text.contains("level 34 is not supported"), "{text}");
+        assert!(text.contains("error   ") && text.contains("level 34 is not supported"), "{text}");
     }
 
     #[test]
@@ -269,11 +271,11 @@ mod tests {
             let (_dir, file) = formatted(&format!("{line}\n"));
             let findings = look(&file).unwrap();
             let stops = |text: &String| {
-                text.starts_with("STOPS") && text.contains("server.properties:") && text.contains(word)
+                text.starts_with("error") && text.contains("server.properties:") && text.contains(word)
             };
             assert!(findings.lines(false).iter().any(stops), "{line}: {:?}", findings.lines(false));
         }
-        // What works differently, or not yet, is told and does not stop the node.
+        // A feature that differs or is not yet supported is a warning and does not block the node.
         for (line, word) in [
             ("metric.reporters=com.example.Reporter", "has no effect"),
             ("sasl.kerberos.min.time.before.relogin=1000", "waits for Kerberos"),
@@ -282,7 +284,7 @@ mod tests {
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));
             let findings = look(&file).unwrap();
-            let known = |text: &String| text.starts_with("know") && text.contains(word);
+            let known = |text: &String| text.starts_with("warning") && text.contains(word);
             assert!(findings.lines(false).iter().any(known), "{line}: {:?}", findings.lines(false));
             // The directory was not formatted.
             assert_eq!(findings.count(Kind::Stops), 1, "{line}: {:?}", findings.lines(false));

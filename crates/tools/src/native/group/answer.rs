@@ -1,4 +1,4 @@
-//! Groups as programs read them: one JSON value.
+//! JSON output of `ottla group`.
 
 use ottla_client::TopicPartition;
 use ottla_client::in_flight::Records;
@@ -31,13 +31,13 @@ struct GroupAnswer<'a> {
     partitions: Vec<OffsetsAnswer<'a>>,
 }
 
-/// What only share groups have.
+/// Fields that only share groups have.
 #[derive(Serialize)]
 struct ShareAnswer<'a> {
     in_flight: Option<i64>,
-    /// To be handed out again.
+    /// Records that await redelivery.
     waiting: i64,
-    /// Leaders that do not tell.
+    /// One line for each partition leader that did not report its in-flight records.
     notices: &'a [String],
 }
 
@@ -55,7 +55,7 @@ struct OffsetsAnswer<'a> {
     held: Option<HeldAnswer>,
 }
 
-/// What a member of a share group has; nothing of it where that is not told.
+/// The records that a share group member has acquired. All fields are null if the leader did not report them.
 #[derive(Serialize)]
 struct HeldAnswer {
     in_flight: Option<i64>,

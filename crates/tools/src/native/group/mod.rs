@@ -1,4 +1,4 @@
-//! `ottla group`: groups listed, described with their lag, reset and deleted, in short words.
+//! `ottla group`: lists, describes (with lag), resets and deletes groups.
 
 mod answer;
 mod reset;
@@ -26,18 +26,18 @@ use crate::runtime::Thrown;
 use crate::{share_groups, stdio, streams_groups};
 use show::{Described, Members};
 
-/// Groups, in short words; kafka-consumer-groups has all of Kafka's.
+/// Manage groups. For Kafka's full set of options, use kafka-consumer-groups.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092", global = true)]
     bootstrap: String,
     #[command(flatten)]
     output: Output,
-    /// list, describe, members: again and again, every so many seconds, until Ctrl-C.
+    /// Repeat list, describe or members at this interval until Ctrl-C.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", global = true)]
     watch: Option<f64>,
 }
@@ -52,21 +52,21 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Every group with its type and state.
+    /// List all groups with their type and state.
     List,
-    /// Where a group stands: committed offsets, ends, lag, who reads what; of share groups what is in flight, too.
+    /// Show committed offsets, end offsets, lag and assignments; for share groups, also in-flight records.
     Describe {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Members of a group and what they are given; of share groups what they have in flight, too.
+    /// Show members and their assignments; for share groups, also in-flight records.
     Members {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Move a group that has no members to other offsets.
+    /// Reset the offsets of a group that has no members.
     Reset(reset::Arguments),
-    /// Delete groups with the offsets they committed.
+    /// Delete groups and their committed offsets.
     Delete {
         #[arg(required = true)]
         names: Vec<String>,
@@ -99,13 +99,13 @@ impl Command {
     }
 }
 
-/// An exception as a person reads it: its message and what we know beyond it.
+/// Formats an exception for the user: its innermost message and any known causes, without the Java class.
 fn why(thrown: Thrown) -> String {
     let message = &thrown.innermost().message;
     if thrown.causes.is_empty() { message.to_owned() } else { format!("{message}\n{}", thrown.causes) }
 }
 
-/// Looked at again and again, a terminal is drawn in place.
+/// Runs the subcommand once. With `in_place` (for `--watch`), clears the terminal before printing.
 async fn work(wanted: &Arguments, in_place: bool) -> Result<ExitCode, String> {
     let cluster = join(&wanted.bootstrap).await?;
     let form = wanted.output.form();
@@ -175,15 +175,15 @@ async fn delete(cluster: &Cluster, names: &[String], form: Form) -> ExitCode {
     deeds.end(form, &known)
 }
 
-/// A group that is there.
+/// An existing group.
 struct Found {
     group: Group,
-    /// Whether its members share partitions: it has no committed offsets then, but a first record in each that it is not done with.
+    /// Whether this is a share group, which has a start offset per partition instead of a committed offset.
     shares: bool,
 }
 
 impl Found {
-    /// How far it is in each partition.
+    /// Fetches the committed offsets, or a share group's start offsets.
     async fn offsets(&self, cluster: &Cluster) -> Result<Offsets, String> {
         let found = match self.shares {
             true => share_groups::starts(cluster, &self.group.id).await,
@@ -192,7 +192,7 @@ impl Found {
         found.map_err(why)
     }
 
-    /// What members of a share group have of these partitions.
+    /// Fetches a share group's in-flight records in `partitions`. Returns `None` for other group types.
     async fn in_flight(
         &self,
         cluster: &Cluster,
@@ -207,10 +207,10 @@ impl Found {
     }
 }
 
-/// Offsets with the epochs of their records.
+/// Offsets with their leader epochs.
 type Offsets = BTreeMap<TopicPartition, (i64, Option<i32>)>;
 
-/// A group that is there, of whatever kind.
+/// Looks up a classic, consumer, streams or share group.
 async fn one(cluster: &Cluster, name: &str) -> Result<Found, String> {
     match server::describe(cluster, name).await {
         Ok(group) if group.state != "Dead" => return Ok(Found { group, shares: false }),

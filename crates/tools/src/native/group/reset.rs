@@ -1,4 +1,4 @@
-//! `ottla group reset`: where to, in which partitions, and the commit.
+//! `ottla group reset`: computes and commits new offsets for a group.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,31 @@ use crate::share_groups;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
+    /// The group ID.
     pub(super) name: String,
-    /// earliest, latest, current, an offset, +N or -N from where it stands, a moment (2026-11-21T08:00:00.000) or how
-    /// long ago (PT1H, P1D).
+    /// The target: earliest, latest, current, an offset, +N or -N from the committed offset, a timestamp
+    /// (2026-11-21T08:00:00.000) or a duration before now (PT1H, P1D).
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     to: String,
-    /// Only this topic, or some of its partitions (orders:0,1); otherwise all that the group has committed.
+    /// Reset only this topic or these partitions (orders:0,1). Defaults to all partitions with a committed
+    /// offset.
     #[arg(short, long, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<String>,
-    /// Show what would be done.
+    /// Show the new offsets without committing them.
     #[arg(long)]
     dry_run: bool,
 }
 
-/// Where a group is moved to.
+/// The target of an offset reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum To {
     Earliest,
     Latest,
-    /// Where it stands; a partition without offset goes to its end.
+    /// The committed offset, or the end offset if there is none.
     Current,
     Offset(i64),
     By(i64),
-    /// The first record at or after this many milliseconds since 1970.
+    /// The first record at or after this timestamp (milliseconds since the epoch).
     Time(i64),
 }
 
@@ -49,7 +51,7 @@ impl To {
             "current" => To::Current,
             _ if text.starts_with(['+', '-']) => match text.parse() {
                 Ok(by) => To::By(by),
-                Err(_) => return Err(format!("--to {text}: not a number of offsets")),
+                Err(_) => return Err(format!("--to {text}: not a valid offset shift")),
             },
             _ if text.starts_with('P') => To::Time(now_ms.saturating_sub(time(plan::duration_ms(text))?)),
             _ => match text.parse() {
@@ -57,7 +59,7 @@ impl To {
                 Err(_) if text.contains('T') => To::Time(time(plan::date_time(text))?),
                 Err(_) => {
                     return Err(format!(
-                        "--to {text}: earliest, latest, current, an offset, +N, -N, a moment or how long ago"
+                        "--to {text}: expected earliest, latest, current, an offset, +N, -N, a timestamp or a duration"
                     ));
                 }
             },
@@ -75,14 +77,14 @@ pub(super) async fn run(
     let (committed, shares) = match found {
         Ok(Found { group, .. }) if group.state != "Empty" => {
             return Err(format!(
-                "{}: it is {}, with {} members; stop its consumers first",
+                "{}: the group is {}, with {} members; stop its consumers first",
                 group.id,
                 group.state.to_lowercase(),
                 group.members.len()
             ));
         }
         Ok(found) => (found.offsets(cluster).await?, found.shares),
-        // A group that is not there yet may be given offsets, if it is said which.
+        // Offsets can be set for a group that does not exist yet, if the topics are given.
         Err(message) if how.topic.is_empty() => return Err(message),
         Err(_) => (server::committed(cluster, &how.name).await.map_err(why)?, false),
     };

@@ -1,4 +1,4 @@
-//! Groups as people read them, and programs by [`answer`]: pure.
+//! Text output of `ottla group`; JSON output is in [`answer`]. No I/O.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,13 +13,13 @@ use super::answer;
 use crate::consumer_groups::layout::{OffsetRow, assignment};
 use crate::consumer_groups::server::Group;
 
-/// A group with where it stands in each partition.
+/// A group with its offsets in each partition.
 pub(super) struct Described {
     pub(super) group: Group,
     pub(super) rows: Vec<OffsetRow>,
-    /// Topics of which offsets are committed and that are no more.
+    /// Deleted topics for which the group still has committed offsets.
     pub(super) gone: Vec<String>,
-    /// What members of a share group have.
+    /// A share group's in-flight records.
     pub(super) in_flight: Option<InFlight>,
 }
 
@@ -34,7 +34,7 @@ pub(super) fn list(groups: &[ListedGroup], form: Form) -> String {
         return answer::list(groups) + "\n";
     }
     if groups.is_empty() {
-        return "no groups yet: a consumer with a group.id makes one\n".to_owned();
+        return "no groups yet: start a consumer with a group.id to create one\n".to_owned();
     }
     let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     let rows = groups.iter().map(|group| {
@@ -50,14 +50,15 @@ pub(super) fn list(groups: &[ListedGroup], form: Form) -> String {
     out
 }
 
-/// The sum of what is known, in how many partitions that is not, and how many there are. Members of a share group have partitions together.
+/// Returns the total known lag, the number of partitions with unknown lag, and the partition count. A
+/// partition shared by several members counts once.
 pub(super) fn lag(rows: &[OffsetRow]) -> (i64, usize, usize) {
     let each: BTreeMap<_, _> = rows.iter().map(|row| ((&row.topic, row.partition), row.lag())).collect();
     let known = each.values().flatten();
     (known.clone().sum(), each.len() - known.count(), each.len())
 }
 
-/// How long something is held.
+/// Formats a duration in seconds or minutes.
 fn span(ms: i64) -> String {
     match ms {
         ..120_000 => format!("{} s", ms / 1_000),
@@ -65,7 +66,7 @@ fn span(ms: i64) -> String {
     }
 }
 
-/// What members of a share group have, in three cells.
+/// The column headings for a share group's in-flight records.
 const HELD: [&str; 3] = ["in flight", "held", "deliveries"];
 
 fn held(records: Option<Records>) -> [String; 3] {
@@ -76,7 +77,7 @@ fn held(records: Option<Records>) -> [String; 3] {
     }
 }
 
-/// Those who do not tell what is in flight.
+/// Returns a line for each leader that did not report its in-flight records.
 fn notices(in_flight: Option<&InFlight>) -> impl Iterator<Item = &String> {
     in_flight.into_iter().flat_map(|all| &all.silent)
 }
@@ -93,27 +94,27 @@ pub(super) fn describe(all: &[Described], form: Form) -> String {
         let (behind, unknown, partitions) = lag(rows);
         let _ = write!(out, "{}: {}, lag {behind}", heading(group), count(partitions, "partition"));
         if unknown > 0 {
-            let _ = write!(out, " (of {unknown} it is not known)");
+            let _ = write!(out, " (lag unknown for {unknown})");
         }
         if let Some(all) = in_flight {
             let _ = match all.all() {
-                None => write!(out, ", in flight not known"),
+                None => write!(out, ", in flight unknown"),
                 Some(Records { count, .. }) if all.silent.is_empty() => write!(out, ", in flight {count}"),
                 Some(Records { count, .. }) => write!(out, ", in flight at least {count}"),
             };
         }
         out.push('\n');
         for topic in gone {
-            let _ = writeln!(out, "  {} is committed but no longer there", plain(topic));
+            let _ = writeln!(out, "  {} has committed offsets but no longer exists", plain(topic));
         }
         match in_flight.as_ref().map(InFlight::waiting) {
             None | Some(Records { count: 0, .. }) => {}
-            // Leaders that are new do not know how often it was.
+            // A new leader does not know the delivery count.
             Some(Records { count, most_deliveries: 0, .. }) => {
-                let _ = writeln!(out, "  to be handed out again: {count}");
+                let _ = writeln!(out, "  awaiting redelivery: {count}");
             }
             Some(Records { count, most_deliveries: most, .. }) => {
-                let _ = writeln!(out, "  to be handed out again: {count}, delivered up to {most} times");
+                let _ = writeln!(out, "  awaiting redelivery: {count}, delivered up to {most} times");
             }
         }
         for notice in notices(in_flight.as_ref()) {
@@ -155,7 +156,7 @@ fn heading(group: &Group) -> String {
     } else {
         format!(", assignor {}", plain(&group.assignor))
     };
-    // Until the members are assigned anew they follow the epoch before.
+    // Until the target assignment is recomputed, members keep the previous epoch.
     let epoch = match (group.epoch, group.target_epoch) {
         (Some(epoch), Some(target)) if target != epoch => format!(", epoch {epoch} (assigned: {target})"),
         (Some(epoch), _) => format!(", epoch {epoch}"),

@@ -1,4 +1,4 @@
-//! What `ottla group` understands and shows.
+//! Tests of the argument parsing and output of `ottla group`.
 
 use clap::Parser as _;
 use ottla_client::in_flight::{Held, InFlight, Records};
@@ -83,7 +83,7 @@ fn a_group_is_described_with_its_lag() {
     assert_eq!(json[0]["partitions"][1]["client"], serde_json::Value::Null);
 }
 
-/// Two members read one partition together; the leader of another one is silent.
+/// Two members share one partition, and the leader of another partition does not respond.
 fn shared() -> Described {
     let mut shared = described();
     let other = Member { id: "c-2".into(), client: "\u{1b}[2J".into(), ..shared.group.members[0].clone() };
@@ -135,7 +135,7 @@ fn a_share_group_shows_what_is_in_flight() {
     if let Some(in_flight) = &mut untold.in_flight {
         (in_flight.held, in_flight.known) = Default::default();
     }
-    assert!(show::describe(&[untold], Form::Text).contains(", in flight not known\n"));
+    assert!(show::describe(&[untold], Form::Text).contains(", in flight unknown\n"));
 
     let Described { group, in_flight, .. } = shared();
     let members = [Members { group, in_flight }];

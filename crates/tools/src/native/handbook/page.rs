@@ -1,20 +1,20 @@
-//! A tool's help, read: joptsimple's table, argparse4j's blocks or clap's lists, whichever it is. Pure.
+//! Parses `--help` output in the formats of joptsimple, argparse4j and clap. No I/O.
 
-/// What a tool says of itself.
+/// A tool's parsed help text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Page {
     pub(super) name: String,
-    /// What it is for: paragraphs.
+    /// The paragraphs of the description.
     pub(super) about: Vec<String>,
     /// The usage as it was printed; empty if the tool prints none.
     pub(super) usage: String,
     pub(super) options: Vec<Opt>,
     pub(super) commands: Vec<Sub>,
-    /// Lines that show how it is used.
+    /// Usage examples.
     pub(super) examples: Vec<String>,
 }
 
-/// An option with the text in front of its description.
+/// An option and its description.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Opt {
     /// `-b, --bootstrap <BOOTSTRAP>`
@@ -22,7 +22,7 @@ pub(super) struct Opt {
     pub(super) about: String,
 }
 
-/// A command of a tool.
+/// A subcommand.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Sub {
     pub(super) name: String,
@@ -31,7 +31,7 @@ pub(super) struct Sub {
 }
 
 impl Opt {
-    /// `-b` and `--bootstrap`.
+    /// Returns the option's names, such as `-b` and `--bootstrap`.
     pub(super) fn names(&self) -> Vec<&str> {
         let words = self.title.split([' ', ',', '=', '[']);
         words.filter(|word| word.len() > 1 && word.starts_with('-') && *word != "--").collect()
@@ -47,17 +47,17 @@ impl Opt {
 }
 
 impl Page {
-    /// The name of its manual page.
+    /// Returns the name of the manual page.
     pub(super) fn title(&self) -> String {
         if self.name.starts_with("kafka-") { self.name.clone() } else { format!("ottla-{}", self.name) }
     }
 
-    /// How it is called.
+    /// Returns the command that runs the tool.
     pub(super) fn call(&self) -> String {
         if self.name.starts_with("kafka-") { self.name.clone() } else { format!("ottla {}", self.name) }
     }
 
-    /// One line of what it is for.
+    /// Returns the first sentence of the description.
     pub(super) fn short(&self) -> String {
         let first = self.about.first().map_or(&*self.usage, String::as_str);
         let sentence = first.split(". ").next().unwrap_or_default();
@@ -65,7 +65,7 @@ impl Page {
     }
 }
 
-/// Reads what a tool printed for `--help`.
+/// Parses a tool's `--help` output.
 pub(super) fn read(name: &str, text: &str) -> Page {
     let lines: Vec<&str> = text.lines().collect();
     let table = lines.iter().position(|line| line.starts_with("Option ") && line.contains(" Description"));
@@ -84,13 +84,13 @@ fn paragraphs(lines: &[&str]) -> Vec<String> {
         if words.is_empty() || line.starts_with("* ") {
             paragraphs.push(String::new());
         }
-        join(paragraphs.last_mut().expect("there is one"), &words.join(" "));
+        join(paragraphs.last_mut().expect("the list is never empty"), &words.join(" "));
     }
     paragraphs.retain(|paragraph| !paragraph.is_empty());
     paragraphs
 }
 
-/// Puts a line behind another one that was broken between words, or behind a hyphen.
+/// Appends a wrapped line, adding a space unless the line was broken after a hyphen.
 fn join(text: &mut String, more: &str) {
     if more.is_empty() {
         return;
@@ -102,7 +102,7 @@ fn join(text: &mut String, more: &str) {
     text.push_str(more);
 }
 
-/// joptsimple: two columns, the second where the word Description stands.
+/// Parses joptsimple's two-column table. The second column starts below the word "Description".
 fn of_table(lines: &[&str], header: usize) -> Page {
     let column = lines[header].find("Description").unwrap_or(lines[header].len());
     let mut page = Page { about: paragraphs(&lines[..header]), ..Page::default() };
@@ -119,7 +119,7 @@ fn of_table(lines: &[&str], header: usize) -> Page {
     page
 }
 
-/// Which part of a help is being read.
+/// The section of the help text being parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     About,
@@ -128,7 +128,8 @@ enum Part {
     Examples,
 }
 
-/// argparse4j and clap: a usage, and rows of a title and what stands two blanks or more behind it or below.
+/// Parses argparse4j and clap output: a usage line, then rows whose description follows two or more spaces or
+/// is on the next line.
 fn of_blocks(lines: &[&str]) -> Page {
     let mut page = Page::default();
     let mut about = Vec::new();
@@ -189,7 +190,7 @@ fn of_blocks(lines: &[&str]) -> Page {
     }
     page.about = paragraphs(&about);
     page.usage = page.usage.split_whitespace().collect::<Vec<_>>().join(" ");
-    // A positional argument of argparse4j is no command: its usage does not end in "...".
+    // Positional arguments of argparse4j look like subcommands, but then the usage does not end in "...".
     if !page.usage.contains("...}") && !page.usage.ends_with("...") && !page.usage.ends_with("<COMMAND>") {
         page.commands.clear();
     }

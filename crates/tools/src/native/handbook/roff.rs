@@ -1,4 +1,4 @@
-//! Manual pages: pure, from pages to roff.
+//! Renders manual pages as roff. No I/O.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use super::page::{Opt, Page};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Text as roff takes it: no line begins a request, hyphens are those that are typed.
+/// Escapes text for roff: no line may start a request, and hyphens must stay ASCII hyphens.
 fn plain(text: &str) -> String {
     let escaped = text.replace('\\', "\\e").replace('-', "\\-");
     let guard = |line: &str| match line.starts_with(['.', '\'']) {
@@ -33,7 +33,7 @@ fn options(options: &[Opt], out: &mut String) {
     }
 }
 
-/// The page of a tool or command.
+/// Renders the page of a tool or command.
 pub(super) fn of_tool(page: &Page) -> String {
     let mut out = head(&page.title(), &page.short());
     let usage = if page.usage.is_empty() { format!("{} [OPTIONS]", page.call()) } else { page.usage.clone() };
@@ -65,12 +65,12 @@ pub(super) fn of_tool(page: &Page) -> String {
     out
 }
 
-/// The page of the program: what there is.
+/// Renders `ottla(1)`, the index of all commands and tools.
 pub(super) fn of_program(pages: &BTreeMap<String, Page>) -> String {
-    let mut out = head("ottla", "a cluster that speaks Kafka, and its tools, in one program");
+    let mut out = head("ottla", "a Kafka-compatible server and its tools in one executable");
     out.push_str(".SH SYNOPSIS\nottla COMMAND [ARGUMENTS]\n.SH DESCRIPTION\n.PP\n");
     out.push_str(&plain(
-        "The program is the server and every tool: ottla NAME, or called by the tool's name through a link.",
+        "This executable contains the server and every tool. Run a tool as ottla NAME, or through a link that has the tool's name.",
     ));
     out.push('\n');
     for (kafka, section) in [(false, "COMMANDS"), (true, "KAFKA'S TOOLS")] {

@@ -1,4 +1,4 @@
-//! Helps of all three kinds read, and what is made of them.
+//! Tests of parsing the three help formats and of the generated pages and scripts.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::{OWN, names, roff, shells};
 use crate::KAFKA_TOOLS;
 use crate::args::jopt::{Kind, Parser};
 
-/// A help as clap prints it.
+/// Help text in clap's format.
 const CLAP: &str = "Topics, in short words
 
 Usage: ottla topic [OPTIONS] <COMMAND>
@@ -25,7 +25,7 @@ Examples:
   ottla topic list
 ";
 
-/// A help as argparse4j prints it: words drawn apart.
+/// Help text in argparse4j's format, which justifies lines with extra spaces.
 const BLOCKS: &str = "usage: kafka-transactions.sh [-h] [-v] --bootstrap-server host:port COMMAND
                              ...
 

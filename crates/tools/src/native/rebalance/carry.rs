@@ -1,5 +1,7 @@
-//! A plan is carried out: on top of Kafka's reassignment and moves between directories, which go on by themselves once they are
-//! begun. Who was interrupted begins again, and finds what is still to be done.
+//! Executes a plan with Kafka's partition reassignments and moves between log directories.
+//!
+//! Both continue on the brokers once started, so an interrupted run can simply be repeated and finds the
+//! remaining work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,23 +18,23 @@ use crate::reassign::plan::{Ongoing, Replica};
 use crate::reassign::server;
 
 const TIMEOUT_MS: i32 = 30_000;
-/// ElectLeaders' type of election: the first replica of the list.
+/// The `ElectLeaders` election type that picks the first replica.
 const PREFERRED: i8 = 0;
-/// How often it is asked what still moves.
+/// How often to poll for ongoing moves.
 const LOOK: Duration = Duration::from_millis(300);
-/// How often it is told how far it is where no partition was completed.
+/// How often to print progress when no partition has completed.
 const TELL: Duration = Duration::from_secs(5);
 
-/// What moves between brokers now.
+/// Returns the ongoing reassignments between brokers.
 pub(super) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
     server::ongoing(cluster).await.map_err(Failure::text)
 }
 
-/// The partitions that move now, between brokers or between directories of one.
+/// Returns the partitions that are moving between brokers or between log directories.
 pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
     let mut moving: BTreeSet<TopicPartition> = ongoing(cluster).await?.into_keys().collect();
     for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
-        // Who does not answer says so when the plan is made.
+        // An unresponsive broker is reported later, during planning.
         for dir in directories(cluster, node.id, None).await.unwrap_or_default() {
             for topic in dir.topics {
                 let copies = topic.partitions.iter().filter(|partition| partition.is_future_key);
@@ -43,7 +45,8 @@ pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>
     Ok(moving)
 }
 
-/// Waits for what moves already, as an earlier run may have left it. Returns its partitions.
+/// Waits for moves that are already in progress, for example from an interrupted run, and returns their
+/// partitions.
 pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
     let (mut all, mut told) = (BTreeSet::new(), usize::MAX);
     loop {
@@ -52,7 +55,7 @@ pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPa
             return Ok(all);
         }
         if left.len() != told {
-            println!("{} partitions move already, and are waited for", left.len());
+            println!("waiting for {} partitions that are already moving", left.len());
             told = left.len();
         }
         all.extend(left);
@@ -60,7 +63,7 @@ pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPa
     }
 }
 
-/// Moves everything, as much at a time as there is room for.
+/// Executes all moves, in rounds that fit into the free disk space.
 pub(super) async fn out(cluster: &Cluster, changes: &Changes, topics: &[String]) -> Result<(), String> {
     let mut left = changes.partitions();
     let (mut done, mut failed) = (0, Vec::new());
@@ -69,8 +72,8 @@ pub(super) async fn out(cluster: &Cluster, changes: &Changes, topics: &[String])
         let round = changes.fitting(&left, &brokers);
         if round.is_empty() {
             return Err(format!(
-                "{} partitions stay where they are: the disks that they are to go to have no room for them\n    next: make \
-                 room there, then ottla rebalance --execute again",
+                "{} partitions were not moved: their target disks do not have enough free space\n    next: free \
+                 some space there, then run ottla rebalance --execute again",
                 left.len()
             ));
         }
@@ -87,7 +90,7 @@ fn name(changes: &Changes, at: usize) -> TopicPartition {
 }
 
 async fn begin(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -> Result<(), String> {
-    // Before the replicas are given to their new brokers, so that these put them into the right directory at once.
+    // Set the directories before reassigning, so that the new brokers create the replicas in the right place.
     let dirs: BTreeMap<Replica, String> = round
         .iter()
         .flat_map(|at| changes.arrivals(*at))
@@ -105,8 +108,10 @@ async fn begin(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) ->
     if errors.is_empty() { Ok(()) } else { Err(errors.join("\n")) }
 }
 
-/// Waits until nothing of this round moves any more, and tells how far it is: behind it there are `later` partitions, before it
-/// were `done` bytes. Ending the program does not end the moves. Returns what has not come to its directory.
+/// Waits for this round's moves and prints progress. `later` is the number of partitions in later rounds, and
+/// `done` the bytes copied in earlier ones. Exiting the program does not cancel the moves.
+///
+/// Returns a message for each replica that did not reach its directory.
 async fn finish(
     cluster: &Cluster,
     changes: &Changes,
@@ -134,13 +139,13 @@ async fn finish(
     }
 }
 
-/// What has arrived of a round.
+/// The progress of a round.
 #[derive(Default)]
 struct Copies {
     bytes: u64,
-    /// Partitions that are copied to another directory.
+    /// Partitions that are being copied to another directory.
     under_way: BTreeSet<usize>,
-    /// Replicas that are in another directory than they should be, and do not move.
+    /// Messages for replicas that are in the wrong directory and not moving.
     elsewhere: Vec<String>,
 }
 
@@ -156,7 +161,7 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
         let told = directories(cluster, broker, Some(&topics)).await;
         for arrival in round.iter().flat_map(|at| changes.arrivals(*at)).filter(|to| to.broker == broker) {
             let Ok(told) = &told else {
-                // It may be starting anew; what it copies between its directories goes on then.
+                // The broker may be restarting. It resumes its moves between directories afterwards.
                 copies.under_way.extend(arrival.is_there.then_some(arrival.at));
                 continue;
             };
@@ -180,7 +185,7 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
                 copies.under_way.insert(arrival.at);
             } else if let Some((dir, _, _)) = found.iter().find(|(dir, _, _)| *dir != wanted) {
                 copies.elsewhere.push(format!(
-                    "{} lies in {dir} of broker {broker} and has not moved to {wanted}: the broker's log says why",
+                    "{} is still in {dir} on broker {broker} and did not move to {wanted}; see the broker's log",
                     name(changes, arrival.at)
                 ));
             }
@@ -189,7 +194,7 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
     copies
 }
 
-/// Partitions are led by their first replica, which may be another one now.
+/// Runs a preferred leader election for `partitions`, whose first replica may have changed.
 pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>) -> Result<(), String> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for at in partitions {
@@ -213,7 +218,7 @@ pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>
         for partition in topic.partition_result {
             match ErrorCode::from_i16(partition.error_code) {
                 Some(ErrorCode::None | ErrorCode::ElectionNotNeeded) => elected += 1,
-                // auto.leader.rebalance.enable tries it again by itself.
+                // `auto.leader.rebalance.enable` retries the election later.
                 _ => println!(
                     "{}-{} keeps its leader for now: {}",
                     topic.topic,
@@ -223,6 +228,6 @@ pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>
             }
         }
     }
-    println!("{elected} partitions are led by their new first replica");
+    println!("{elected} partitions are now led by their preferred leader");
     Ok(())
 }

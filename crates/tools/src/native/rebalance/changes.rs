@@ -1,4 +1,5 @@
-//! What a plan changes: shown to people, as Kafka's file, and in pieces that there is room for. Pure.
+//! The changes of a plan: formats them as text or as Kafka's reassignment JSON, and splits them into rounds
+//! that fit on the disks. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,10 +12,10 @@ use crate::native::status::table;
 use crate::reassign::plan::{ANY_LOG_DIR, ReassignedPartition, ReassignmentFile};
 
 pub(super) const BALANCED: &str = "balanced: nothing to move";
-/// Partitions that move at a time: one request to the controller.
+/// The most partitions moved in one round, which is one request to the controller.
 const MOST: usize = 1_000;
 
-/// The cluster as it is, and as it shall be.
+/// The current and the target assignment.
 pub(super) struct Changes {
     pub(super) brokers: Vec<Broker>,
     pub(super) now: Vec<Placed>,
@@ -22,13 +23,13 @@ pub(super) struct Changes {
     pub(super) dirs: Vec<DirMove>,
 }
 
-/// A replica that is copied to where it is not yet.
+/// A replica to be copied to another broker or directory.
 pub(super) struct Arrival<'a> {
     pub(super) at: usize,
     pub(super) broker: i32,
-    /// The directory, if it matters.
+    /// The target directory, or `None` if any will do.
     pub(super) dir: Option<&'a str>,
-    /// Whether it lies in another directory of this broker.
+    /// Whether the replica is already on this broker, in another directory.
     pub(super) is_there: bool,
     pub(super) bytes: u64,
 }
@@ -41,13 +42,13 @@ impl Changes {
         Changes { brokers, now, then, dirs }
     }
 
-    /// The partitions of which anything changes.
+    /// Returns the indexes of the partitions that change.
     pub(super) fn partitions(&self) -> BTreeSet<usize> {
         let changed = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]);
         changed.chain(self.dirs.iter().map(|into| into.at)).collect()
     }
 
-    /// What is copied of this partition.
+    /// Returns the copies to be made of partition `at`.
     pub(super) fn arrivals(&self, at: usize) -> impl Iterator<Item = Arrival<'_>> {
         let (now, then) = (&self.now[at], &self.then[at]);
         let into = move |broker: i32| self.dirs.iter().find(|into| into.at == at && into.broker == broker);
@@ -67,15 +68,15 @@ impl Changes {
         self.partitions().into_iter().flat_map(|at| self.arrivals(at))
     }
 
-    /// Bytes that are copied.
+    /// Returns the total number of bytes to copy.
     pub(super) fn bytes(&self) -> u64 {
         self.all_arrivals().map(|arrival| arrival.bytes).sum()
     }
 
-    /// Those of the partitions that are `left` which may move at once: disks have room for the new copies beside what only
-    /// goes afterwards.
+    /// Returns the partitions of `left` that can move concurrently. The new copies must fit next to the old
+    /// ones, which are deleted only afterwards.
     pub(super) fn fitting(&self, left: &BTreeSet<usize>, brokers: &[Broker]) -> BTreeSet<usize> {
-        // Directories that tell the same lie on one disk.
+        // Directories that report the same total and free space are assumed to share a disk.
         let mut room: BTreeMap<(i32, u64, u64), u64> = BTreeMap::new();
         let mut fits = |at: usize| {
             let mut taken = Vec::new();
@@ -102,14 +103,14 @@ impl Changes {
         left.iter().copied().filter(|at| fits(*at)).take(MOST).collect()
     }
 
-    /// How many replicas go to other brokers, of how many partitions, and how many to another disk of their broker.
+    /// Counts the replicas that change broker, the reassigned partitions, and the replicas that change disk.
     fn counts(&self) -> (usize, usize, usize) {
         let (within, away): (Vec<_>, Vec<_>) = self.all_arrivals().partition(|arrival| arrival.is_there);
         let partitions = (0..self.now.len()).filter(|at| self.now[*at] != self.then[*at]).count();
         (away.len(), partitions, within.len())
     }
 
-    /// What moves, in words.
+    /// Returns a one-line summary of the moves.
     pub(super) fn summary(&self) -> String {
         let (replicas, partitions, within) = self.counts();
         let away = (partitions > 0).then(|| format!("{replicas} replicas of {partitions} partitions"));
@@ -118,7 +119,7 @@ impl Changes {
         format!("{}: {}", both.join(", "), bytes(self.bytes()))
     }
 
-    /// The plan as kafka-reassign-partitions reads it.
+    /// Returns the plan in the JSON format of kafka-reassign-partitions.
     pub(super) fn for_kafka(&self) -> ReassignmentFile<'_> {
         let partitions = self.partitions().into_iter().map(|at| {
             let Placed { topic, partition, replicas, .. } = &self.then[at];
@@ -131,7 +132,7 @@ impl Changes {
         ReassignmentFile { version: 1, partitions: partitions.collect() }
     }
 
-    /// The plan for people.
+    /// Formats the plan as text.
     pub(super) fn shown(&self) -> String {
         let replicas = |placed: &[Placed], id: i32| {
             placed.iter().filter(|p| p.replicas.contains(&id)).count().to_string()

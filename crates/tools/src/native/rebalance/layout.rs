@@ -1,4 +1,4 @@
-//! The cluster as it is: who lives, where the replicas lie, how full the disks are.
+//! Fetches the current layout: live brokers, replica assignments and disk usage.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use super::plan::{Broker, Placed};
 use crate::absent;
 use crate::native::deeds::meaning;
 
-/// What a plan starts from.
+/// The input of the planner.
 pub(super) struct Layout {
     pub(super) brokers: Vec<Broker>,
-    /// In the order of their names and numbers.
+    /// Sorted by topic and partition.
     pub(super) placed: Vec<Placed>,
 }
 
 impl Layout {
-    /// Of these topics; of all if there are none.
+    /// Fetches the layout of `topics`, or of all topics if it is empty.
     pub(super) async fn ask(cluster: &Cluster, topics: &[String]) -> Result<Layout, String> {
         let say = |error: ClusterError| error.to_string();
         cluster.describe(true, false).await.map_err(say)?;
@@ -37,7 +37,7 @@ impl Layout {
             let disks = match directories(cluster, node.id, None).await {
                 Ok(told) => disks(&told, &placed),
                 Err(why) => {
-                    eprintln!("broker {} does not tell how full its disks are: {why}", node.id);
+                    eprintln!("failed to get the disk usage of broker {}: {why}", node.id);
                     Vec::new()
                 }
             };
@@ -50,7 +50,7 @@ impl Layout {
     }
 }
 
-/// Every partition as it lies, by name and number.
+/// Returns the assignment of every partition, sorted by topic and partition.
 fn placed(metadata: &MetadataResponse) -> Result<Vec<Placed>, String> {
     let mut all = Vec::new();
     for topic in &metadata.topics {
@@ -69,7 +69,7 @@ fn placed(metadata: &MetadataResponse) -> Result<Vec<Placed>, String> {
     Ok(all)
 }
 
-/// What a broker tells of its directories, and of the partitions of these topics there, or of all.
+/// Sends DescribeLogDirs to a broker, for the given partitions or for all.
 pub(super) async fn directories(
     cluster: &Cluster,
     broker: i32,
@@ -89,7 +89,7 @@ pub(super) async fn directories(
     }
 }
 
-/// The directories that work, with what is `placed` there.
+/// Returns the online directories, with the sizes of the `placed` partitions in each.
 fn disks(told: &[DescribeLogDirsResult], placed: &[Placed]) -> Vec<Disk> {
     let place = |topic: &str, partition: i32| {
         placed.binary_search_by(|p| (p.topic.as_str(), p.partition).cmp(&(topic, partition))).ok()

@@ -1,5 +1,7 @@
-//! `--throttle`: Kafka's limits on copies, for as long as a rebalance takes. The lists of limited replicas that stand in the
-//! topics' configurations tell the next run of one that was interrupted, and that its limits are still to be taken away.
+//! `--throttle`: sets Kafka's replication throttles for the duration of a rebalance.
+//!
+//! The throttled-replica lists in the topic configurations show a later run that an interrupted one left
+//! throttles to remove.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +17,7 @@ use crate::reassign::server::{self, DIR_RATE, REPLICATION_RATES};
 const TOPIC: i8 = 2;
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
-/// Bytes a second, as people write them: `50000000`, `50M`, `50MB`.
+/// Parses a rate in bytes per second: `50000000`, `50M` or `50MB`.
 pub(super) fn rate(text: &str) -> Result<i64, String> {
     let short = text.trim_end_matches(['B', 'b']);
     let number = short.trim_end_matches(['k', 'K', 'M', 'G']);
@@ -27,10 +29,12 @@ pub(super) fn rate(text: &str) -> Result<i64, String> {
         _ => 0,
     };
     let bytes = number.parse::<i64>().ok().and_then(|number| number.checked_mul(factor));
-    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| "bytes a second, as in 50000000 or 50M".to_owned())
+    bytes
+        .filter(|bytes| *bytes > 0)
+        .ok_or_else(|| "expected bytes per second, as in 50000000 or 50M".to_owned())
 }
 
-/// Limits what moves already and what `changes` will move.
+/// Throttles the ongoing moves and those in `changes`.
 pub(super) async fn set(
     cluster: &Cluster,
     ongoing: &Ongoing,
@@ -57,7 +61,7 @@ fn alive(cluster: &Cluster) -> BTreeSet<i32> {
     cluster.nodes().into_iter().filter(|node| !node.fenced).map(|node| node.id).collect()
 }
 
-/// Takes all limits away where a run has set any. Returns whether there were some.
+/// Removes all throttles if a run has set any, and returns whether it had.
 pub(super) async fn clear(cluster: &Cluster) -> Result<bool, String> {
     let metadata = cluster.metadata(None).await.map_err(|error| error.to_string())?;
     let resources =
@@ -79,7 +83,7 @@ pub(super) async fn clear(cluster: &Cluster) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Replicas by name, not all of them (`*`), which only a person writes.
+/// Returns whether the list names individual replicas. Only an operator sets the wildcard `*`.
 fn is_ours(list: &str) -> bool {
     list.contains(':')
 }

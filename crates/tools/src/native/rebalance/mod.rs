@@ -1,6 +1,7 @@
-//! `ottla rebalance`: every live broker gets its share of replicas and leaderships, and no disk is much fuller than another, with
-//! as few moves as that takes. On top of Kafka's reassignment: the plan is the file that kafka-reassign-partitions reads, and may
-//! be given to it.
+//! `ottla rebalance`: balances replicas, leaders and disk usage over the live brokers with as few moves as
+//! possible.
+//!
+//! It uses Kafka's partition reassignment, and its JSON plan is valid input for kafka-reassign-partitions.
 
 mod carry;
 mod changes;
@@ -20,26 +21,26 @@ use crate::answer;
 use changes::{BALANCED, Changes};
 use layout::Layout;
 
-/// Spread replicas, leaders and bytes over the brokers and their disks, for example after one has joined empty.
+/// Balance replicas, leaders and disk usage over the brokers, for example after adding a broker.
 #[derive(Debug, Parser)]
 #[command(after_help = EXAMPLES)]
 struct Arguments {
-    /// Show what would move (this is the default).
+    /// Show the plan without moving anything (the default).
     #[arg(long, conflicts_with = "execute")]
     plan: bool,
-    /// Move it, wait until it is done, and let the new preferred leaders lead. Goes on with what an earlier run has begun.
+    /// Execute the plan, wait for it, and elect the preferred leaders. Resumes an interrupted run.
     #[arg(long)]
     execute: bool,
-    /// Copy at most so many bytes a second from, to and within each broker, as in 50M.
+    /// Limit copying from, to and within each broker to this many bytes per second, as in 50M.
     #[arg(long, value_name = "BYTES", value_parser = limit::rate, requires = "execute")]
     throttle: Option<i64>,
-    /// Only these topics; all if left out.
+    /// Rebalance only these topics. Defaults to all.
     #[arg(short, long, value_name = "NAME")]
     topic: Vec<String>,
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
-    // In JSON the plan is what kafka-reassign-partitions reads.
+    // The JSON output is the input format of kafka-reassign-partitions.
     #[command(flatten)]
     output: Output,
 }
@@ -65,8 +66,8 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         let moving = carry::moving(&cluster).await?;
         if !moving.is_empty() {
             return Err(format!(
-                "{} partitions are being moved already, and where they will lie is not where they are\n    next: wait; \
-                 kafka-reassign-partitions --list shows them, and ottla rebalance --execute goes on with them",
+                "cannot plan while {} partitions are being moved\n    next: wait for them \
+                 (kafka-reassign-partitions --list shows them), or resume with ottla rebalance --execute",
                 moving.len()
             ));
         }
@@ -93,7 +94,7 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         }
         println!("moving {}", changes.summary());
         carried = carry::out(&cluster, &changes, &wanted.topic).await;
-        // Limits stay as long as something moves.
+        // Keep the throttles while any move is in progress.
         if carried.is_err() && !carry::moving(&cluster).await?.is_empty() {
             return carried;
         }
@@ -109,7 +110,7 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
     let is_balanced = partitions.is_empty() && moved.is_empty();
     carry::lead(&cluster, moved).await?;
     if limit::clear(&cluster).await? {
-        println!("the limit on copies is taken away");
+        println!("removed the replication throttle");
     }
     carried?;
     println!("{}", if is_balanced { BALANCED } else { "done" });

@@ -1,6 +1,8 @@
-//! Which replicas move so that every live broker has its share, as few as possible; then which are exchanged so that their
-//! disks are as full as each other's; then, among the replicas that there are, which comes first. Pure: the cluster as it is
-//! goes in, the changes come out.
+//! The rebalance planner. It has no I/O and works in three steps:
+//!
+//! 1. Move as few replicas as possible to equalize the replica counts of the live brokers.
+//! 2. Swap replicas to equalize disk usage.
+//! 3. Reorder the replica lists to equalize the preferred leaders.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
@@ -8,19 +10,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::disks::{Disk, between};
 
-/// A broker that lives.
+/// A live broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Broker {
     /// Node id.
     pub id: i32,
     /// `broker.rack`
     pub rack: Option<String>,
-    /// Its disks, as far as it told.
+    /// Empty if the broker did not report its disks.
     pub disks: Vec<Disk>,
 }
 
 impl Broker {
-    /// Whether it may get replicas.
+    /// Returns whether the broker can accept replicas.
     pub(super) fn takes(&self) -> bool {
         self.disks.is_empty() || self.disks.iter().any(Disk::takes)
     }
@@ -35,12 +37,13 @@ pub(super) struct Placed {
     pub partition: i32,
     /// Node ids.
     pub replicas: Vec<i32>,
-    /// Of its largest replica.
+    /// The size of the largest replica.
     pub bytes: u64,
 }
 
 impl Placed {
-    /// The replicas with one moved to another broker; nothing where it may not be: brokers and racks would hold fewer.
+    /// Returns the replica list with `from` replaced by `to`, or `None` if that would span fewer brokers or
+    /// racks.
     pub(super) fn moved(&self, from: i32, to: i32, brokers: &[Broker]) -> Option<Vec<i32>> {
         if !self.replicas.contains(&from) || self.replicas.contains(&to) {
             return None;
@@ -52,7 +55,7 @@ impl Placed {
     }
 }
 
-/// Replicas and leaderships, counted over all topics and for each.
+/// Replica or leader counts per broker, in total and by topic.
 #[derive(Default)]
 struct Load {
     all: BTreeMap<i32, i64>,
@@ -69,14 +72,14 @@ impl Load {
         self.all.get(&broker).copied().unwrap_or(0)
     }
 
-    /// How many more of this topic the first has than the second.
+    /// Returns how many more of this topic `from` has than `to`.
     fn surplus(&self, topic: &str, (from, to): (i32, i32)) -> i64 {
         let of = |broker| self.of_topic.get(&(topic.to_owned(), broker)).copied().unwrap_or(0);
         of(from) - of(to)
     }
 }
 
-/// The partitions as they shall be, in the order of `now`. What lies on a broker that does not live stays there.
+/// Returns the target assignment, in the order of `now`. Replicas on brokers that are down are not moved.
 pub(super) fn plan(brokers: &[Broker], now: &[Placed]) -> Vec<Placed> {
     let mut then = now.to_vec();
     spread_replicas(brokers, &mut then);
@@ -98,7 +101,7 @@ fn spread_replicas(brokers: &[Broker], placed: &mut [Placed]) {
         brokers.iter().filter(|broker| broker.takes()).map(|broker| broker.id).collect();
     loop {
         ids.sort_by_key(|id| (load.of(*id), *id));
-        // The fullest gives to the emptiest, if it has something that may lie there.
+        // Move from the most loaded broker to the least loaded one that can take one of its replicas.
         let pairs = ids.iter().rev().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         let found = pairs
             .take_while(|(from, _)| load.of(*from) - load.of(ids[0]) > 1)
@@ -112,8 +115,8 @@ fn spread_replicas(brokers: &[Broker], placed: &mut [Placed]) {
     }
 }
 
-/// The partition whose replica moves with the most gain, and its replicas then: of a topic that has most replicas where it comes
-/// from, rather a follower than the leader, rather one of the usual size.
+/// Picks the partition to move and returns its index and new replicas. Prefers, in this order, the most
+/// imbalanced topic, a follower over the leader, and a partition of average size.
 fn best(
     placed: &[Placed],
     (from, to): (i32, i32),
@@ -130,8 +133,8 @@ fn best(
     })
 }
 
-/// Puts other replicas first until no two brokers differ by more than one in what they shall lead, where the replicas
-/// allow it. A surplus may go over several brokers on its way.
+/// Reorders replicas until the preferred leader counts differ by at most one, as far as the assignment
+/// allows. A surplus may be passed along a chain of brokers.
 fn spread_leaders(brokers: &[Broker], placed: &mut [Placed]) {
     let alive: BTreeSet<i32> = brokers.iter().map(|broker| broker.id).collect();
     let mut load = Load::default();
@@ -146,8 +149,11 @@ fn spread_leaders(brokers: &[Broker], placed: &mut [Placed]) {
         let Some(path) = ids.iter().find_map(|from| path(placed, *from, &alive, &load)) else { return };
         for (at, to) in path {
             let partition = &mut placed[at];
-            let place =
-                partition.replicas.iter().position(|id| *id == to).expect("REBALANCE-1 a replica there");
+            let place = partition
+                .replicas
+                .iter()
+                .position(|id| *id == to)
+                .expect("REBALANCE-1 the new leader is a replica");
             let from = partition.replicas[0];
             partition.replicas.swap(0, place);
             load.add(&partition.topic, from, -1);
@@ -156,9 +162,10 @@ fn spread_leaders(brokers: &[Broker], placed: &mut [Placed]) {
     }
 }
 
-/// The shortest way from a broker to one that shall lead at least two fewer: partitions, each with its new leader.
+/// Finds the shortest chain of leader changes from `from` to a broker with at least two fewer leaders. Each
+/// step is a partition index and its new leader.
 fn path(placed: &[Placed], from: i32, alive: &BTreeSet<i32>, load: &Load) -> Option<Vec<(usize, i32)>> {
-    // How each broker was reached: by which partition, from whom.
+    // Breadth-first search. Maps each broker to the partition and broker through which it was reached.
     let mut reached: BTreeMap<i32, Option<(usize, i32)>> = BTreeMap::from([(from, None)]);
     let mut queue = VecDeque::from([from]);
     while let Some(here) = queue.pop_front() {
@@ -274,7 +281,7 @@ mod tests {
     #[test]
     fn leaderships_go_by_way_of_others() {
         let three = brokers(&[(1, ""), (2, ""), (3, "")]);
-        // Nothing that 1 leads has a replica on 3.
+        // No partition led by broker 1 has a replica on broker 3.
         let now = topic("t", &[&[1, 2], &[1, 2], &[1, 2], &[2, 3], &[2, 3], &[3, 2]]);
         let mut then = now.clone();
         spread_leaders(&three, &mut then);

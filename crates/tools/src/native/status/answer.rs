@@ -1,9 +1,9 @@
-//! A cluster as programs are told of it.
+//! JSON output of `ottla status` and `ottla health`.
 
 use ottla_client::overview::{Health, Survey};
 use serde::Serialize;
 
-/// What `ottla health -o json` prints.
+/// The output of `ottla health -o json`.
 #[derive(Serialize)]
 pub(super) struct HealthAnswer {
     health: &'static str,
@@ -16,7 +16,7 @@ impl HealthAnswer {
     }
 }
 
-/// What `ottla status -o json` prints.
+/// The output of `ottla status -o json`.
 #[derive(Serialize)]
 pub(super) struct StatusAnswer<'a> {
     cluster_id: &'a str,

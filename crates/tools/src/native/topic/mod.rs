@@ -1,4 +1,4 @@
-//! `ottla topic`: topics listed, made, described, changed and deleted, in short words.
+//! `ottla topic`: lists, creates, describes, alters and deletes topics.
 
 mod place;
 mod show;
@@ -23,13 +23,13 @@ use super::deeds::{Asked, Deeds, Facts, meaning};
 use super::{Output, block_on, end, join, parse};
 use crate::absent;
 
-/// Topics, in short words; kafka-topics has all of Kafka's.
+/// Manage topics. For Kafka's full set of options, use kafka-topics.
 #[derive(Debug, Parser)]
 #[command(disable_help_subcommand = true, after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Brokers to ask first, host:port separated by commas.
+    /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092", global = true)]
     bootstrap: String,
     #[command(flatten)]
@@ -45,44 +45,45 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Every topic with its partitions, replicas and what is wrong.
+    /// List topics with their partition count, replication factor and health.
     List {
-        /// Kafka's own topics too.
+        /// Include internal topics.
         #[arg(short, long)]
         all: bool,
     },
-    /// Partitions, leaders, replicas and in-sync replicas.
+    /// Show partitions, leaders, replicas and in-sync replicas.
     Describe {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Make topics.
+    /// Create topics.
     Create {
         #[arg(required = true)]
         names: Vec<String>,
-        /// The brokers' num.partitions if left out.
+        /// Number of partitions. Defaults to the brokers' num.partitions.
         #[arg(short, long)]
         partitions: Option<i32>,
-        /// The brokers' default.replication.factor if left out.
+        /// Replication factor. Defaults to the brokers' default.replication.factor.
         #[arg(short, long, visible_alias = "replication-factor")]
         replicas: Option<i16>,
+        /// Set a topic configuration property.
         #[arg(short, long, value_name = "KEY=VALUE")]
         config: Vec<String>,
     },
-    /// Delete topics with everything in them.
+    /// Delete topics and all their records.
     Delete {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Give a topic more partitions.
+    /// Increase a topic's partition count.
     Grow { name: String, partitions: i32 },
-    /// Set configurations of a topic; KEY= without a value takes it back to the default.
+    /// Set topic configuration properties. KEY= without a value restores the default.
     Set {
         name: String,
         #[arg(required = true, value_name = "KEY=VALUE")]
         configs: Vec<String>,
     },
-    /// Change how many replicas each partition has; leaders and those in sync stay.
+    /// Change the replication factor, keeping the leader and preferring in-sync replicas.
     SetRf { name: String, replicas: usize },
 }
 
@@ -140,7 +141,7 @@ async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String>
             let answer = cluster.controller(&request).await.map_err(say)?;
             for topic in answer.topics {
                 let mut asked = Asked::plain("topic", &topic.name, "created");
-                // Servers of before 2.4 do not say.
+                // Brokers older than Kafka 2.4 do not return these fields.
                 if let (partitions @ 1.., replicas @ 1..) = (topic.num_partitions, topic.replication_factor) {
                     asked.what = format!("{} ({partitions} partitions, {replicas} replicas)", topic.name);
                     asked.facts = Facts {
@@ -248,7 +249,7 @@ fn pairs(texts: &[String]) -> Result<Vec<(String, String)>, String> {
     texts.iter().map(pair).collect()
 }
 
-/// These topics, all of them there.
+/// Fetches the metadata of the topics. Fails if any of them is missing or has an error.
 async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<MetadataResponseTopic>, String> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let metadata = cluster.metadata(Some(&names)).await.map_err(|error| error.to_string())?;

@@ -1,9 +1,10 @@
-//! Another number of replicas: who keeps his, who gets one. Pure.
+//! Computes the replica assignment for a new replication factor. No I/O.
 
 use ottla_protocol::messages::alter_partition_reassignments_request as reassign;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 
-/// New replica lists: those in sync stay first, then who has fewest of this topic's replicas is added.
+/// Returns the new replica lists. Keeps the leader and in-sync replicas first, and adds the brokers with the
+/// fewest replicas of this topic.
 pub(super) fn place(
     topic: &MetadataResponseTopic,
     brokers: &[i32],
@@ -21,7 +22,7 @@ pub(super) fn place(
     let mut out = Vec::new();
     for partition in &topic.partitions {
         let mut replicas = partition.replica_nodes.clone();
-        // The leader, those in sync, then the rest: the rest goes first.
+        // Order: leader, in-sync replicas, others. Replicas are dropped from the end.
         replicas.sort_by_key(|id| (*id != partition.leader_id, !partition.isr_nodes.contains(id)));
         for gone in replicas.drain(wanted.min(replicas.len())..) {
             if let Some(entry) = load.iter_mut().find(|(_, broker)| *broker == gone) {

@@ -1,4 +1,4 @@
-//! Topics as people and programs read them: pure.
+//! Text and JSON output of `ottla topic`. No I/O.
 
 use std::fmt::Write as _;
 
@@ -12,7 +12,7 @@ use super::super::Form;
 use super::super::status::table;
 use crate::answer;
 
-/// A topic in a list, for programs.
+/// The JSON form of a topic in `list`.
 #[derive(Serialize)]
 struct Listed<'a> {
     name: Option<&'a str>,
@@ -24,7 +24,7 @@ struct Listed<'a> {
     under_replicated: usize,
 }
 
-/// A topic described, for programs.
+/// The JSON form of a topic in `describe`.
 #[derive(Serialize)]
 struct Described<'a> {
     name: String,
@@ -134,7 +134,7 @@ pub(super) fn describe(topics: &[MetadataResponseTopic], form: Form) -> String {
 pub(super) mod tests {
     use super::*;
 
-    /// A topic by its partitions: leader, replicas, those in sync.
+    /// Builds a topic from the leader, replicas and ISR of each partition.
     pub(in super::super) fn topic(partitions: &[(i32, &[i32], &[i32])]) -> MetadataResponseTopic {
         let partitions =
             partitions.iter().enumerate().map(|(index, (leader, replicas, isr))| MetadataResponsePartition {

@@ -1,4 +1,4 @@
-//! What `ottla consume -J` wrote, back into the partitions that it came from.
+//! `ottla produce -J`: restores the output of `ottla consume -J` to the original partitions.
 
 use std::io::Read;
 
@@ -13,7 +13,7 @@ use super::{MADE, Sender, begun};
 use crate::native::deeds::meaning;
 
 impl Sender<'_> {
-    /// Every record that was saved.
+    /// Sends every JSON record of `input`.
     pub(super) async fn json(&mut self, input: impl Read, shown: &str) -> Result<(), String> {
         let wanted = self.wanted;
         let values = serde_json::Deserializer::from_reader(begun(input, shown, true)?).into_iter::<Value>();
@@ -25,7 +25,8 @@ impl Sender<'_> {
             let value = value.map_err(|error| named(error.to_string()))?;
             let record = json::Read::of(&value).map_err(named)?;
             let topic = wanted.topic.as_ref().or(record.topic.as_ref());
-            let topic = topic.ok_or_else(|| named("it names no topic; give one with -t".to_owned()))?;
+            let topic =
+                topic.ok_or_else(|| named("the record has no topic; specify one with -t".to_owned()))?;
             let partition = match (wanted.partition, record.partition) {
                 (None, Some(partition)) => Some(self.place(topic, partition).await?),
                 (wanted, _) => {
@@ -49,8 +50,11 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Where a record of this partition goes. A topic that was gone gets as many partitions as its records had; one that is
-    /// there stays as it is, and where it has fewer, each keeps its order in another.
+    /// Returns the destination for a record saved from `partition`.
+    ///
+    /// A topic that this run auto-created is expanded to fit. An existing topic is never changed: if it has
+    /// too few partitions, the partition number wraps around, which keeps the order within each source
+    /// partition.
     async fn place(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
         let count = self.partitions_of(topic).await?;
         let known = self.topics.get_mut(topic).expect("just found");
@@ -61,7 +65,7 @@ impl Sender<'_> {
             if !known.is_told_small {
                 known.is_told_small = true;
                 eprintln!(
-                    "{topic} has fewer partitions ({count}) than its records had: those of partition {partition} go to {}",
+                    "{topic} has fewer partitions ({count}) than the saved records: writing partition {partition} to partition {}",
                     partition % count
                 );
             }
@@ -77,7 +81,7 @@ impl Sender<'_> {
         let answer = self.cluster.controller(&request).await.map_err(|error| error.to_string())?;
         if let Some(refused) = answer.results.iter().find(|result| result.error_code != 0) {
             let why = refused.error_message.as_deref().unwrap_or_else(|| meaning(refused.error_code));
-            return Err(format!("{topic}: it gets no partition {partition}: {why}"));
+            return Err(format!("{topic}: failed to create partition {partition}: {why}"));
         }
         known.partitions = wanted;
         Ok(partition)

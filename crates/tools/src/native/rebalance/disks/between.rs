@@ -1,14 +1,15 @@
-//! Between brokers: those with fuller disks exchange large replicas for small ones, so that each keeps its share of replicas.
+//! Balances disk usage between brokers by swapping large replicas for small ones, which preserves the replica
+//! counts.
 
 use std::collections::BTreeMap;
 
 use super::super::plan::{Broker, Placed};
 use super::{Fill, is_worth_it};
 
-/// Exchanges replicas until no broker's disks are much fuller than another's, or nothing more can be done for it.
+/// Swaps replicas until disk usage is about equal or no swap improves it.
 pub(in super::super) fn spread(brokers: &[Broker], now: &[Placed], then: &mut [Placed]) {
     let mut loads = loads(brokers, now, then);
-    // Each exchange makes disks more alike, so that there is a last one; nobody waits for the thousandth part of it.
+    // Every swap reduces the imbalance, so the loop terminates. The limit cuts off a long tail of tiny gains.
     for _ in 0..then.len().min(10_000) {
         let mut ids: Vec<i32> = loads.keys().copied().collect();
         ids.sort_by(|a, b| loads[b].fill.share().total_cmp(&loads[a].fill.share()));
@@ -18,9 +19,10 @@ pub(in super::super) fn spread(brokers: &[Broker], now: &[Placed], then: &mut [P
         };
         for (at, from, to) in exchange {
             let partition = &mut then[at];
-            partition.replicas = partition.moved(from, to, brokers).expect("REBALANCE-2 one that may move");
+            partition.replicas =
+                partition.moved(from, to, brokers).expect("REBALANCE-2 the chosen replica can move");
             for (id, by, count) in [(from, -(partition.bytes as f64), -1), (to, partition.bytes as f64, 1)] {
-                let load = loads.get_mut(&id).expect("REBALANCE-3 a broker with disks");
+                let load = loads.get_mut(&id).expect("REBALANCE-3 the broker has reported its disks");
                 load.fill.used += by;
                 load.count += count;
             }
@@ -28,14 +30,14 @@ pub(in super::super) fn spread(brokers: &[Broker], now: &[Placed], then: &mut [P
     }
 }
 
-/// What a broker has, once the plan is carried out.
+/// A broker's disk usage and replica count after the planned moves.
 struct Load {
     fill: Fill,
     count: i64,
     takes: bool,
 }
 
-/// Of the brokers that tell how large their disks are.
+/// Computes the load of each broker that reported its disk sizes.
 fn loads(brokers: &[Broker], now: &[Placed], then: &[Placed]) -> BTreeMap<i32, Load> {
     let of = |broker: &Broker| {
         let mut fill = Fill::of(broker.disks.iter());
@@ -50,10 +52,11 @@ fn loads(brokers: &[Broker], now: &[Placed], then: &[Placed]) -> BTreeMap<i32, L
     brokers.iter().filter_map(of).collect()
 }
 
-/// A replica that moves: partition, from, to.
+/// A replica move: partition index, source broker, target broker.
 type Step = (usize, i32, i32);
 
-/// What brings two brokers nearest to each other: a replica for a smaller one, or alone where the first has more of them.
+/// Finds the moves that best balance two brokers: a swap for a smaller replica, or a single move if `from`
+/// has more replicas.
 fn best(
     brokers: &[Broker],
     placed: &[Placed],
@@ -84,7 +87,7 @@ fn best(
         if is_alone {
             consider(bytes as f64, &[(at, from, to)]);
         }
-        // The ones next in size to what should come back.
+        // Try the two replicas closest to the ideal size for the swap.
         let wanted = (bytes as f64 - surplus).max(0.0) as u64;
         let near = back.partition_point(|(bytes, _)| *bytes < wanted);
         for (less, other) in

@@ -1,4 +1,4 @@
-//! The disks of brokers, and how full a plan makes them.
+//! Broker disks and their usage under a plan.
 
 pub(super) mod between;
 pub(super) mod within;
@@ -7,40 +7,41 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::plan::{Broker, Placed};
 
-/// Disks that differ by less than this share of their size are taken for equally full: not worth a move.
+/// Disks whose usage differs by less than this fraction count as balanced.
 const TOLERANCE: f64 = 0.05;
 
-/// A log directory of a broker, and the disk that it lies on.
+/// A log directory and the disk that holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Disk {
-    /// The directory.
+    /// The directory's path.
     pub dir: String,
-    /// Bytes of the disk; 0 where its broker does not tell.
+    /// The disk's size in bytes, or 0 if the broker does not report it.
     pub total: u64,
-    /// Bytes that may still be written.
+    /// Free bytes.
     pub free: u64,
-    /// Bytes of all partitions there, also of those that are not to move.
+    /// The size of all partitions in the directory, including those outside the plan.
     pub held: u64,
-    /// Whether the directory gets new replicas.
+    /// Whether the directory accepts new replicas (is not cordoned).
     pub is_open: bool,
-    /// Bytes of each replica there, by the partition's place in the plan.
+    /// The size of each replica, by partition index in the plan.
     pub holds: BTreeMap<usize, u64>,
 }
 
 impl Disk {
-    /// What has to stay free while replicas arrive: more than it takes to be called full.
+    /// Returns the space to keep free while copying replicas. It exceeds the threshold at which a disk counts
+    /// as full.
     pub(super) fn reserve(&self) -> u64 {
         (self.total / 20).min(5 << 30)
     }
 
-    /// Whether it may get replicas.
+    /// Returns whether the directory can accept replicas.
     pub(super) fn takes(&self) -> bool {
         self.is_open && (self.total == 0 || self.free > self.reserve())
     }
 }
 
-/// How full something is, with what a plan brings and takes away: bytes of partitions, of those that partitions may have. What
-/// was deleted and has not gone yet, or is somebody else's, counts for neither.
+/// Disk usage including planned moves: the bytes that partitions use, out of those available to partitions.
+/// Files awaiting deletion and other programs' files count towards neither.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct Fill {
     used: f64,
@@ -48,7 +49,7 @@ struct Fill {
 }
 
 impl Fill {
-    /// Of disks together. Directories that tell the same lie on one disk.
+    /// Sums several directories. Those that report the same total and free space are assumed to share a disk.
     fn of<'a>(disks: impl Iterator<Item = &'a Disk>) -> Fill {
         let (mut fill, mut seen) = (Fill::default(), BTreeSet::new());
         for disk in disks.filter(|disk| disk.total > 0) {
@@ -63,19 +64,20 @@ impl Fill {
         if self.total > 0.0 { self.used / self.total } else { 0.0 }
     }
 
-    /// How many bytes have to go over so that both are equally full; nothing where they nearly are.
+    /// Returns the bytes to move to `other` to equalize usage, or `None` if this one is not fuller by more
+    /// than the tolerance.
     fn surplus(&self, other: &Fill) -> Option<f64> {
         let differ = self.share() - other.share();
         (differ > TOLERANCE).then(|| differ / (1.0 / self.total + 1.0 / other.total))
     }
 }
 
-/// Whether to take so many bytes over is worth it where `surplus` would be right.
+/// Returns whether moving `bytes` is worthwhile when the ideal amount is `surplus`.
 fn is_worth_it(bytes: f64, surplus: f64) -> bool {
     bytes > surplus / 1_000.0 && bytes < surplus * 1.5
 }
 
-/// How full the disks of a broker are, and will be: each with the first directory on it.
+/// Returns the current and planned usage of each disk of a broker, named by its first directory.
 pub(super) fn fills(broker: &Broker, then: &[Placed], moves: &[within::DirMove]) -> Vec<(String, f64, f64)> {
     let disks = &broker.disks;
     let volume = |dir: usize| {

@@ -1,30 +1,29 @@
-//! Within a broker: which replicas change their directory, and into which one new replicas go.
+//! Balances the disks within a broker: moves replicas between log directories and places new ones.
 
 use std::collections::BTreeMap;
 
 use super::super::plan::{Broker, Placed};
 use super::{Disk, Fill, is_worth_it};
 
-/// A replica that is to lie in a directory where it does not lie yet.
+/// A replica to be moved to, or created in, a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in super::super) struct DirMove {
-    /// The partition's place in the plan.
+    /// The partition's index in the plan.
     pub at: usize,
     pub broker: i32,
-    /// Where it lies now; nothing if it is new there.
+    /// The current directory, or `None` if the replica is new on this broker.
     pub from: Option<String>,
     pub to: String,
-    /// Of the replica.
+    /// The replica's size.
     pub bytes: u64,
 }
 
-/// What is to lie in another directory, once replicas are spread over the brokers as in `then`. Nothing is said of brokers with
-/// one disk: there is no choice.
+/// Plans the directory moves for the target assignment `then`. Brokers with a single disk are skipped.
 pub(in super::super) fn spread(brokers: &[Broker], then: &[Placed]) -> Vec<DirMove> {
     brokers.iter().flat_map(|broker| of_one(broker, then)).collect()
 }
 
-/// A replica that may move: its size, where it lies now, where it is to lie.
+/// A movable replica, with its current and target directory.
 struct Replica {
     at: usize,
     bytes: u64,
@@ -39,7 +38,7 @@ fn of_one(broker: &Broker, then: &[Placed]) -> Vec<DirMove> {
     if is_one || disks.iter().any(|disk| disk.total == 0) {
         return Vec::new();
     }
-    // Directories that tell the same lie on one disk, which is known by the first of them.
+    // Directories that report the same total and free space share a disk, identified by the first of them.
     let volume = |at: usize| disks.iter().position(|disk| same(disk, &disks[at])).unwrap_or(at);
     let on =
         |volume_of: usize| (0..disks.len()).filter(move |at| volume(*at) == volume_of).map(|at| &disks[at]);
