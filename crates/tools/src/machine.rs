@@ -1,4 +1,4 @@
-//! The addresses of this machine, for messages that say what to write.
+//! This machine's addresses, for messages that suggest a listener address.
 
 use std::net::Ipv4Addr;
 

@@ -1,5 +1,7 @@
-//! `kafka-server-stop`: SIGTERM to the servers of this machine, found as Kafka's script finds them: by `kafka.Kafka` in
-//! their command line. Like that one it stops all of them unless it is told which; unlike it, it says whom.
+//! `kafka-server-stop`: sends SIGTERM to the servers on this machine, which starts a controlled shutdown.
+//!
+//! Like Kafka's script, it finds them by `kafka.Kafka` in their command line and stops all of them unless a
+//! filter is given. Unlike the script, it prints which servers it stops.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -10,14 +12,14 @@ use clap::Parser;
 use ottla_config::Properties;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Stops the Kafka servers of this machine.
+/// Stop the Kafka servers on this machine.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-server-stop")]
 struct Arguments {
-    /// Only servers of this role: broker or controller.
+    /// Stop only servers with this role: broker or controller.
     #[arg(long)]
     process_role: Option<String>,
-    /// Only the server of this node id.
+    /// Stop only the server with this node ID.
     #[arg(long)]
     node_id: Option<i32>,
 }
@@ -60,7 +62,7 @@ pub fn run(args: &[OsString]) -> ExitCode {
 struct Server {
     pid: Pid,
     file: Option<PathBuf>,
-    /// What its file and its command line say, if the file can still be read.
+    /// The configuration file with the command-line overrides, if the file is still readable.
     config: Option<Properties>,
 }
 
@@ -90,7 +92,7 @@ impl Server {
     }
 }
 
-/// Every process whose command line has the word `kafka.Kafka`, Apache Kafka's own ones among them.
+/// Finds every process with the argument `kafka.Kafka`, including Apache Kafka's.
 fn servers() -> Vec<Server> {
     let mut servers = Vec::new();
     for process in ottla_platform::processes_with_argument("kafka.Kafka") {

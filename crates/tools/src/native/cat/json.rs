@@ -192,12 +192,12 @@ mod tests {
     #[test]
     fn what_is_no_record_says_why() {
         for (line, word) in [
-            ("17", "no JSON object"),
+            ("17", "not a JSON object"),
             (r#"{"value":"x"}"#, "payload"),
             (r#"{"payload":{"a":1}}"#, "neither a string"),
             (r#"{"payload":{"base64":"?"}}"#, "base64"),
             (r#"{"payload":"x","headers":["a"]}"#, "without a value"),
-            (r#"{"payload":"x","ts":"now"}"#, "no number"),
+            (r#"{"payload":"x","ts":"now"}"#, "not an integer"),
             (r#"{"payload":"x","partition":4294967296}"#, "out of range"),
         ] {
             let why = Read::of(&serde_json::from_str(line).unwrap()).unwrap_err();

@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(meant("min.insync"), "did you mean: ottla config explain min.insync.replicas");
         assert_eq!(meant("retnetion.ms"), "did you mean: ottla config explain retention.ms");
         let several = meant("retention");
-        assert!(several.starts_with("keys with it: retention.ms, retention.bytes, log.r"), "{several}");
+        assert!(several.starts_with("matching keys: retention.ms, retention.bytes, log.r"), "{several}");
         assert!(meant("zzz").contains("CONFIGURATION.md"));
     }
 

@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn what_is_no_host_is_refused() {
         for host in ["", "a:9092", "1@h", "http://h"] {
-            assert!(plan(&wanted(&[host], &[])).unwrap_err().contains("no host"), "{host}");
+            assert!(plan(&wanted(&[host], &[])).unwrap_err().contains("not a host name"), "{host}");
         }
     }
 

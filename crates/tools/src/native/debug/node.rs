@@ -1,5 +1,5 @@
-//! This machine in a bundle, and a node on it: its settings, the names of its files, the ends of its logs. The node need not run,
-//! and its configuration need not be right.
+//! The local part of a debug bundle: system information, and a node's settings, file listing and recent logs.
+//! The node may be stopped and its configuration may be invalid.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -11,12 +11,12 @@ use ottla_config::Properties;
 use super::{Part, secrets};
 use crate::config_file;
 
-/// So much of a file's end is taken.
+/// The most bytes copied from the end of a file.
 const TAIL_BYTES: u64 = 16 << 20;
-/// Files of a data directory that say what it is, and have neither records nor credentials.
+/// The files that describe a data directory. They contain no records or credentials.
 const DESCRIPTIONS: [&str; 2] = ["meta.properties", "__cluster_metadata-0/quorum-state"];
 
-/// The program and the system.
+/// Returns the Ottla version and information about the operating system.
 pub(super) fn machine() -> String {
     let system = rustix::system::uname();
     let [kind, release, processor] =
@@ -30,19 +30,21 @@ pub(super) fn machine() -> String {
     text
 }
 
-/// A node, as its file has it.
+/// A node, as described by its configuration file.
 pub(super) struct Node {
     settings: String,
-    /// What the start would say of the file.
+    /// The errors and warnings that startup would report for the file.
     problems: String,
-    /// None where the file is wrong.
+    /// Empty if the configuration is invalid.
     data_dirs: Vec<PathBuf>,
-    /// Where the file is.
+    /// The directory of the configuration file.
     dir: PathBuf,
 }
 
+/// Reads a node's configuration file.
+///
 /// # Errors
-/// A file that is not there, or has no properties.
+/// Fails if the file cannot be read or is not a properties file.
 pub(super) fn of_file(path: &Path) -> Result<Node, String> {
     let (problems, mut data_dirs) = match config_file::read(path, &[])? {
         Ok(loaded) => {
@@ -74,7 +76,7 @@ impl Node {
                 parts.push(part(&format!("node/data-{number}"), path));
             }
         }
-        // Where `ottla dev` has a node write, where the scripts do, and where it does by itself.
+        // The log locations of `ottla dev`, of the start scripts, and of a node started directly.
         let installation =
             std::env::current_exe().ok().and_then(|own| Some(own.parent()?.parent()?.join("logs")));
         let usual = [self.dir].into_iter().chain(installation).chain(self.data_dirs.first().cloned());
@@ -83,7 +85,7 @@ impl Node {
             Some(logs) => parts.extend(logs.iter().map(|path| part("node/logs", path))),
             None => parts.push(Part::new(
                 "node/logs",
-                Err("no server.log is found; --log-dir says where it is".to_owned()),
+                Err("no server.log found; give its directory with --log-dir".to_owned()),
             )),
         }
         parts
@@ -99,7 +101,7 @@ fn told(path: &Path, text: io::Result<String>) -> Result<String, String> {
     text.map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// What nodes have written there.
+/// Returns the server log files in `dir`.
 fn logs(dir: &Path) -> Vec<PathBuf> {
     let is_log =
         |name: &str| name == "kafkaServer.out" || name.starts_with("server") && name.ends_with(".log");
@@ -113,8 +115,8 @@ fn entries(dir: &Path) -> io::Result<Vec<fs::DirEntry>> {
     Ok(entries)
 }
 
-/// The room on a directory's disk, and the bytes and name of each file in it and in its partitions. What a running node deletes
-/// meanwhile is left out.
+/// Lists the free disk space and the size and name of each file in a data directory and its partitions. Files
+/// that a running node deletes in the meantime are skipped.
 fn files(dir: &Path) -> io::Result<String> {
     let disk = rustix::fs::statvfs(dir)?;
     let [free, all] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
@@ -129,7 +131,7 @@ fn files(dir: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// The whole lines among a file's last bytes.
+/// Returns the complete lines in the last bytes of a file.
 fn tail(path: &Path, most_bytes: u64) -> io::Result<String> {
     let mut file = File::open(path)?;
     let from = file.metadata()?.len().saturating_sub(most_bytes);

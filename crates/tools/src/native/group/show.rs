@@ -94,7 +94,7 @@ pub(super) fn describe(all: &[Described], form: Form) -> String {
         let (behind, unknown, partitions) = lag(rows);
         let _ = write!(out, "{}: {}, lag {behind}", heading(group), count(partitions, "partition"));
         if unknown > 0 {
-            let _ = write!(out, " (lag unknown for {unknown})");
+            let _ = write!(out, " (unknown for {unknown})");
         }
         if let Some(all) = in_flight {
             let _ = match all.all() {

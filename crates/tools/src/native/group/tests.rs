@@ -70,8 +70,8 @@ fn described() -> Described {
 fn a_group_is_described_with_its_lag() {
     assert_eq!(
         show::describe(&[described()], Form::Text),
-        "group g: stable, 1 member, assignor range, coordinator 2: 2 partitions, lag 7 (of 1 it is not known)\n\
-         \x20 old is committed but no longer there\n\
+        "group g: stable, 1 member, assignor range, coordinator 2: 2 partitions, lag 7 (unknown for 1)\n\
+         \x20 old has committed offsets but no longer exists\n\
          \x20 topic partition committed end lag client host\n\
          \x20 t             0 5          12 7   c      10.0.0.1\n\
          \x20 t             1 -           3 -   -      10.0.0.1\n"
@@ -109,8 +109,8 @@ fn shared() -> Described {
 fn a_share_group_shows_what_is_in_flight() {
     assert_eq!(
         show::describe(&[shared()], Form::Text),
-        "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 7 (of 1 it is not known), in flight at least 3\n\
-         \x20 to be handed out again: 4, delivered up to 5 times\n\
+        "group g: stable, 2 members, assignor range, coordinator 2: 2 partitions, lag 7 (unknown for 1), in flight at least 3\n\
+         \x20 awaiting redelivery: 4, delivered up to 5 times\n\
          \x20 broker 3 does not tell what is in flight: why\n\
          \x20 topic partition committed end lag in flight held deliveries client host\n\
          \x20 t             0 5          12 7   3         12 s 2          c      10.0.0.1\n\

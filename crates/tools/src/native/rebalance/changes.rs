@@ -170,7 +170,7 @@ impl Changes {
         });
         let full: Vec<Vec<String>> = full.collect();
         if !full.is_empty() {
-            table(&mut out, &["broker", "disk of", "full"], full);
+            table(&mut out, &["broker", "log dir", "disk usage"], full);
             out.push('\n');
         }
         let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
@@ -184,7 +184,7 @@ impl Changes {
                 ids(&then.replicas) + &dirs.collect::<Vec<_>>().join(","),
             ]
         });
-        table(&mut out, &["partition", "size", "replicas now", "then"], rows.collect());
+        table(&mut out, &["partition", "size", "current replicas", "target replicas"], rows.collect());
         let _ = writeln!(out, "\nnext: ottla rebalance --execute");
         out
     }
