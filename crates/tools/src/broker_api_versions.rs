@@ -33,21 +33,21 @@ fn versions(args: &[String], out: &mut Out) -> Result<(), Stop> {
     p.check_required(&found, &["bootstrap-server"])?;
     let properties = runtime::properties(found.value("command-config"))?;
     let server = found.value("bootstrap-server").unwrap_or_default();
-    runtime::block_on(async { tell(&runtime::connect(server, &properties).await?, out).await })
+    runtime::block_on(async { print_api_versions(&runtime::connect(server, &properties).await?, out).await })
 }
 
 /// Prints the API versions of every node.
-pub(crate) async fn tell(cluster: &Cluster, out: &mut Out) -> Result<(), Stop> {
+pub(crate) async fn print_api_versions(cluster: &Cluster, out: &mut Out) -> Result<(), Stop> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".into(),
         client_software_version: KAFKA_VERSION.into(),
     };
-    for (node, answer) in cluster.each(&request).await {
+    for (node, response) in cluster.each(&request).await {
         let rack = node.rack.as_deref().unwrap_or("null");
         let name =
             format!("{}:{} (id: {} rack: {rack} isFenced: {})", node.host, node.port, node.id, node.fenced);
-        match answer {
-            Ok(answer) => writeln!(out, "{name} -> {}", described(&answer))?,
+        match response {
+            Ok(response) => writeln!(out, "{name} -> {}", described(&response))?,
             Err(error) => {
                 let (class, message) = error.exception();
                 writeln!(out, "{name} -> ERROR: {class}: {message}")?;
@@ -59,9 +59,9 @@ pub(crate) async fn tell(cluster: &Cluster, out: &mut Out) -> Result<(), Stop> {
 
 /// Formats each API with its version range, sorted by key. A client API that the broker omits is
 /// `UNSUPPORTED`.
-fn described(answer: &ApiVersionsResponse) -> String {
+fn described(response: &ApiVersionsResponse) -> String {
     let mut lines = BTreeMap::new();
-    for api in &answer.api_keys {
+    for api in &response.api_keys {
         let range = match api.min_version == api.max_version {
             true => api.min_version.to_string(),
             false => format!("{} to {}", api.min_version, api.max_version),

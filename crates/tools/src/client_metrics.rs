@@ -60,7 +60,7 @@ fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let call = if found.has("alter") { "incrementalAlterConfigs" } else { "listConfigResources" };
         let cluster =
-            runtime::open(server, &properties).await.map_err(|thrown| said(&thrown.calling(call)))?;
+            runtime::open(server, &properties).await.map_err(|thrown| report_error(&thrown.calling(call)))?;
         let lines = if found.has("alter") {
             alter(&cluster, &found).await
         } else if found.has("describe") {
@@ -70,7 +70,7 @@ fn client_metrics(args: &[String], out: &mut Out) -> Result<(), Stop> {
         } else {
             names(&cluster).await.map(|names| names.join("\n"))
         };
-        let lines = lines.map_err(|thrown| said(&thrown))?;
+        let lines = lines.map_err(|thrown| report_error(&thrown))?;
         // An empty `--describe` prints nothing, but an empty `--list` prints an empty line.
         if !(lines.is_empty() && found.has("describe")) {
             writeln!(out, "{lines}")?;
@@ -89,9 +89,9 @@ fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     if !found.has("bootstrap-server") {
         return Err(Stop::error("--bootstrap-server must be specified."));
     }
-    let what = ["generate-name", "interval", "match", "metrics"];
-    p.check_invalid(found, "delete", &what)?;
-    p.check_invalid(found, "describe", &what)?;
+    let alter_options = ["generate-name", "interval", "match", "metrics"];
+    p.check_invalid(found, "delete", &alter_options)?;
+    p.check_invalid(found, "describe", &alter_options)?;
     p.check_invalid(found, "list", &["name", "generate-name", "interval", "match", "metrics"])?;
     if found.has("alter") {
         if found.has("name") == found.has("generate-name") {
@@ -111,18 +111,18 @@ fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn said(thrown: &Thrown) -> Stop {
+fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.ClientMetricsCommand");
-    Stop::said(format!("Error while executing client metrics command : {}", thrown.message))
+    Stop::report_error(format!("Error while executing client metrics command : {}", thrown.message))
         .and_err(&thrown.causes)
 }
 
 async fn names(cluster: &Cluster) -> Result<Vec<String>, Thrown> {
     let request = ListConfigResourcesRequest { resource_types: vec![CLIENT_METRICS] };
-    let answer = cluster.any(&request).await?;
-    Thrown::of_item(answer.error_code, None)?;
-    Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+    let response = cluster.any(&request).await?;
+    Thrown::of_item(response.error_code, None)?;
+    Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
 /// Fetches the configuration of a subscription as name and value pairs.
@@ -165,19 +165,19 @@ async fn set(cluster: &Cluster, name: &str, configs: Vec<AlterableConfig>) -> Re
     let resource =
         AlterConfigsResource { resource_type: CLIENT_METRICS, resource_name: name.to_owned(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer = cluster.controller(&request).await?;
-    answer.responses.iter().try_for_each(|of| Thrown::of_item(of.error_code, of.error_message.as_deref()))
+    let response = cluster.controller(&request).await?;
+    response.responses.iter().try_for_each(|of| Thrown::of_item(of.error_code, of.error_message.as_deref()))
 }
 
 async fn alter(cluster: &Cluster, found: &Found) -> Result<String, Thrown> {
     let generated = uuid_text::encode(&uuid_text::random());
     let name = found.value("name").unwrap_or(&generated);
-    set(cluster, name, wanted(found)).await?;
+    set(cluster, name, requested_changes(found)).await?;
     Ok(format!("Altered client metrics config for {name}."))
 }
 
 /// Returns the configuration changes. An empty value resets a key to its default.
-fn wanted(found: &Found) -> Vec<AlterableConfig> {
+fn requested_changes(found: &Found) -> Vec<AlterableConfig> {
     let lists = [("interval.ms", "interval"), ("metrics", "metrics"), ("match", "match")];
     let given = lists.into_iter().filter(|(_, option)| found.has(option));
     given
@@ -208,12 +208,12 @@ mod tests {
     #[test]
     fn lists_are_joined_and_an_empty_value_deletes() {
         let found = found(&["--alter", "--interval", "", "--metrics", "a.,b.", "--match", "client_id=x"]);
-        let wanted: Vec<_> = wanted(&found)
+        let requested_changes: Vec<_> = requested_changes(&found)
             .into_iter()
             .map(|config| (config.name, config.config_operation, config.value.unwrap_or_default()))
             .collect();
         assert_eq!(
-            wanted,
+            requested_changes,
             [
                 ("interval.ms".to_owned(), DELETE, String::new()),
                 ("metrics".to_owned(), SET, "a.,b.".to_owned()),
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_together_is_refused_in_kafkas_words() {
+    fn invalid_option_combinations_match_kafka() {
         let refused =
             |args: &[&str]| check(&parser(), &found(args), &mut Out::new_for_test()).expect_err("refused");
         let err = |args: &[&str]| refused(args).err.lines().next().unwrap_or_default().to_owned();

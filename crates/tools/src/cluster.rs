@@ -116,7 +116,7 @@ fn cluster(args: &[String], out: &mut Out) -> Result<(), Stop> {
             "cluster-id" => Ok(writeln!(out, "Cluster ID: {}", cluster.cluster_id())?),
             "unregister" => unregister(&cluster, &ns, out).await,
             "unregister-controller" => unregister_controller(&cluster, &ns, out).await,
-            "api-versions" => broker_api_versions::tell(&cluster, out).await,
+            "api-versions" => broker_api_versions::print_api_versions(&cluster, out).await,
             _ => list_endpoints(&cluster, ns.flag("include_fenced_brokers"), out).await,
         }
     })
@@ -124,37 +124,37 @@ fn cluster(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 async fn unregister(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let id = ns.integer("id").unwrap_or_default();
-    let answer = match cluster.controller(&UnregisterBrokerRequest { broker_id: id }).await {
+    let response = match cluster.controller(&UnregisterBrokerRequest { broker_id: id }).await {
         Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             return Ok(writeln!(out, "The target cluster does not support the broker unregistration API.")?);
         }
         other => other?,
     };
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
     Ok(writeln!(out, "Broker {id} is no longer registered.")?)
 }
 
 async fn unregister_controller(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let id = ns.integer("id").unwrap_or_default();
-    let answer = match cluster.controller(&UnregisterControllerRequest { controller_id: id }).await {
+    let response = match cluster.controller(&UnregisterControllerRequest { controller_id: id }).await {
         Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             let text = "The target cluster does not support the controller unregistration API.";
             return Ok(writeln!(out, "{text}")?);
         }
         other => other?,
     };
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
     Ok(writeln!(out, "Controller {id} is no longer registered.")?)
 }
 
 async fn list_endpoints(cluster: &Cluster, fenced: bool, out: &mut Out) -> Result<(), Stop> {
-    let answer = match cluster.describe(fenced, false).await {
+    let response = match cluster.describe(fenced, false).await {
         Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             return Ok(writeln!(out, "{}", ClusterError::exception(&error).1)?);
         }
         other => other?,
     };
-    let mut nodes = answer.brokers;
+    let mut nodes = response.brokers;
     nodes.sort_by_key(|node| node.broker_id);
     let widest = |texts: Vec<&str>, none: usize| texts.iter().map(|text| text.len()).max().unwrap_or(none);
     let host = widest(nodes.iter().map(|node| node.host.as_str()).collect(), 100);

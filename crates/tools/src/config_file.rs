@@ -18,7 +18,8 @@ const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cord
 
 /// Loads `path` and applies `overrides`. The error is ready to print on standard error.
 pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, String> {
-    read(path, overrides)?.map_err(|problems| placed(problems, &machine::addresses()).to_string())
+    read(path, overrides)?
+        .map_err(|problems| with_local_addresses(problems, &machine::addresses()).to_string())
 }
 
 /// Like [`load`], but returns the individual problems. The outer error means that the file could not be read.
@@ -34,11 +35,11 @@ pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result
         format!("{shown}: cannot read the configuration file: {error}{next}")
     })?;
     let jaas_error = Cell::new(None);
-    let logins = |settings: &Settings| {
+    let jaas = |settings: &Settings| {
         elsewhere::jaas_settings(settings).map_err(|error| jaas_error.set(Some(error))).unwrap_or_default()
     };
-    let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &Elsewhere, &logins);
-    Ok(loaded.map(where_the_data_is).map(|mut loaded| {
+    let loaded = NodeConfig::load_from(&shown, &bytes, &[], overrides, &Elsewhere, &jaas);
+    Ok(loaded.map(resolve_latin1_directories).map(|mut loaded| {
         // A server must not start without its JAAS file; `kafka-storage` does not need it.
         loaded.unserved.extend(jaas_error.take().map(Problem::new));
         let warnings = ambiguous_secrets(loaded.config.settings(), &bytes);
@@ -71,9 +72,9 @@ fn ambiguous_secrets(settings: &Settings, file: &[u8]) -> Vec<Problem> {
 ///
 /// Kafka reads the file as ISO-8859-1, so a name written in UTF-8 becomes a different name on disk. If only
 /// that directory is formatted, it is used, with a warning.
-fn where_the_data_is(mut loaded: Loaded) -> Loaded {
+fn resolve_latin1_directories(mut loaded: Loaded) -> Loaded {
     let mut settings: Settings = loaded.config.settings().clone();
-    let mut told = Vec::new();
+    let mut warnings = Vec::new();
     for key in DIRECTORIES {
         let (Some(written), Some(place)) = (settings.raw(key), settings.place(key).cloned()) else {
             continue;
@@ -87,17 +88,17 @@ fn where_the_data_is(mut loaded: Loaded) -> Loaded {
             let next = format!(
                 "no action is needed; to use the configured name, stop the node and run: mv '{found}' '{written}'"
             );
-            told.push(Problem { next: Some(next), ..settings.problem(key, message) });
+            warnings.push(Problem { next: Some(next), ..settings.problem(key, message) });
         }
         if found != written {
             settings.set(key, &found.join(","), place);
         }
     }
-    if !told.is_empty()
+    if !warnings.is_empty()
         && let Ok(config) = NodeConfig::of_settings(settings)
     {
         loaded.config = config;
-        loaded.warnings.extend(told);
+        loaded.warnings.extend(warnings);
     }
     loaded
 }
@@ -113,15 +114,15 @@ pub(crate) fn in_use(dir: &str) -> String {
 }
 
 /// Fills this machine's addresses into suggestions that contain the address placeholder.
-fn placed(mut problems: Problems, own: &[Ipv4Addr]) -> Problems {
+fn with_local_addresses(mut problems: Problems, own: &[Ipv4Addr]) -> Problems {
     let Some(first) = own.first() else { return problems };
-    let hole = format!("://{OWN_ADDRESS}:");
+    let placeholder = format!("://{OWN_ADDRESS}:");
     let all: Vec<String> = own.iter().map(ToString::to_string).collect();
     for next in problems.errors.iter_mut().filter_map(|error| error.next.as_mut()) {
-        if next.contains(&hole) {
+        if next.contains(&placeholder) {
             *next = format!(
                 "{} (addresses of this machine: {})",
-                next.replace(&hole, &format!("://{first}:")),
+                next.replace(&placeholder, &format!("://{first}:")),
                 all.join(", ")
             );
         }
@@ -134,16 +135,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_to_advertise_is_suggested_with_an_address_of_this_machine() {
+    fn advertised_listener_suggestion_uses_a_local_address() {
         let text = b"process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
             listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\n\
             advertised.listeners=PLAINTEXT://0.0.0.0:9092\nlog.dirs=/tmp/x\n";
         let refused = || NodeConfig::load("f", text, &[]).expect_err("0.0.0.0 is no address for clients");
         let own = [Ipv4Addr::new(10, 20, 0, 1), Ipv4Addr::new(10, 99, 0, 1)];
-        let said = placed(refused(), &own).to_string();
-        assert!(said.contains("advertised.listeners=PLAINTEXT://10.20.0.1:9092, or"), "{said}");
-        assert!(said.contains("(addresses of this machine: 10.20.0.1, 10.99.0.1)"), "{said}");
-        assert!(placed(refused(), &[]).to_string().contains("PLAINTEXT://HOST:9092"));
+        let message = with_local_addresses(refused(), &own).to_string();
+        assert!(message.contains("advertised.listeners=PLAINTEXT://10.20.0.1:9092, or"), "{message}");
+        assert!(message.contains("(addresses of this machine: 10.20.0.1, 10.99.0.1)"), "{message}");
+        assert!(with_local_addresses(refused(), &[]).to_string().contains("PLAINTEXT://HOST:9092"));
     }
 
     #[test]

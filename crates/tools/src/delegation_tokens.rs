@@ -18,7 +18,7 @@ use ottla_protocol::messages::{
 };
 use time::{OffsetDateTime, UtcOffset};
 
-use crate::acls::words::principal;
+use crate::acls::types::principal;
 use crate::args::jopt::{Found, Parser};
 use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown};
@@ -113,9 +113,9 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let owners = principals(&found, "owner-principal")?;
     let renewers = principals(&found, "renewer-principal")?;
     runtime::block_on(async {
-        let said = |thrown: Thrown| Stop::error(&thrown.message).and_err(thrown.causes);
+        let to_stop = |thrown: Thrown| Stop::error(&thrown.message).and_err(thrown.causes);
         let connect = async |call| {
-            runtime::open(server, &properties).await.map_err(|thrown| said(executed(thrown.calling(call))))
+            runtime::open(server, &properties).await.map_err(|thrown| to_stop(executed(thrown.calling(call))))
         };
         // Like Kafka's tool, announce the operation before sending it.
         let period = |name: &str| found.long(name).unwrap_or_default();
@@ -128,15 +128,15 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 "Calling create token operation with renewers :{list} , max-life-time-period :{longest}"
             )?;
             let cluster = connect("createDelegationToken").await?;
-            create(&cluster, &owners, renewers, longest, out).await.map_err(said)
+            create(&cluster, &owners, renewers, longest, out).await.map_err(to_stop)
         } else if found.has("renew") {
             let period = period("renew-time-period");
             writeln!(out, "Calling renew token operation with hmac :{hmac} , renew-time-period :{period}")?;
             let request = RenewDelegationTokenRequest { hmac: decoded(hmac)?, renew_period_ms: period };
             let cluster = connect("renewDelegationToken").await?;
-            let answer = cluster.any(&request).await.map_err(|error| said(executed(error.into())))?;
-            Thrown::of_item(answer.error_code, None).map_err(|thrown| said(explained(thrown)))?;
-            let at = date(answer.expiry_timestamp_ms);
+            let response = cluster.any(&request).await.map_err(|error| to_stop(executed(error.into())))?;
+            Thrown::of_item(response.error_code, None).map_err(|thrown| to_stop(explained(thrown)))?;
+            let at = date(response.expiry_timestamp_ms);
             write!(out, "Completed renew operation. New expiry date : {at}")?;
             Ok(())
         } else if found.has("expire") {
@@ -145,9 +145,9 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
             let request =
                 ExpireDelegationTokenRequest { hmac: decoded(hmac)?, expiry_time_period_ms: period };
             let cluster = connect("expireDelegationToken").await?;
-            let answer = cluster.any(&request).await.map_err(|error| said(executed(error.into())))?;
-            Thrown::of_item(answer.error_code, None).map_err(|thrown| said(explained(thrown)))?;
-            let at = date(answer.expiry_timestamp_ms);
+            let response = cluster.any(&request).await.map_err(|error| to_stop(executed(error.into())))?;
+            Thrown::of_item(response.error_code, None).map_err(|thrown| to_stop(explained(thrown)))?;
+            let at = date(response.expiry_timestamp_ms);
             write!(out, "Completed expire operation. New expiry date : {at}")?;
             Ok(())
         } else {
@@ -158,7 +158,7 @@ fn delegation_tokens(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 writeln!(out, "Calling describe token operation for owners: {list}")?;
             }
             let cluster = connect("describeDelegationToken").await?;
-            describe(&cluster, owners, out).await.map_err(said)
+            describe(&cluster, owners, out).await.map_err(to_stop)
         }
     })
 }
@@ -212,17 +212,20 @@ async fn create(
         renewers: renewers.clone(),
         max_lifetime_ms: longest_ms,
     };
-    let made = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
-    Thrown::of_item(made.error_code, None).map_err(explained)?;
+    let response = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
+    Thrown::of_item(response.error_code, None).map_err(explained)?;
     let token = Token {
-        id: made.token_id,
-        hmac: STANDARD.encode(&made.hmac),
-        owner: format!("{}:{}", made.principal_type, made.principal_name),
-        requester: format!("{}:{}", made.token_requester_principal_type, made.token_requester_principal_name),
+        id: response.token_id,
+        hmac: STANDARD.encode(&response.hmac),
+        owner: format!("{}:{}", response.principal_type, response.principal_name),
+        requester: format!(
+            "{}:{}",
+            response.token_requester_principal_type, response.token_requester_principal_name
+        ),
         renewers: runtime::java_list(
             renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name)),
         ),
-        times: [made.issue_timestamp_ms, made.expiry_timestamp_ms, made.max_timestamp_ms],
+        times: [response.issue_timestamp_ms, response.expiry_timestamp_ms, response.max_timestamp_ms],
     };
     let text = format!(
         "Created delegation token with tokenId : {}\n{}",
@@ -243,9 +246,9 @@ async fn describe(cluster: &Cluster, owners: Vec<(String, String)>, out: &mut Ou
     // A null list selects all visible tokens, as the help says. Kafka's tool sends an empty list and so gets
     // none.
     let request = DescribeDelegationTokenRequest { owners: (!owners.is_empty()).then_some(owners) };
-    let answer = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
-    Thrown::of_item(answer.error_code, None).map_err(explained)?;
-    let tokens: Vec<Token> = answer.tokens.into_iter().map(Token::from).collect();
+    let response = cluster.any(&request).await.map_err(|error| executed(error.into()))?;
+    Thrown::of_item(response.error_code, None).map_err(explained)?;
+    let tokens: Vec<Token> = response.tokens.into_iter().map(Token::from).collect();
     let text = format!("Total number of tokens : {}{}", tokens.len(), table(&tokens));
     write!(out, "{text}").map_err(|error| Thrown::new("java.io.IOException", error.to_string()))
 }
@@ -338,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_together_is_checked_in_kafkas_words() {
+    fn invalid_option_combinations_match_kafka() {
         let one = "Command must include exactly one action: --create, --renew, --expire or --describe";
         assert_eq!(refused("--bootstrap-server h:1"), one);
         assert_eq!(refused("--create --describe"), one);

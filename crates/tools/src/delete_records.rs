@@ -41,12 +41,12 @@ fn delete_records(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let file = found.value("offset-json-file").unwrap_or_default();
     let text = files::read_json(file);
     let text = text.map_err(|thrown| Stop::error(format!("{}\n{}", thrown.message, thrown.causes)))?;
-    let wanted = offsets(&text)?;
+    let requested = offsets(&text)?;
     let server = found.value("bootstrap-server").unwrap_or_default();
     runtime::block_on(async {
         let cluster = runtime::connect(server, &properties).await?;
         writeln!(out, "Executing records delete operation")?;
-        let outcomes = delete(&cluster, &wanted).await?;
+        let outcomes = delete(&cluster, &requested).await?;
         writeln!(out, "Records delete operation completed:")?;
         for (partition, outcome) in outcomes {
             match outcome {
@@ -98,12 +98,12 @@ fn offsets(text: &str) -> Result<BTreeMap<TopicPartition, i64>, Stop> {
 
 type Outcomes = BTreeMap<TopicPartition, Result<i64, String>>;
 
-async fn delete(cluster: &Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Result<Outcomes, Stop> {
-    let partitions: Vec<TopicPartition> = wanted.keys().cloned().collect();
+async fn delete(cluster: &Cluster, requested: &BTreeMap<TopicPartition, i64>) -> Result<Outcomes, Stop> {
+    let partitions: Vec<TopicPartition> = requested.keys().cloned().collect();
     let leaders = cluster.leaders(&partitions).await?;
     let mut outcomes = Outcomes::new();
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<DeleteRecordsPartition>>> = BTreeMap::new();
-    for (partition, &offset) in wanted {
+    for (partition, &offset) in requested {
         match leaders.get(partition) {
             Some(&leader) => {
                 let topics = by_leader.entry(leader).or_default();
@@ -121,8 +121,8 @@ async fn delete(cluster: &Cluster, wanted: &BTreeMap<TopicPartition, i64>) -> Re
             .into_iter()
             .map(|(name, partitions)| DeleteRecordsTopic { name: name.to_owned(), partitions })
             .collect();
-        let answer = cluster.node(leader, &DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await?;
-        for topic in answer.topics {
+        let response = cluster.node(leader, &DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await?;
+        for topic in response.topics {
             for partition in topic.partitions {
                 let outcome = match partition.error_code {
                     0 => Ok(partition.low_watermark),

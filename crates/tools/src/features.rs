@@ -16,7 +16,7 @@ use crate::runtime::{self, KAFKA_VERSION, Out, Stop, Thrown};
 use crate::shared;
 
 /// The features, in the order in which Kafka prints them.
-pub(crate) const AS_LISTED: [&str; 6] = [
+pub(crate) const LISTING_ORDER: [&str; 6] = [
     "kraft.version",
     "transaction.version",
     "group.version",
@@ -155,7 +155,7 @@ fn features(args: &[String], out: &mut Out) -> Result<(), Stop> {
     }
     let updates = match command {
         "describe" => BTreeMap::new(),
-        _ => wanted(command, &ns)?,
+        _ => requested_updates(command, &ns)?,
     };
     if command != "describe" && updates.is_empty() {
         return Err(Stop::error(format!("You must specify at least one feature to {command}")));
@@ -176,17 +176,17 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
         client_software_name: "ottla".into(),
         client_software_version: KAFKA_VERSION.into(),
     };
-    let answer = match ns.integer("node_id") {
+    let response = match ns.integer("node_id") {
         Some(id) => cluster.node(id, &request).await,
         None => cluster.any(&request).await,
     };
-    let mut answer = answer.map_err(|error| Thrown::from(error).calling("describeFeatures"))?;
-    Thrown::of_item(answer.error_code, None)?;
-    answer.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
-    let epoch = answer.finalized_features_epoch;
+    let mut response = response.map_err(|error| Thrown::from(error).calling("describeFeatures"))?;
+    Thrown::of_item(response.error_code, None)?;
+    response.supported_features.sort_by(|a, b| a.name.cmp(&b.name));
+    let epoch = response.finalized_features_epoch;
     let epoch = if epoch < 0 { "-".to_owned() } else { epoch.to_string() };
-    for feature in &answer.supported_features {
-        let finalized = answer.finalized_features.iter().find(|finalized| finalized.name == feature.name);
+    for feature in &response.supported_features {
+        let finalized = response.finalized_features.iter().find(|finalized| finalized.name == feature.name);
         let level = finalized.map_or(0, |finalized| finalized.max_version_level);
         writeln!(
             out,
@@ -235,7 +235,7 @@ pub(crate) fn supported_releases(tested: bool) -> String {
 }
 
 /// Returns the features to update and their new levels.
-fn wanted(command: &str, ns: &Namespace) -> Result<BTreeMap<String, i16>, Stop> {
+fn requested_updates(command: &str, ns: &Namespace) -> Result<BTreeMap<String, i16>, Stop> {
     let mut updates = BTreeMap::new();
     let named = ns.texts("feature");
     if let Some(name) = ns.text("release_version") {
@@ -292,13 +292,14 @@ async fn update(
             .collect(),
         validate_only: dry_run,
     };
-    let answer = cluster.controller(&request).await?;
+    let response = cluster.controller(&request).await?;
     let mut failures = 0;
     for (feature, level) in &updates {
-        let own = answer.results.iter().find(|result| result.feature == *feature);
-        let outcome = Thrown::of_item(answer.error_code, answer.error_message.as_deref()).and_then(|()| {
-            own.map_or(Ok(()), |own| Thrown::of_item(own.error_code, own.error_message.as_deref()))
-        });
+        let own = response.results.iter().find(|result| result.feature == *feature);
+        let outcome =
+            Thrown::of_item(response.error_code, response.error_message.as_deref()).and_then(|()| {
+                own.map_or(Ok(()), |own| Thrown::of_item(own.error_code, own.error_message.as_deref()))
+            });
         match outcome {
             Err(thrown) => {
                 failures += 1;
@@ -328,7 +329,7 @@ fn version_mapping(ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let name = ns.text("release_version").unwrap_or(MetadataVersion::LATEST.name());
     let version = release(name)?;
     writeln!(out, "metadata.version={} ({name})", version.level())?;
-    for name in AS_LISTED {
+    for name in LISTING_ORDER {
         if let Some(feature) = Feature::named(name) {
             writeln!(out, "{name}={}", feature.default_level(version))?;
         }

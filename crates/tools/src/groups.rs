@@ -66,7 +66,7 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
             let cluster = runtime::open(server, &properties).await.map_err(|thrown| no_brokers(&thrown))?;
             server::list(&cluster, &[], &[], None).await
         };
-        let groups = done.await.map_err(|thrown| said(&thrown))?;
+        let groups = done.await.map_err(|thrown| report_error(&thrown))?;
         let filter = Filter::of(&found);
         let groups: Vec<ListedGroup> = groups.into_iter().filter(|group| filter.passes(group)).collect();
         write!(out, "{}", table(&groups))?;
@@ -75,10 +75,11 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn said(thrown: &Thrown) -> Stop {
+fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.GroupsCommand");
-    Stop::said(format!("Error while executing groups command : {}", thrown.message)).and_err(&thrown.causes)
+    Stop::report_error(format!("Error while executing groups command : {}", thrown.message))
+        .and_err(&thrown.causes)
 }
 
 fn known_type(text: &str) -> Option<&'static str> {
@@ -108,10 +109,10 @@ impl Filter<'_> {
 
     fn passes(&self, group: &ListedGroup) -> bool {
         let (kind, protocol) = (group.group_type.as_str(), group.protocol_type.as_str());
-        let speaks = self.protocol.is_none_or(|wanted| wanted == protocol);
+        let protocol_matches = self.protocol.is_none_or(|wanted| wanted == protocol);
         match self.group_type {
-            Some(wanted) => kind.eq_ignore_ascii_case(wanted) && speaks,
-            None if self.protocol.is_some() => speaks,
+            Some(wanted) => kind.eq_ignore_ascii_case(wanted) && protocol_matches,
+            None if self.protocol.is_some() => protocol_matches,
             None if self.consumer => {
                 matches!(protocol, "consumer" | "") || kind.eq_ignore_ascii_case("Consumer")
             }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use crate::runtime::{self, Out, Stop};
 
-const INSTEAD: &str = "kafka-jmx reads the management beans of a Java virtual machine, but Ottla does not run in one: there is no JMX port to connect to.
+const ALTERNATIVES: &str = "kafka-jmx reads the management beans of a Java virtual machine, but Ottla does not run in one: there is no JMX port to connect to.
     use these instead:
       under-replicated and offline partitions   ottla status, kafka-topics --describe --under-replicated-partitions
       the active controller, lag of controllers ottla status, kafka-metadata-quorum describe --replication
@@ -27,10 +27,10 @@ fn jmx(args: &[String], out: &mut Out) -> Result<(), Stop> {
         return Ok(());
     }
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
-        writeln!(out, "{INSTEAD}")?;
+        writeln!(out, "{ALTERNATIVES}")?;
         return Ok(());
     }
-    Err(Stop::error(INSTEAD))
+    Err(Stop::error(ALTERNATIVES))
 }
 
 #[cfg(test)]
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_to_use_instead_is_said_and_nothing_pretends_to_work() {
+    fn prints_alternatives_and_fails() {
         let stop = jmx(&["--object-name".into(), "kafka.server:*".into()], &mut Out::new_for_test());
         let stop = stop.expect_err("there is nothing to ask");
         assert_eq!(stop.code, 1);

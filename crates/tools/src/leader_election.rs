@@ -92,7 +92,9 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     };
     let partitions =
         match (found.value("path-to-json-file"), found.value("topic"), found.integer("partition")) {
-            (Some(path), ..) => Some(from_json(&json::read(path).map_err(unread)?, path).map_err(failed)?),
+            (Some(path), ..) => {
+                Some(from_json(&json::read(path).map_err(read_failed)?, path).map_err(failed)?)
+            }
             (None, Some(topic), Some(partition)) => Some(vec![TopicPartition::new(topic, partition)]),
             _ => None,
         };
@@ -108,7 +110,7 @@ fn leader_election(args: &[String], out: &mut Out) -> Result<(), Stop> {
     runtime::block_on(async {
         let cluster = match runtime::open(server, &properties).await {
             Ok(cluster) => cluster,
-            Err(thrown) => return Err(unanswered(thrown.calling("electLeaders"), out)),
+            Err(thrown) => return Err(request_failed(thrown.calling("electLeaders"), out)),
         };
         elect(&cluster, election, partitions, out).await
     })
@@ -143,12 +145,12 @@ fn failed(thrown: Thrown) -> Stop {
 }
 
 /// Reports an unreadable file as Kafka does, as a `RuntimeException` around the I/O exception.
-fn unread(thrown: Thrown) -> Stop {
+fn read_failed(thrown: Thrown) -> Stop {
     Stop::error(format!("{}: {}", thrown.class, thrown.message)).and_err(thrown.causes)
 }
 
 /// Reports a failed request. Kafka has special messages for a timeout and for an authorization failure.
-fn unanswered(thrown: Thrown, out: &mut Out) -> Stop {
+fn request_failed(thrown: Thrown, out: &mut Out) -> Stop {
     let message = match thrown.class {
         "org.apache.kafka.common.errors.TimeoutException" => "Timeout waiting for election results",
         "org.apache.kafka.common.errors.ClusterAuthorizationException" => {
@@ -215,15 +217,15 @@ async fn elect(
         topic_partitions: by_topic,
         timeout_ms: TIMEOUT_MS,
     };
-    let answer = match cluster.controller(&request).await {
-        Ok(answer) => answer,
-        Err(error) => return Err(unanswered(error.into(), out)),
+    let response = match cluster.controller(&request).await {
+        Ok(response) => response,
+        Err(error) => return Err(request_failed(error.into(), out)),
     };
-    if let Err(thrown) = Thrown::of_item(answer.error_code, None) {
-        return Err(unanswered(thrown, out));
+    if let Err(thrown) = Thrown::of_item(response.error_code, None) {
+        return Err(request_failed(thrown, out));
     }
     let mut results = Vec::new();
-    for topic in answer.replica_election_results {
+    for topic in response.replica_election_results {
         for result in topic.partition_result {
             let at = TopicPartition::new(topic.topic.as_str(), result.partition_id);
             results.push((at, (result.error_code, result.error_message)));
@@ -272,7 +274,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_are_said_in_three_sentences() {
+    fn reports_elected_unneeded_and_failed_partitions() {
         let at = |partition| TopicPartition::new("t", partition);
         let results = vec![
             (at(0), (0, None)),

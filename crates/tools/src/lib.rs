@@ -4,9 +4,7 @@
 #[macro_use]
 extern crate ottla_record_tools;
 
-mod absent;
 pub mod acls;
-mod answer;
 pub mod broker_api_versions;
 pub mod client_metrics;
 pub mod cluster;
@@ -19,12 +17,14 @@ pub mod features;
 pub mod get_offsets;
 pub mod groups;
 pub mod jmx;
+mod json_output;
 pub mod leader_election;
 pub mod log_dirs;
 pub mod machine;
 pub mod metadata_quorum;
 pub mod metadata_shell;
 pub mod native;
+mod not_found;
 pub mod reassign;
 pub mod replica_verification;
 mod scram;
@@ -101,12 +101,19 @@ pub fn find(name: &str) -> Option<Tool> {
 
 /// Suggests the closest command for a `name` that [`find`] does not know.
 #[must_use]
-pub fn meant(name: &str) -> Option<String> {
+pub fn suggest_command(name: &str) -> Option<String> {
     let own = native::OWN.iter().map(|own| (*own).to_owned());
     let kafka = KAFKA_TOOLS.iter().flat_map(|tool| [(*tool).to_owned(), format!("kafka-{tool}")]);
     let known: Vec<String> = own.chain(["version".to_owned()]).chain(kafka).collect();
     let name = name.strip_suffix(".sh").unwrap_or(name);
     args::nearest::nearest(name, known.iter().map(String::as_str)).map(str::to_owned)
+}
+
+/// Deprecated name of [`suggest_command`].
+#[deprecated(note = "renamed to `suggest_command`")]
+#[must_use]
+pub fn meant(name: &str) -> Option<String> {
+    suggest_command(name)
 }
 
 /// The implemented Kafka tools, without the `kafka-` prefix. `server-start` is implemented in the server
@@ -153,18 +160,18 @@ pub const KAFKA_TOOLS: &[&str] = &[
 
 #[cfg(test)]
 mod tests {
-    use super::meant;
+    use super::suggest_command;
 
     #[test]
-    fn commands_nearly_typed_right_are_known() {
+    fn misspelled_commands_get_a_suggestion() {
         for (typed, command) in [
             ("statsu", "status"),
             ("helth", "health"),
             ("kafka-topcis.sh", "kafka-topics"),
             ("tpoic", "topic"),
         ] {
-            assert_eq!(meant(typed).as_deref(), Some(command));
+            assert_eq!(suggest_command(typed).as_deref(), Some(command));
         }
-        assert_eq!(meant("make-coffee"), None);
+        assert_eq!(suggest_command("make-coffee"), None);
     }
 }

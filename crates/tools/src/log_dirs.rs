@@ -11,8 +11,8 @@ use ottla_protocol::messages::DescribeLogDirsRequest;
 use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde::Serialize;
 
-use crate::answer::json;
 use crate::args::jopt::Parser;
+use crate::json_output::json;
 use crate::runtime::{self, Out, Stop, Thrown, java};
 use crate::shared;
 
@@ -97,10 +97,10 @@ fn log_dirs(args: &[String], out: &mut Out) -> Result<(), Stop> {
                 ids(&live)
             )));
         }
-        let wanted = if brokers.is_empty() { live } else { brokers };
+        let selected = if brokers.is_empty() { live } else { brokers };
         writeln!(out, "Querying brokers for log directories information")?;
-        let described = described(&cluster, &wanted, &topics).await?;
-        writeln!(out, "Received log directory information from brokers {}", ids(&wanted))?;
+        let described = described(&cluster, &selected, &topics).await?;
+        writeln!(out, "Received log directory information from brokers {}", ids(&selected))?;
         Ok(writeln!(out, "{}", json(&described))?)
     })
 }
@@ -116,9 +116,9 @@ async fn described(
 ) -> Result<Described, Stop> {
     let mut described = Vec::new();
     for &broker in brokers {
-        let answer = cluster.node(broker, &DescribeLogDirsRequest { topics: None }).await?;
-        Thrown::of_item(answer.error_code, None)?;
-        let log_dirs = answer.results.iter().map(|dir| log_dir(dir, topics)).collect();
+        let response = cluster.node(broker, &DescribeLogDirsRequest { topics: None }).await?;
+        Thrown::of_item(response.error_code, None)?;
+        let log_dirs = response.results.iter().map(|dir| log_dir(dir, topics)).collect();
         described.push(Broker { broker, log_dirs });
     }
     Ok(Described { brokers: described, version: 1 })

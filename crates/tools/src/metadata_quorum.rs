@@ -154,13 +154,14 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     };
     let request = DescribeQuorumRequest { topics: vec![topic] };
     // Only the active controller can handle DescribeQuorum; brokers forward the request to it.
-    let answer = match cluster.of_controllers() {
+    let response = match cluster.of_controllers() {
         true => cluster.controller(&request).await,
         false => cluster.any(&request).await,
     };
-    let answer = answer.map_err(|error| Stop::from(Thrown::from(error).calling("describeMetadataQuorum")))?;
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
-    let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let response =
+        response.map_err(|error| Stop::from(Thrown::from(error).calling("describeMetadataQuorum")))?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let quorum = partition.ok_or_else(|| Stop::error("the DescribeQuorum response contains no partition"))?;
     Thrown::of_item(quorum.error_code, quorum.error_message.as_deref())?;
     let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
@@ -168,7 +169,7 @@ async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<()
     if ns.flag("replication") {
         return replication(&quorum, leader, ns.flag("human_readable"), out);
     }
-    status(&cluster.cluster_id(), &quorum, leader, &answer.nodes, out)?;
+    status(&cluster.cluster_id(), &quorum, leader, &response.nodes, out)?;
     warn_even(&quorum);
     Ok(())
 }
@@ -341,8 +342,8 @@ impl NewController {
                 .collect(),
             ack_when_committed: true,
         };
-        let answer = cluster.controller(&request).await?;
-        Ok(Thrown::of_item(answer.error_code, answer.error_message.as_deref())?)
+        let response = cluster.controller(&request).await?;
+        Ok(Thrown::of_item(response.error_code, response.error_message.as_deref())?)
     }
 }
 
@@ -395,8 +396,8 @@ async fn remove(
     if !ns.flag("dry_run") {
         let request =
             RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
-        let answer = connect().await?.controller(&request).await?;
-        Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
+        let response = connect().await?.controller(&request).await?;
+        Thrown::of_item(response.error_code, response.error_message.as_deref())?;
     }
     let done = if ns.flag("dry_run") { "DRY RUN of removing " } else { "Removed " };
     let directory = uuid_text::encode(&directory);

@@ -29,7 +29,7 @@ const DEBUGGING_CONSUMER: i32 = -2;
 /// The first Fetch version that uses topic IDs.
 const TOPIC_IDS_FROM: i16 = 13;
 /// The backoff after a failed fetch.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -62,7 +62,7 @@ fn verify(args: &[String], out: &mut Out) -> Result<(), Stop> {
     valid_bootstrap(list).map_err(|why| p.usage(why))?;
     let topics = included(found.value("topics-include").unwrap_or_default())?;
     let integer = |name: &str| found.integer(name).unwrap_or_default();
-    let wish = Wish { fetch_size: integer("fetch-size"), max_wait_ms: integer("max-wait-ms") };
+    let options = FetchOptions { fetch_size: integer("fetch-size"), max_wait_ms: integer("max-wait-ms") };
     let spec = match found.long("time") {
         None | Some(-1) => OffsetSpec::Latest,
         Some(-2) => OffsetSpec::Earliest,
@@ -78,19 +78,19 @@ fn verify(args: &[String], out: &mut Out) -> Result<(), Stop> {
             return Err(Stop::quiet(1));
         }
         begin(&cluster, &mut partitions, spec).await?;
-        writeln!(out, "{}: verification process is started", moment())?;
+        writeln!(out, "{}: verification process is started", now_text())?;
         out.flush()?;
         let mut reported = Instant::now();
         loop {
-            let complaints = round(&cluster, &mut partitions, &wish).await;
-            for complaint in &complaints {
-                writeln!(out, "{}: {}", moment(), complaint.text)?;
+            let mismatches = round(&cluster, &mut partitions, &options).await;
+            for mismatch in &mismatches {
+                writeln!(out, "{}: {}", now_text(), mismatch.text)?;
             }
-            if complaints.iter().any(|complaint| complaint.ends_it) {
+            if mismatches.iter().any(|mismatch| mismatch.is_fatal) {
                 return Err(Stop::quiet(1));
             }
             if reported.elapsed() > interval {
-                writeln!(out, "{}: {}", moment(), report(&partitions))?;
+                writeln!(out, "{}: {}", now_text(), report(&partitions))?;
                 reported = Instant::now();
             }
             out.flush()?;
@@ -108,7 +108,7 @@ fn included(text: &str) -> Result<JavaPattern, Stop> {
 }
 
 /// Returns the local time as `yyyy-MM-dd HH:mm:ss,SSS`.
-fn moment() -> String {
+fn now_text() -> String {
     let now = OffsetDateTime::now_local().unwrap_or_else(|_| OffsetDateTime::now_utc());
     let (year, month, day) = now.to_calendar_date();
     let (hour, minute, second, milli) = now.to_hms_milli();
@@ -117,7 +117,7 @@ fn moment() -> String {
 
 /// A partition under comparison.
 #[derive(Debug, Clone)]
-struct Watched {
+struct PartitionState {
     at: TopicPartition,
     topic_id: Uuid,
     replicas: Vec<i32>,
@@ -127,12 +127,12 @@ struct Watched {
     lag: i64,
 }
 
-struct Wish {
+struct FetchOptions {
     fetch_size: i32,
     max_wait_ms: i32,
 }
 
-async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<Watched>, Stop> {
+async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<PartitionState>, Stop> {
     let metadata = cluster.metadata(None).await?;
     let mut partitions = Vec::new();
     for topic in &metadata.topics {
@@ -140,7 +140,7 @@ async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<Watch
         if topics.matches(name) != Ok(true) {
             continue;
         }
-        partitions.extend(topic.partitions.iter().map(|at| Watched {
+        partitions.extend(topic.partitions.iter().map(|at| PartitionState {
             at: TopicPartition::new(name, at.partition_index),
             topic_id: topic.topic_id,
             replicas: at.replica_nodes.clone(),
@@ -152,12 +152,12 @@ async fn partitions(cluster: &Cluster, topics: &JavaPattern) -> Result<Vec<Watch
 }
 
 /// Sets the start offsets. A partition without a record at or after the timestamp starts at its end.
-async fn begin(cluster: &Cluster, partitions: &mut [Watched], spec: OffsetSpec) -> Result<(), Stop> {
-    let ask = async |spec| {
-        let wanted: Vec<_> = partitions.iter().map(|watched| (watched.at.clone(), spec)).collect();
+async fn begin(cluster: &Cluster, partitions: &mut [PartitionState], spec: OffsetSpec) -> Result<(), Stop> {
+    let list = async |spec| {
+        let wanted: Vec<_> = partitions.iter().map(|state| (state.at.clone(), spec)).collect();
         cluster.list_offsets(&wanted, Isolation::ReadUncommitted).await
     };
-    let (found, ends) = (ask(spec).await?, ask(OffsetSpec::Latest).await?);
+    let (found, ends) = (list(spec).await?, list(OffsetSpec::Latest).await?);
     let offset = |found: &BTreeMap<_, Result<ottla_client::OffsetAndTimestamp, ErrorCode>>,
                   at: &TopicPartition| {
         match found.get(at) {
@@ -166,9 +166,9 @@ async fn begin(cluster: &Cluster, partitions: &mut [Watched], spec: OffsetSpec) 
             None => Err(Stop::error(format!("{at}: the partition no longer exists"))),
         }
     };
-    for watched in partitions {
-        let begun = offset(&found, &watched.at)?;
-        watched.offset = if begun < 0 { offset(&ends, &watched.at)? } else { begun };
+    for state in partitions {
+        let begun = offset(&found, &state.at)?;
+        state.offset = if begun < 0 { offset(&ends, &state.at)? } else { begun };
     }
     Ok(())
 }
@@ -181,44 +181,48 @@ struct Part {
 }
 
 /// Fetches from all brokers concurrently and compares the results.
-async fn round(cluster: &Cluster, partitions: &mut [Watched], wish: &Wish) -> Vec<Complaint> {
-    let mut brokers: Vec<i32> = partitions.iter().flat_map(|watched| &watched.replicas).copied().collect();
+async fn round(
+    cluster: &Cluster,
+    partitions: &mut [PartitionState],
+    options: &FetchOptions,
+) -> Vec<Mismatch> {
+    let mut brokers: Vec<i32> = partitions.iter().flat_map(|state| &state.replicas).copied().collect();
     brokers.sort_unstable();
     brokers.dedup();
     let mut calls = tokio::task::JoinSet::new();
     for &broker in &brokers {
-        let own: Vec<Watched> =
-            partitions.iter().filter(|watched| watched.replicas.contains(&broker)).cloned().collect();
-        let (cluster, size, wait) = (cluster.clone(), wish.fetch_size, wish.max_wait_ms);
+        let own: Vec<PartitionState> =
+            partitions.iter().filter(|state| state.replicas.contains(&broker)).cloned().collect();
+        let (cluster, size, wait) = (cluster.clone(), options.fetch_size, options.max_wait_ms);
         calls.spawn(async move { (broker, fetch(&cluster, broker, &own, size, wait).await) });
     }
     let mut parts: BTreeMap<TopicPartition, BTreeMap<i32, Part>> = BTreeMap::new();
-    let mut silent = false;
+    let mut any_failed = false;
     while let Some(done) = calls.join_next().await {
         match done {
-            Ok((broker, Ok((fetched, refused)))) => {
-                silent |= refused;
+            Ok((broker, Ok((fetched, has_error)))) => {
+                any_failed |= has_error;
                 for (at, part) in fetched {
                     parts.entry(at).or_default().insert(broker, part);
                 }
             }
             // The broker's partitions make no progress until it is reachable again.
-            Ok((_, Err(()))) => silent = true,
+            Ok((_, Err(()))) => any_failed = true,
             Err(gone) => std::panic::resume_unwind(gone.into_panic()),
         }
     }
-    if silent {
-        tokio::time::sleep(PAUSE).await;
+    if any_failed {
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    let mut complaints = Vec::new();
-    for watched in partitions {
-        let mut of = parts.remove(&watched.at).unwrap_or_default();
-        for replica in &watched.replicas {
+    let mut mismatches = Vec::new();
+    for state in partitions {
+        let mut of = parts.remove(&state.at).unwrap_or_default();
+        for replica in &state.replicas {
             of.entry(*replica).or_default();
         }
-        compare(watched, &of, &mut complaints);
+        compare(state, &of, &mut mismatches);
     }
-    complaints
+    mismatches
 }
 
 /// A broker's fetch results, and whether any partition had an error.
@@ -227,26 +231,26 @@ type Fetched = (Vec<(TopicPartition, Part)>, bool);
 async fn fetch(
     cluster: &Cluster,
     broker: i32,
-    own: &[Watched],
+    own: &[PartitionState],
     fetch_size: i32,
     max_wait_ms: i32,
 ) -> Result<Fetched, ()> {
     let connection = cluster.connection(broker).await.map_err(drop)?;
     let version = connection.version_of::<FetchRequest>().map_err(drop)?;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for watched in own {
-        if topics.last().is_none_or(|topic| topic.topic != *watched.at.topic) {
+    for state in own {
+        if topics.last().is_none_or(|topic| topic.topic != *state.at.topic) {
             topics.push(FetchTopic {
-                topic: watched.at.topic.to_string(),
-                topic_id: watched.topic_id,
+                topic: state.at.topic.to_string(),
+                topic_id: state.topic_id,
                 partitions: Vec::new(),
             });
         }
         let topic = topics.last_mut().expect("a topic was just pushed");
         topic.partitions.push(FetchPartition {
-            partition: watched.at.partition,
+            partition: state.at.partition,
             current_leader_epoch: -1,
-            fetch_offset: watched.offset,
+            fetch_offset: state.offset,
             last_fetched_epoch: -1,
             partition_max_bytes: fetch_size,
             ..FetchPartition::default()
@@ -272,25 +276,25 @@ async fn fetch(
         topics,
         ..FetchRequest::default()
     };
-    let answer = connection.call_at(version, &request).await.map_err(drop)?;
-    Ok(parts(answer, own))
+    let response = connection.call_at(version, &request).await.map_err(drop)?;
+    Ok(parts(response, own))
 }
 
-fn parts(answer: FetchResponse, own: &[Watched]) -> Fetched {
-    let (mut parts, mut refused) = (Vec::new(), false);
-    for topic in answer.responses {
-        let mut known = own.iter().filter(|watched| match topic.topic_id.is_nil() {
-            true => topic.topic == *watched.at.topic,
-            false => topic.topic_id == watched.topic_id,
+fn parts(response: FetchResponse, own: &[PartitionState]) -> Fetched {
+    let (mut parts, mut has_error) = (Vec::new(), false);
+    for topic in response.responses {
+        let mut known = own.iter().filter(|state| match topic.topic_id.is_nil() {
+            true => topic.topic == *state.at.topic,
+            false => topic.topic_id == state.topic_id,
         });
-        let Some(name) = known.next().map(|watched| watched.at.topic.clone()) else { continue };
+        let Some(name) = known.next().map(|state| state.at.topic.clone()) else { continue };
         for partition in topic.partitions {
             let at = TopicPartition::new(name.clone(), partition.partition_index);
             if let Some(code) =
                 ErrorCode::from_i16(partition.error_code).filter(|code| *code != ErrorCode::None)
             {
                 runtime::warn(format_args!("{at}: {}", exception::message(code)));
-                refused = true;
+                has_error = true;
             }
             let records = match partition.records {
                 Some(Records::Bytes(bytes)) => bytes,
@@ -299,21 +303,21 @@ fn parts(answer: FetchResponse, own: &[Watched]) -> Fetched {
             parts.push((at, Part { high_watermark: partition.high_watermark, records }));
         }
     }
-    (parts, refused)
+    (parts, has_error)
 }
 
 /// A difference between replicas.
 #[derive(Debug, PartialEq, Eq)]
-struct Complaint {
+struct Mismatch {
     text: String,
     /// Whether the batches have different offsets, which ends the verification.
-    ends_it: bool,
+    is_fatal: bool,
 }
 
 /// Compares the replicas' batches below their high watermarks, and advances past the batches that all of them
 /// have.
-fn compare(watched: &mut Watched, parts: &BTreeMap<i32, Part>, complaints: &mut Vec<Complaint>) {
-    let at = &watched.at;
+fn compare(state: &mut PartitionState, parts: &BTreeMap<i32, Part>, mismatches: &mut Vec<Mismatch>) {
+    let at = &state.at;
     let highest = parts.values().map(|part| part.high_watermark).max().unwrap_or(-1);
     let mut walks: Vec<(i32, i64, BatchIter<'_>)> = parts
         .iter()
@@ -332,33 +336,33 @@ fn compare(watched: &mut Watched, parts: &BTreeMap<i32, Part>, complaints: &mut 
             match first {
                 None => first = Some((*replica, last, header.next_offset(), crc)),
                 Some((other, expected, ..)) if expected != last => {
-                    complaints.push(Complaint {
+                    mismatches.push(Mismatch {
                         text: format!(
                             "partition {at}: replica {other}'s offset {expected} doesn't match replica {replica}'s offset {last}"
                         ),
-                        ends_it: true,
+                        is_fatal: true,
                     });
                     return;
                 }
-                Some((other, _, _, expected)) if expected != crc => complaints.push(Complaint {
+                Some((other, _, _, expected)) if expected != crc => mismatches.push(Mismatch {
                     text: format!(
                         "partition {at} has unmatched checksum at offset {last}; replica {other}'s checksum {expected}; replica {replica}'s checksum {crc}"
                     ),
-                    ends_it: false,
+                    is_fatal: false,
                 }),
                 Some(_) => {}
             }
         }
         match first {
-            Some((_, _, next, _)) => watched.offset = next,
+            Some((_, _, next, _)) => state.offset = next,
             None => break,
         }
     }
-    watched.lag = highest - watched.offset;
+    state.lag = highest - state.offset;
 }
 
-fn report(partitions: &[Watched]) -> String {
-    let worst = partitions.iter().rev().max_by_key(|watched| watched.lag);
+fn report(partitions: &[PartitionState]) -> String {
+    let worst = partitions.iter().rev().max_by_key(|state| state.lag);
     match worst {
         Some(worst) => format!(
             "max lag is {} for partition {} at offset {} among {} partitions",
@@ -386,32 +390,28 @@ mod tests {
         Part { high_watermark, records: Bytes::from(batches.concat()) }
     }
 
-    fn compared(parts: &[(i32, Part)]) -> (Watched, Vec<Complaint>) {
-        let mut watched = Watched {
+    fn compared(parts: &[(i32, Part)]) -> (PartitionState, Vec<Mismatch>) {
+        let mut state = PartitionState {
             at: TopicPartition::new("t", 0),
             topic_id: Uuid::nil(),
             replicas: vec![1, 2],
             offset: 0,
             lag: -1,
         };
-        let mut complaints = Vec::new();
-        compare(&mut watched, &parts.iter().cloned().collect(), &mut complaints);
-        (watched, complaints)
+        let mut mismatches = Vec::new();
+        compare(&mut state, &parts.iter().cloned().collect(), &mut mismatches);
+        (state, mismatches)
     }
 
     #[test]
-    fn what_all_have_below_the_watermark_is_passed_over() {
+    fn advances_past_common_batches_below_the_high_watermark() {
         let all = [batch(0, "a"), batch(1, "b"), batch(2, "c")];
-        let (watched, complaints) = compared(&[(1, part(3, &all)), (2, part(2, &all))]);
-        assert_eq!(complaints, []);
-        assert_eq!(
-            (watched.offset, watched.lag),
-            (2, 1),
-            "of the third replica 2 does not know that it counts"
-        );
-        let (watched, _) = compared(&[(1, part(3, &all)), (2, Part::default())]);
-        assert_eq!((watched.offset, watched.lag), (0, 3), "a broker that is down holds it up");
-        assert_eq!(report(&[watched]), "max lag is 3 for partition t-0 at offset 0 among 1 partitions");
+        let (state, mismatches) = compared(&[(1, part(3, &all)), (2, part(2, &all))]);
+        assert_eq!(mismatches, []);
+        assert_eq!((state.offset, state.lag), (2, 1), "of the third replica 2 does not know that it counts");
+        let (state, _) = compared(&[(1, part(3, &all)), (2, Part::default())]);
+        assert_eq!((state.offset, state.lag), (0, 3), "a broker that is down holds it up");
+        assert_eq!(report(&[state]), "max lag is 3 for partition t-0 at offset 0 among 1 partitions");
     }
 
     #[test]
@@ -419,27 +419,27 @@ mod tests {
         let mut cut = [batch(0, "a"), batch(1, "b")].concat();
         cut.pop();
         let cut = Part { high_watermark: 2, records: Bytes::from(cut) };
-        let (watched, complaints) = compared(&[(1, part(2, &[batch(0, "a"), batch(1, "b")])), (2, cut)]);
-        assert_eq!((watched.offset, complaints), (1, vec![]));
+        let (state, mismatches) = compared(&[(1, part(2, &[batch(0, "a"), batch(1, "b")])), (2, cut)]);
+        assert_eq!((state.offset, mismatches), (1, vec![]));
     }
 
     #[test]
-    fn other_bytes_and_other_offsets_are_told() {
-        let (_, complaints) = compared(&[(1, part(1, &[batch(0, "a")])), (2, part(1, &[batch(0, "b")]))]);
+    fn reports_checksum_and_offset_mismatches() {
+        let (_, mismatches) = compared(&[(1, part(1, &[batch(0, "a")])), (2, part(1, &[batch(0, "b")]))]);
         assert!(
-            complaints[0].text.starts_with("partition t-0 has unmatched checksum at offset 0; replica 1's")
+            mismatches[0].text.starts_with("partition t-0 has unmatched checksum at offset 0; replica 1's")
         );
-        assert!(!complaints[0].ends_it);
-        let (_, complaints) = compared(&[(1, part(9, &[batch(0, "a")])), (2, part(9, &[batch(5, "a")]))]);
+        assert!(!mismatches[0].is_fatal);
+        let (_, mismatches) = compared(&[(1, part(9, &[batch(0, "a")])), (2, part(9, &[batch(5, "a")]))]);
         assert_eq!(
-            complaints[0].text,
+            mismatches[0].text,
             "partition t-0: replica 1's offset 0 doesn't match replica 2's offset 5"
         );
-        assert!(complaints[0].ends_it);
+        assert!(mismatches[0].is_fatal);
     }
 
     #[test]
-    fn topics_are_meant_by_a_list_or_a_pattern() {
+    fn topics_are_selected_by_list_or_pattern() {
         let matches = |pattern: &str, topic: &str| included(pattern).unwrap().matches(topic) == Ok(true);
         assert!(matches("a, b", "b") && !matches("a,b", "ab") && matches("'x.*'", "xyz"));
         assert_eq!(included("[").expect_err("no pattern").err.lines().next(), Some("[ is an invalid regex"));

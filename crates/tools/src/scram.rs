@@ -8,7 +8,7 @@ use ottla_protocol::metadata_records::UserScramCredentialRecord;
 use ottla_security::sasl::scram::{DEFAULT_ITERATIONS, Hash, salt};
 use uuid::Uuid;
 
-const MOST_ITERATIONS: i32 = 16_384;
+const MAX_ITERATIONS: i32 = 16_384;
 
 /// Returns the hash function of the SCRAM mechanism `name`.
 pub(crate) fn hash(name: &str) -> Option<Hash> {
@@ -43,9 +43,9 @@ pub(crate) fn upsertion(user: &str, hash: Hash, value: &str) -> Result<ScramCred
             "Iterations {iterations} is less than the minimum {DEFAULT_ITERATIONS} required for {mechanism}"
         ));
     }
-    if iterations > MOST_ITERATIONS {
+    if iterations > MAX_ITERATIONS {
         return Err(format!(
-            "Iterations {iterations} is more than the maximum {MOST_ITERATIONS} for {mechanism}"
+            "Iterations {iterations} is more than the maximum {MAX_ITERATIONS} for {mechanism}"
         ));
     }
     let salt = new_salt();
@@ -96,8 +96,8 @@ pub(crate) fn record(argument: &str) -> Result<UserScramCredentialRecord, String
     if iterations < DEFAULT_ITERATIONS {
         return Err(format!("The 'iterations' value must be >= {DEFAULT_ITERATIONS} for add-scram"));
     }
-    if iterations > MOST_ITERATIONS {
-        return Err(format!("The 'iterations' value must be <= {MOST_ITERATIONS} for add-scram"));
+    if iterations > MAX_ITERATIONS {
+        return Err(format!("The 'iterations' value must be <= {MAX_ITERATIONS} for add-scram"));
     }
     let (salt, salted_password) = match (salt, password, salted_password) {
         (_, None, None) => {
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!((made.name.as_str(), made.iterations), ("bob", 4096));
         let keys = Hash::Sha256.keys(&salted(Hash::Sha256, "bob-secret", b"jmlijzbpwfth1jmp9f01lnnow", 4096));
         assert_eq!((made.stored_key.to_vec(), made.server_key.to_vec()), (keys.stored, keys.server));
-        for (wrong, said) in [
+        for (wrong, message) in [
             ("nonsense", "Failed to find equals sign in SCRAM argument 'nonsense'"),
             ("SCRAM-SHA-1=[name=a,password=b]", "The add-scram mechanism SCRAM-SHA-1 is not supported."),
             ("SCRAM-SHA-256=name=a", "Expected configuration string to start with ["),
@@ -161,7 +161,7 @@ mod tests {
                 "The 'iterations' value must be >= 4096 for add-scram",
             ),
         ] {
-            assert_eq!(record(wrong).unwrap_err(), said);
+            assert_eq!(record(wrong).unwrap_err(), message);
         }
     }
 }

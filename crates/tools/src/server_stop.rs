@@ -27,16 +27,16 @@ struct Arguments {
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
     let name = OsString::from("kafka-server-stop");
-    let wanted = match Arguments::try_parse_from(std::iter::once(&name).chain(args)) {
-        Ok(wanted) => wanted,
+    let filter = match Arguments::try_parse_from(std::iter::once(&name).chain(args)) {
+        Ok(filter) => filter,
         Err(error) => {
             let _ = error.print();
             return if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS };
         }
     };
-    let servers: Vec<Server> = servers().into_iter().filter(|server| server.matches(&wanted)).collect();
+    let servers: Vec<Server> = servers().into_iter().filter(|server| server.matches(&filter)).collect();
     if servers.is_empty() {
-        match (&wanted.process_role, wanted.node_id) {
+        match (&filter.process_role, filter.node_id) {
             (None, None) => println!("No kafka server to stop"),
             (role, id) => {
                 let role = role.as_deref().map_or(String::new(), |r| format!(" with role {r}"));
@@ -84,11 +84,11 @@ impl Server {
         self.config.as_ref()?.get("node.id")?.trim().parse().ok()
     }
 
-    fn matches(&self, wanted: &Arguments) -> bool {
+    fn matches(&self, filter: &Arguments) -> bool {
         let roles = self.config.as_ref().and_then(|config| config.get("process.roles")).unwrap_or_default();
-        let has = |wanted: &String| roles.split(',').any(|role| role.trim() == wanted);
-        wanted.process_role.as_ref().is_none_or(has)
-            && wanted.node_id.is_none_or(|id| self.node_id() == Some(id))
+        let has = |filter: &String| roles.split(',').any(|role| role.trim() == filter);
+        filter.process_role.as_ref().is_none_or(has)
+            && filter.node_id.is_none_or(|id| self.node_id() == Some(id))
     }
 }
 

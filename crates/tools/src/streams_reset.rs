@@ -104,8 +104,8 @@ fn application_reset(args: &[String], out: &mut Out) -> Result<(), Stop> {
             Ok(true) => Ok(()),
             // A topic was missing; the others have been reset.
             Ok(false) => Err(Stop::quiet(1)),
-            Err(End::Stop(stop)) => Err(stop),
-            Err(End::Thrown(thrown)) => Err(failed(&thrown)),
+            Err(Failure::Stop(stop)) => Err(stop),
+            Err(Failure::Thrown(thrown)) => Err(failed(&thrown)),
         }
     })
 }
@@ -114,20 +114,20 @@ fn failed(thrown: &Thrown) -> Stop {
     Stop::error(format!("ERROR: {}", thrown.text()))
 }
 
-enum End {
+enum Failure {
     Stop(Stop),
     Thrown(Thrown),
 }
 
-impl From<Thrown> for End {
-    fn from(thrown: Thrown) -> End {
-        End::Thrown(thrown)
+impl From<Thrown> for Failure {
+    fn from(thrown: Thrown) -> Failure {
+        Failure::Thrown(thrown)
     }
 }
 
-impl From<std::io::Error> for End {
-    fn from(error: std::io::Error) -> End {
-        End::Stop(error.into())
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::Stop(error.into())
     }
 }
 
@@ -148,7 +148,7 @@ impl Application<'_> {
     }
 
     /// Runs the reset and returns whether all named topics exist.
-    async fn reset(&mut self, out: &mut Out) -> Result<bool, End> {
+    async fn reset(&mut self, out: &mut Out) -> Result<bool, Failure> {
         self.empty_group(out).await?;
         let metadata = self.cluster.metadata(None).await.map_err(Thrown::from)?;
         let topics = metadata.topics.into_iter().filter(|topic| !topic.is_internal);
@@ -161,19 +161,19 @@ impl Application<'_> {
         }
         let moved = self.move_offsets(out).await;
         // Kafka's tool prints this line only for the I/O and parse errors that it expects.
-        if let Err(End::Thrown(thrown)) = &moved
+        if let Err(Failure::Thrown(thrown)) = &moved
             && ["java.io.IOException", "java.text.ParseException"].contains(&thrown.class)
         {
             eprintln!("ERROR: Resetting offsets failed.");
         }
-        let are_there = moved?;
+        let all_exist = moved?;
         self.delete_topics(out).await?;
-        Ok(are_there)
+        Ok(all_exist)
     }
 
     /// Ensures that the group has no members, because a running application would continue from its current
     /// position.
-    async fn empty_group(&self, out: &mut Out) -> Result<(), End> {
+    async fn empty_group(&self, out: &mut Out) -> Result<(), Failure> {
         let id = self.id();
         let group = match server::describe(self.cluster, id).await {
             Ok(group) => group,
@@ -199,7 +199,7 @@ impl Application<'_> {
         self.remove(&group).await
     }
 
-    async fn remove(&self, group: &Group) -> Result<(), End> {
+    async fn remove(&self, group: &Group) -> Result<(), Failure> {
         let identity = |member: &server::Member| MemberIdentity {
             member_id: if member.instance.is_some() { String::new() } else { member.id.clone() },
             group_instance_id: member.instance.clone(),
@@ -210,10 +210,10 @@ impl Application<'_> {
             members: group.members.iter().map(identity).collect(),
             ..LeaveGroupRequest::default()
         };
-        let answer = self.cluster.coordinator(CoordinatorKind::Group, &group.id, &request).await;
-        let answer = answer.map_err(|error| crate::consumer_groups::executed(error.into()))?;
-        Thrown::of_item(answer.error_code, None)?;
-        for member in answer.members {
+        let response = self.cluster.coordinator(CoordinatorKind::Group, &group.id, &request).await;
+        let response = response.map_err(|error| crate::consumer_groups::executed(error.into()))?;
+        Thrown::of_item(response.error_code, None)?;
+        for member in response.members {
             // A member that has left in the meantime counts as removed.
             if ErrorCode::from_i16(member.error_code) != Some(ErrorCode::UnknownMemberId) {
                 Thrown::of_item(member.error_code, None)?;
@@ -222,58 +222,63 @@ impl Application<'_> {
         Ok(())
     }
 
-    async fn move_offsets(&self, out: &mut Out) -> Result<bool, End> {
-        let (inputs, between) = (self.found.values("input-topics"), self.found.values("intermediate-topics"));
+    async fn move_offsets(&self, out: &mut Out) -> Result<bool, Failure> {
+        let (inputs, intermediate) =
+            (self.found.values("input-topics"), self.found.values("intermediate-topics"));
         if self.found.has("intermediate-topics") {
             runtime::deprecated(
                 "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
             );
         }
-        if inputs.is_empty() && between.is_empty() {
+        if inputs.is_empty() && intermediate.is_empty() {
             writeln!(out, "No input or intermediate topics specified. Skipping seek.")?;
             return Ok(true);
         }
         if !inputs.is_empty() {
             writeln!(out, "Reset-offsets for input topics {}", runtime::java_list(&inputs))?;
         }
-        if !between.is_empty() {
-            writeln!(out, "Seek-to-end for intermediate topics {}", runtime::java_list(&between))?;
+        if !intermediate.is_empty() {
+            writeln!(out, "Seek-to-end for intermediate topics {}", runtime::java_list(&intermediate))?;
         }
-        let is_there = |topic: &&str| self.topics.iter().any(|known| known == topic);
+        let exists = |topic: &&str| self.topics.iter().any(|known| known == topic);
         let missing = |topics: &[&str]| -> Vec<String> {
-            topics.iter().filter(|topic| !is_there(topic)).map(|topic| (*topic).to_owned()).collect()
+            topics.iter().filter(|topic| !exists(topic)).map(|topic| (*topic).to_owned()).collect()
         };
-        let (no_inputs, no_between) = (missing(&inputs), missing(&between));
-        if !no_inputs.is_empty() {
+        let (missing_inputs, missing_intermediate) = (missing(&inputs), missing(&intermediate));
+        if !missing_inputs.is_empty() {
             writeln!(out, "Following input topics are not found, skipping them")?;
-            no_inputs.iter().try_for_each(|topic| writeln!(out, "Topic: {topic}"))?;
+            missing_inputs.iter().try_for_each(|topic| writeln!(out, "Topic: {topic}"))?;
         }
-        if !no_between.is_empty() {
+        if !missing_intermediate.is_empty() {
             writeln!(out, "Following intermediate topics are not found, skipping them")?;
-            no_between.iter().try_for_each(|topic| writeln!(out, "Topic:{topic}"))?;
+            missing_intermediate.iter().try_for_each(|topic| writeln!(out, "Topic:{topic}"))?;
         }
-        let all_there = no_inputs.is_empty() && no_between.is_empty();
+        let all_exist = missing_inputs.is_empty() && missing_intermediate.is_empty();
         let topics: BTreeSet<&str> =
-            inputs.iter().chain(&between).copied().filter(|topic| is_there(topic)).collect();
+            inputs.iter().chain(&intermediate).copied().filter(|topic| exists(topic)).collect();
         if topics.is_empty() {
-            return Ok(all_there);
+            return Ok(all_exist);
         }
         let known = server::topics(self.cluster, &topics).await?;
-        let (mut of_inputs, mut of_between) = (Vec::new(), Vec::new());
+        let (mut input_partitions, mut intermediate_partitions) = (Vec::new(), Vec::new());
         for topic in &known.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             let own = topic.partitions.iter().map(|at| TopicPartition::new(name, at.partition_index));
-            if inputs.contains(&name) { of_inputs.extend(own) } else { of_between.extend(own) }
+            if inputs.contains(&name) {
+                input_partitions.extend(own)
+            } else {
+                intermediate_partitions.extend(own)
+            }
         }
         let mut offsets = Offsets::new();
-        if !of_inputs.is_empty() {
+        if !input_partitions.is_empty() {
             writeln!(
                 out,
                 "Following input topics offsets will be reset to (for consumer group {})",
                 self.id()
             )?;
-            let moved = self.targets(&of_inputs, out).await?;
-            for (at, ()) in plan::java_order(of_inputs.into_iter().map(|at| (at, ())).collect()) {
+            let moved = self.targets(&input_partitions, out).await?;
+            for (at, ()) in plan::java_order(input_partitions.into_iter().map(|at| (at, ())).collect()) {
                 let Some(offset) = moved.get(&at) else {
                     let message = format!("no offset is given for partition {at}");
                     return Err(Thrown::new("java.lang.NullPointerException", message)
@@ -286,42 +291,43 @@ impl Application<'_> {
                 offsets.insert(at, *offset);
             }
         }
-        if !of_between.is_empty() {
+        if !intermediate_partitions.is_empty() {
             writeln!(
                 out,
                 "Following intermediate topics offsets will be reset to end (for consumer group {})",
                 self.id()
             )?;
-            for at in &of_between {
+            for at in &intermediate_partitions {
                 writeln!(out, "Topic: {}", at.topic)?;
             }
-            offsets.extend(server::offsets(self.cluster, &of_between, OffsetSpec::Latest).await?);
+            offsets
+                .extend(server::offsets(self.cluster, &intermediate_partitions, OffsetSpec::Latest).await?);
         }
         if !self.is_dry() {
             reset::commit(self.cluster, self.id(), &offsets, known).await?;
         }
         writeln!(out, "Done.")?;
-        Ok(all_there)
+        Ok(all_exist)
     }
 
     /// Computes the new offsets of the input topics.
-    async fn targets(&self, partitions: &[TopicPartition], out: &mut Out) -> Result<Offsets, End> {
+    async fn targets(&self, partitions: &[TopicPartition], out: &mut Out) -> Result<Offsets, Failure> {
         let found = self.found;
         let at = async |spec| server::offsets(self.cluster, partitions, spec).await;
         if found.has("to-latest") {
             return Ok(at(OffsetSpec::Latest).await?);
         }
-        let wanted: Offsets = if let Some(offset) = found.long("to-offset") {
+        let requested: Offsets = if let Some(offset) = found.long("to-offset") {
             partitions.iter().map(|at| (at.clone(), offset)).collect()
         } else if let Some(by) = found.long("shift-by") {
             // Shift from the committed offset, or without one from the end, like a consumer's default
             // auto.offset.reset.
             let committed = server::committed(self.cluster, self.id()).await?;
             let ends = at(OffsetSpec::Latest).await?;
-            let stands = |at: &TopicPartition| {
+            let position = |at: &TopicPartition| {
                 committed.get(at).map(|(offset, _)| *offset).or_else(|| ends.get(at).copied())
             };
-            partitions.iter().filter_map(|at| Some((at.clone(), stands(at)?.saturating_add(by)))).collect()
+            partitions.iter().filter_map(|at| Some((at.clone(), position(at)?.saturating_add(by)))).collect()
         } else if let Some(file) = found.value("from-file") {
             from_csv(&files::read(file)?)?
         } else if let Some(text) = found.value("to-datetime") {
@@ -333,7 +339,7 @@ impl Application<'_> {
             return Ok(at(OffsetSpec::Earliest).await?);
         };
         let (starts, ends) = (at(OffsetSpec::Earliest).await?, at(OffsetSpec::Latest).await?);
-        let (offsets, notices) = within(&wanted, &starts, &ends);
+        let (offsets, notices) = within(&requested, &starts, &ends);
         notices.iter().try_for_each(|notice| writeln!(out, "{notice}"))?;
         Ok(offsets)
     }
@@ -343,7 +349,7 @@ impl Application<'_> {
         partitions: &[TopicPartition],
         timestamp: i64,
         out: &mut Out,
-    ) -> Result<Offsets, End> {
+    ) -> Result<Offsets, Failure> {
         let mut found = server::offsets(self.cluster, partitions, OffsetSpec::Timestamp(timestamp)).await?;
         let ends = server::offsets(self.cluster, partitions, OffsetSpec::Latest).await?;
         for (at, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
@@ -357,23 +363,24 @@ impl Application<'_> {
         Ok(found)
     }
 
-    async fn delete_topics(&self, out: &mut Out) -> Result<(), End> {
-        let (inputs, between) = (self.found.values("input-topics"), self.found.values("intermediate-topics"));
-        let named_by_user = |topic: &str| inputs.contains(&topic) || between.contains(&topic);
+    async fn delete_topics(&self, out: &mut Out) -> Result<(), Failure> {
+        let (inputs, intermediate) =
+            (self.found.values("input-topics"), self.found.values("intermediate-topics"));
+        let named_by_user = |topic: &str| inputs.contains(&topic) || intermediate.contains(&topic);
         let inferred: Vec<&str> = self
             .topics
             .iter()
             .map(String::as_str)
             .filter(|topic| !named_by_user(topic) && is_internal(topic, self.id()))
             .collect();
-        let wanted = self.found.values("internal-topics");
-        let (kind, topics) = if wanted.is_empty() {
+        let requested = self.found.values("internal-topics");
+        let (kind, topics) = if requested.is_empty() {
             ("inferred", inferred)
         } else {
-            if !wanted.iter().all(|topic| inferred.contains(topic)) {
+            if !requested.iter().all(|topic| inferred.contains(topic)) {
                 return Err(Thrown::illegal_argument("Invalid topic specified in the --internal-topics option. Ensure that the topics specified are all internal topics. Do a dry run without the --internal-topics option to see the list of all internal topics that can be deleted.").into());
             }
-            ("specified", wanted)
+            ("specified", requested)
         };
         writeln!(out, "Deleting {kind} internal topics {}", runtime::java_list(&topics))?;
         if !self.is_dry() && !topics.is_empty() {
@@ -383,16 +390,16 @@ impl Application<'_> {
         Ok(())
     }
 
-    async fn delete(&self, topics: &[&str]) -> Result<(), End> {
+    async fn delete(&self, topics: &[&str]) -> Result<(), Failure> {
         let state = |name: &&str| DeleteTopicState { name: Some((*name).to_owned()), ..Default::default() };
         let request = DeleteTopicsRequest {
             topics: topics.iter().map(state).collect(),
             topic_names: topics.iter().map(|name| (*name).to_owned()).collect(),
             timeout_ms: TIMEOUT_MS,
         };
-        let answer = self.cluster.controller(&request).await.map_err(Thrown::from)?;
+        let response = self.cluster.controller(&request).await.map_err(Thrown::from)?;
         let mut has_failed = false;
-        for result in answer.responses {
+        for result in response.responses {
             if let Err(thrown) = Thrown::of_item(result.error_code, result.error_message.as_deref()) {
                 eprintln!("ERROR: deleting topic {}\n{}", result.name.unwrap_or_default(), thrown.text());
                 has_failed = true;
@@ -443,9 +450,9 @@ fn from_csv(text: &str) -> Result<Offsets, Thrown> {
 }
 
 /// Clamps offsets to each log's start and end offset, omitting partitions that do not exist.
-fn within(wanted: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
+fn within(requested: &Offsets, starts: &Offsets, ends: &Offsets) -> (Offsets, Vec<String>) {
     let (mut offsets, mut notices) = (Offsets::new(), Vec::new());
-    for (at, &offset) in wanted {
+    for (at, &offset) in requested {
         let (Some(&start), Some(&end)) = (starts.get(at), ends.get(at)) else { continue };
         let offset = if offset >= end {
             notices.push(format!(

@@ -4,7 +4,7 @@ mod options;
 mod rules;
 #[cfg(test)]
 mod tests;
-pub(crate) mod words;
+pub(crate) mod types;
 
 #[cfg(test)]
 pub(crate) use options::parser;
@@ -24,7 +24,7 @@ use crate::args::jopt::{Found, Parser};
 use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown};
 use rules::Rules;
-use words::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
+use types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -113,32 +113,32 @@ impl Plan {
 
 /// Sends a request to any broker, or to the active controller with `--bootstrap-controller`, as Kafka's admin
 /// client does.
-async fn ask<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, Thrown>
+async fn send<R: Request>(cluster: &Cluster, request: &R) -> Result<R::Response, Thrown>
 where
     R::Response: ErrorCodes,
 {
-    let answer = match cluster.of_controllers() {
+    let response = match cluster.of_controllers() {
         true => cluster.controller(request).await,
         false => cluster.any(request).await,
     };
-    answer.map_err(|error| executed(error.into()))
+    response.map_err(|error| executed(error.into()))
 }
 
 /// Fetches the ACLs that match a resource filter, or all ACLs without one.
-async fn existing(cluster: &Cluster, meant: Option<&ResourcePattern>) -> Result<Rules, Thrown> {
+async fn existing(cluster: &Cluster, filter: Option<&ResourcePattern>) -> Result<Rules, Thrown> {
     let request = DescribeAclsRequest {
-        resource_type_filter: meant.map_or(Resource::Any, |meant| meant.resource).code(),
-        resource_name_filter: meant.map(|meant| meant.name.clone()),
-        pattern_type_filter: meant.map_or(Pattern::Any, |meant| meant.pattern).code(),
+        resource_type_filter: filter.map_or(Resource::Any, |filter| filter.resource).code(),
+        resource_name_filter: filter.map(|filter| filter.name.clone()),
+        pattern_type_filter: filter.map_or(Pattern::Any, |filter| filter.pattern).code(),
         principal_filter: None,
         host_filter: None,
         operation: Operation::Any.code(),
         permission_type: Permission::Any.code(),
     };
-    let answer = ask(cluster, &request).await?;
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref()).map_err(executed)?;
+    let response = send(cluster, &request).await?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref()).map_err(executed)?;
     let mut rules = Rules::new();
-    for resource in answer.resources {
+    for resource in response.resources {
         let pattern = ResourcePattern {
             resource: Resource::of(resource.resource_type),
             name: resource.resource_name,
@@ -161,11 +161,11 @@ fn lines(entries: &BTreeSet<Entry>) -> String {
 
 async fn add(cluster: &Cluster, rules: &Rules, out: &mut Out) -> Result<(), Failure> {
     for (resource, entries) in rules {
-        let there = existing(cluster, Some(resource)).await?;
-        let there = there.get(resource);
+        let current = existing(cluster, Some(resource)).await?;
+        let current = current.get(resource);
         let mut new = BTreeSet::new();
         for entry in entries {
-            if there.is_some_and(|there| there.contains(entry)) {
+            if current.is_some_and(|current| current.contains(entry)) {
                 writeln!(out, "Acl (pattern={resource}, entry={entry}) already exists.")?;
             } else {
                 new.insert(entry.clone());
@@ -185,7 +185,7 @@ async fn add(cluster: &Cluster, rules: &Rules, out: &mut Out) -> Result<(), Fail
             permission_type: entry.permission.code(),
         });
         let request = CreateAclsRequest { creations: creations.collect() };
-        for result in ask(cluster, &request).await?.results {
+        for result in send(cluster, &request).await?.results {
             Thrown::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
         }
     }
@@ -194,7 +194,7 @@ async fn add(cluster: &Cluster, rules: &Rules, out: &mut Out) -> Result<(), Fail
 
 async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) -> Result<(), Failure> {
     for (resource, entries) in rules {
-        let question = if entries.is_empty() {
+        let prompt = if entries.is_empty() {
             format!("Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)")
         } else {
             format!(
@@ -202,7 +202,7 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
                 lines(entries)
             )
         };
-        if !force && !confirmed(&question, out)? {
+        if !force && !confirmed(&prompt, out)? {
             continue;
         }
         let filter = DeleteAclsFilter {
@@ -226,7 +226,7 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
             };
             entries.iter().map(of_entry).collect()
         };
-        for result in ask(cluster, &DeleteAclsRequest { filters }).await?.filter_results {
+        for result in send(cluster, &DeleteAclsRequest { filters }).await?.filter_results {
             Thrown::of_item(result.error_code, result.error_message.as_deref()).map_err(executed)?;
             for acl in result.matching_acls {
                 Thrown::of_item(acl.error_code, acl.error_message.as_deref()).map_err(executed)?;
@@ -238,15 +238,15 @@ async fn remove(cluster: &Cluster, rules: &Rules, force: bool, out: &mut Out) ->
 
 /// Prompts on standard output and reads one line. Unlike Kafka's tool, this also works when standard input is
 /// a pipe.
-fn confirmed(question: &str, out: &mut Out) -> Result<bool, Failure> {
-    writeln!(out, "{question}")?;
+fn confirmed(prompt: &str, out: &mut Out) -> Result<bool, Failure> {
+    writeln!(out, "{prompt}")?;
     out.flush()?;
-    let mut answer = String::new();
-    if io::stdin().read_line(&mut answer)? == 0 {
-        let nobody = Thrown::new("java.lang.NullPointerException", "no confirmation on standard input");
-        return Err(nobody.caused("    next: --force assumes yes").into());
+    let mut line = String::new();
+    if io::stdin().read_line(&mut line)? == 0 {
+        let no_input = Thrown::new("java.lang.NullPointerException", "no confirmation on standard input");
+        return Err(no_input.caused("    next: --force assumes yes").into());
     }
-    Ok(answer.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))
+    Ok(line.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))
 }
 
 async fn list(

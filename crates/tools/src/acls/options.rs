@@ -1,6 +1,6 @@
 //! The options of `kafka-acls` and their validation.
 
-use super::words::Operation;
+use super::types::Operation;
 use crate::args::jopt::{Found, Parser};
 use crate::runtime::{Out, Stop};
 
@@ -82,7 +82,7 @@ options! {
 /// Returns the help text of `--operation`.
 fn operations() -> String {
     let operations: String =
-        Operation::ALL_OF_THEM.iter().skip(2).map(|it| format!("\t{}\n", it.pascal())).collect();
+        Operation::VALUES.iter().skip(2).map(|it| format!("\t{}\n", it.pascal())).collect();
     format!("Operation that is being allowed or denied. Valid operation names are: \n{operations}")
 }
 
@@ -92,18 +92,18 @@ pub(crate) fn parser() -> Parser {
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     p.help_or_version(found, ABOUT, out)?;
-    let refuse = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
+    let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
     let has = |name: &str| found.has(name);
-    refuse(
+    reject_if(
         has("bootstrap-server") && has("bootstrap-controller"),
         "Only one of --bootstrap-server or --bootstrap-controller must be specified",
     )?;
-    refuse(
+    reject_if(
         !has("bootstrap-server") && !has("bootstrap-controller"),
         "One of --bootstrap-server or --bootstrap-controller must be specified",
     )?;
     let actions = ["add", "remove", "list"].iter().filter(|action| has(action)).count();
-    refuse(actions != 1, "Command must include exactly one action: --list, --add, --remove. ")?;
+    reject_if(actions != 1, "Command must include exactly one action: --list, --add, --remove. ")?;
     p.check_invalid(
         found,
         "list",
@@ -111,14 +111,14 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     )?;
     p.check_invalid(found, "producer", &["operation", "deny-principal", "deny-host"])?;
     p.check_invalid(found, "consumer", &["operation", "deny-principal", "deny-host"])?;
-    refuse(has("principal") && !has("list"), "The --principal option is only available if --list is set")?;
-    refuse(has("producer") && !has("topic"), "With --producer you must specify a --topic")?;
-    refuse(
+    reject_if(has("principal") && !has("list"), "The --principal option is only available if --list is set")?;
+    reject_if(has("producer") && !has("topic"), "With --producer you must specify a --topic")?;
+    reject_if(
         has("idempotent") && !has("producer"),
         "The --idempotent option is only available if --producer is set",
     )?;
     let alone = !has("producer") && (has("cluster") || has("transactional-id"));
-    refuse(
+    reject_if(
         has("consumer") && (!has("topic") || !has("group") || alone),
         "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.",
     )

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Failure;
-use super::words::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern, principal};
+use super::types::{Entry, Operation, Pattern, Permission, Resource, ResourcePattern, principal};
 use crate::args::jopt::{Found, Parser};
 use crate::args::nearest;
 use crate::runtime::{self, Thrown};
@@ -18,7 +18,7 @@ const EVERY_HOST: &str = "*";
 /// Parses `--resource-pattern-type`.
 pub(super) fn pattern(found: &Found) -> Result<Pattern, Thrown> {
     let text = found.value("resource-pattern-type").unwrap_or_default();
-    let known = Pattern::ALL_OF_THEM.iter().copied();
+    let known = Pattern::VALUES.iter().copied();
     let mut named = known.filter(|pattern| pattern.name().eq_ignore_ascii_case(text));
     match named.next() {
         Some(pattern) if pattern != Pattern::Unknown => Ok(pattern),
@@ -130,8 +130,9 @@ pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
             let typed: Vec<&str> = found.values("operation");
             let unknown = typed.into_iter().find(|text| Operation::named(text.trim()) == Operation::Unknown);
             let names: Vec<String> = supported.iter().map(|it| it.pascal()).collect();
-            let meant = unknown.and_then(|text| nearest::nearest(text, names.iter().map(String::as_str)));
-            let hint = meant.map(|name| format!("did you mean {name}?")).unwrap_or_default();
+            let suggestion =
+                unknown.and_then(|text| nearest::nearest(text, names.iter().map(String::as_str)));
+            let hint = suggestion.map(|name| format!("did you mean {name}?")).unwrap_or_default();
             return Err(p.usage(message).and_err(hint).into());
         }
     }
@@ -140,12 +141,12 @@ pub(super) fn rules(p: &Parser, found: &Found) -> Result<Rules, Failure> {
 
 fn entries(found: &Found, operations: &[Operation]) -> Result<BTreeSet<Entry>, Thrown> {
     let mut entries = BTreeSet::new();
-    for (who, from, permission) in [
+    for (principal_option, from, permission) in [
         ("allow-principal", "allow-host", Permission::Allow),
         ("deny-principal", "deny-host", Permission::Deny),
     ] {
         let hosts = if found.has(from) { found.values(from) } else { vec![EVERY_HOST] };
-        for principal in principals(found, who)? {
+        for principal in principals(found, principal_option)? {
             for host in &hosts {
                 for &operation in operations {
                     let (principal, host) = (principal.clone(), host.trim().to_owned());

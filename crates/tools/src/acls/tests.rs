@@ -1,6 +1,6 @@
 //! Tests of how `kafka-acls` translates options into ACLs.
 
-use super::words::{Operation, Resource};
+use super::types::{Operation, Resource};
 use super::{Plan, options};
 use crate::runtime::{Out, Stop};
 
@@ -44,7 +44,7 @@ fn refused(line: &str) -> String {
 }
 
 #[test]
-fn roles_stand_for_what_they_need() {
+fn producer_and_consumer_options_expand_to_operations() {
     assert_eq!(
         rules("--add --allow-principal User:p --producer --topic t --transactional-id tx --idempotent"),
         [
@@ -79,7 +79,7 @@ fn each_principal_gets_each_operation_from_each_host() {
 }
 
 #[test]
-fn misuse_is_told_in_kafkas_words() {
+fn usage_errors_match_kafka() {
     for (line, said) in [
         (
             "--add --topic t",
@@ -119,7 +119,7 @@ fn misuse_is_told_in_kafkas_words() {
 }
 
 #[test]
-fn a_slip_in_an_operation_is_explained() {
+fn misspelled_operation_gets_a_suggestion() {
     let stop = plan("--add --allow-principal User:b --operation Reed --topic t").err().expect("refused");
     assert!(stop.err.ends_with("did you mean Read?"), "{}", stop.err);
     assert!(!Operation::of_resource(Resource::Topic).contains(&Operation::Unknown));

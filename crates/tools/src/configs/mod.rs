@@ -63,7 +63,7 @@ impl From<ClusterError> for Failure {
 }
 
 /// Fails with the message alone, as Kafka's tool does for an `IllegalArgumentException`.
-fn refuse<T>(message: impl std::fmt::Display) -> Result<T, Failure> {
+fn reject<T>(message: impl std::fmt::Display) -> Result<T, Failure> {
     Err(Failure::Stop(Stop::error(message)))
 }
 

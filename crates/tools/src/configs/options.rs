@@ -144,38 +144,38 @@ pub(super) fn check(p: &Parser, found: &Found, entities: &Entities) -> Result<()
     let mut seen = BTreeSet::new();
     let twice: Vec<&str> = types.iter().map(String::as_str).filter(|kind| !seen.insert(*kind)).collect();
     if !twice.is_empty() {
-        return refuse(format!("Duplicate entity type(s) specified: {}", twice.join(",")));
+        return reject(format!("Duplicate entity type(s) specified: {}", twice.join(",")));
     }
     if !found.has("bootstrap-server") && !found.has("bootstrap-controller") {
-        return refuse("Either --bootstrap-server or --bootstrap-controller must be specified.");
+        return reject("Either --bootstrap-server or --bootstrap-controller must be specified.");
     }
     if let Some(wrong) = types.iter().find(|kind| !TYPES.contains(&kind.as_str())) {
-        return refuse(format!(
+        return reject(format!(
             "Invalid entity type {wrong}, the entity type must be one of {} with a --bootstrap-server or --bootstrap-controller argument",
             TYPES.join(", ")
         ));
     }
     if types.is_empty() {
-        return refuse("At least one entity type must be specified");
+        return reject("At least one entity type must be specified");
     }
     let both = types.len() == 2 && entities.has_type(USERS) && entities.has_type(CLIENTS);
     if types.len() > 1 && !both {
-        return refuse(format!("Only '{USERS}' and '{CLIENTS}' entity types may be specified together"));
+        return reject(format!("Only '{USERS}' and '{CLIENTS}' entity types may be specified together"));
     }
     let long = ["entity-name", "entity-type", "entity-default"].iter().any(|flag| found.has(flag));
     if long && NAMED.iter().chain(&DEFAULTS).any(|(flag, _)| found.has(flag)) {
-        return refuse(
+        return reject(
             "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
         );
     }
     if found.has("bootstrap-server") && found.has("bootstrap-controller") {
-        return refuse("Only one of --bootstrap-server or --bootstrap-controller can be specified");
+        return reject("Only one of --bootstrap-server or --bootstrap-controller can be specified");
     }
     check_names(entities)?;
     if found.has("describe") { check_describe(found, entities) } else { check_alter(found, entities) }
 }
 
-fn refuse<T>(message: impl std::fmt::Display) -> Result<T, Stop> {
+fn reject<T>(message: impl std::fmt::Display) -> Result<T, Stop> {
     Err(Stop::error(message))
 }
 
@@ -184,12 +184,12 @@ fn check_names(entities: &Entities) -> Result<(), Stop> {
     for name in entities.names.iter().filter(|name| !name.is_empty()) {
         let of_broker = entities.has_type(BROKERS) || entities.has_type(LOGGERS);
         if of_broker && name.parse::<i32>().is_err() {
-            return refuse(format!(
+            return reject(format!(
                 "The entity name for {kind} must be a valid integer broker id, but it is: {name}"
             ));
         }
         if entities.has_type(IPS) && (name.as_str(), 0).to_socket_addrs().is_err() {
-            return refuse(format!(
+            return reject(format!(
                 "The entity name for {kind} must be a valid IP or resolvable host, but it is: {name}"
             ));
         }
@@ -205,10 +205,10 @@ fn has_default(entities: &Entities) -> bool {
 fn check_describe(found: &Found, entities: &Entities) -> Result<(), Stop> {
     let types = entities.types.join(",");
     if !has_default(entities) && found.has("entity-default") {
-        return refuse(format!("--entity-default must not be specified with --describe of {types}"));
+        return reject(format!("--entity-default must not be specified with --describe of {types}"));
     }
     if entities.has_type(LOGGERS) && !entities.names.iter().any(|name| !name.is_empty()) {
-        return refuse(format!("An entity name must be specified with --describe of {types}"));
+        return reject(format!("An entity name must be specified with --describe of {types}"));
     }
     Ok(())
 }
@@ -217,24 +217,24 @@ fn check_alter(found: &Found, entities: &Entities) -> Result<(), Stop> {
     let named = entities.names.iter().any(|name| !name.is_empty());
     if has_default(entities) {
         if entities.names.is_empty() {
-            return refuse(
+            return reject(
                 "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips",
             );
         }
     } else if !named {
         let types = entities.types.join(",");
-        return refuse(format!("An entity name must be specified with --alter of {types}"));
+        return reject(format!("An entity name must be specified with --alter of {types}"));
     }
     if found.has("add-config") && found.has("add-config-file") {
-        return refuse("Only one of --add-config or --add-config-file must be specified");
+        return reject("Only one of --add-config or --add-config-file must be specified");
     }
     if !["add-config", "add-config-file", "delete-config"].iter().any(|flag| found.has(flag)) {
-        return refuse(
+        return reject(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
         );
     }
     if entities.types.len() != entities.names.len() {
-        return refuse("An entity name must be specified for every entity type");
+        return reject("An entity name must be specified for every entity type");
     }
     Ok(())
 }

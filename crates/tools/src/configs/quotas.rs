@@ -15,7 +15,7 @@ use ottla_protocol::messages::{
 use ottla_security::sasl::scram::Hash;
 
 use super::options::{CLIENTS, Entities, IPS, USERS};
-use super::{Failure, names, refuse};
+use super::{Failure, names, reject};
 use crate::runtime::{Out, Thrown, java, java_list};
 use crate::scram;
 
@@ -53,7 +53,7 @@ pub(super) async fn alter(
         let all = add_keys.iter().chain(&delete_keys);
         let unknown: Vec<&str> = all.filter(|key| !names::IPS.contains(key)).copied().collect();
         if !unknown.is_empty() {
-            return refuse(format!(
+            return reject(format!(
                 "Only connection quota configs can be added for '{IPS}' using --bootstrap-server. Unexpected config names: {}",
                 unknown.join(",")
             ));
@@ -67,7 +67,7 @@ pub(super) async fn alter(
         if !unknown.is_empty() {
             let (what, kind) =
                 if of_client { ("quota", CLIENTS) } else { ("quota and SCRAM credential", USERS) };
-            return refuse(format!(
+            return reject(format!(
                 "Only {what} configs can be {done} for '{kind}' using --bootstrap-server. Unexpected config names: Set{}",
                 java_list(unknown).replace('[', "(").replace(']', ")")
             ));
@@ -78,12 +78,12 @@ pub(super) async fn alter(
         return alter_quotas(cluster, entities, add, delete).await;
     }
     if entities.names.iter().any(String::is_empty) {
-        return refuse(
+        return reject(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM Credentials using --bootstrap-server.",
         );
     }
     if add_keys.iter().chain(&delete_keys).any(|key| is_quota(key)) {
-        return refuse(format!(
+        return reject(format!(
             "Cannot alter both quota and SCRAM credential configs simultaneously for '{USERS}' using --bootstrap-server."
         ));
     }
@@ -91,7 +91,7 @@ pub(super) async fn alter(
     let mut upsertions = Vec::new();
     for (key, value) in add {
         let made = scram::hash(key).map(|hash| scram::upsertion(user, hash, value));
-        upsertions.extend(made.transpose().or_else(refuse)?);
+        upsertions.extend(made.transpose().or_else(reject)?);
     }
     let deletions = delete_keys
         .iter()
@@ -115,12 +115,12 @@ async fn alter_quotas(
     let unset: Vec<&str> =
         delete.iter().map(String::as_str).filter(|key| !old.iter().any(|value| value.key == *key)).collect();
     if !unset.is_empty() {
-        return refuse(format!("Invalid config(s): {}", unset.join(",")));
+        return reject(format!("Invalid config(s): {}", unset.join(",")));
     }
     let mut ops = Vec::new();
     for (key, text) in add {
         let Ok(value) = text.trim().parse() else {
-            return refuse(format!("Cannot parse quota configuration value for {key}: {text}"));
+            return reject(format!("Cannot parse quota configuration value for {key}: {text}"));
         };
         ops.push(OpData { key: key.clone(), value, remove: false });
     }
@@ -145,7 +145,7 @@ async fn entries(
     entities: &Entities,
 ) -> Result<Vec<describe_client_quotas_response::EntryData>, Failure> {
     if entities.names.len() > entities.types.len() {
-        return refuse("More entity names specified than entity types");
+        return reject("More entity names specified than entity types");
     }
     let components = entities.types.iter().enumerate().map(|(i, kind)| {
         let (match_type, name) = match entities.names.get(i).map(String::as_str) {
@@ -156,9 +156,9 @@ async fn entries(
         ComponentData { entity_type: wire(kind).to_owned(), match_type, r#match: name }
     });
     let request = DescribeClientQuotasRequest { components: components.collect(), strict: true };
-    let answer = cluster.any(&request).await?;
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
-    Ok(answer.entries.unwrap_or_default())
+    let response = cluster.any(&request).await?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    Ok(response.entries.unwrap_or_default())
 }
 
 pub(super) async fn describe(cluster: &Cluster, entities: &Entities, out: &mut Out) -> Result<(), Failure> {
@@ -193,9 +193,9 @@ pub(super) async fn describe_users_and_clients(
     let users = entities.names.iter().map(|name| UserName { name: name.clone() }).collect::<Vec<_>>();
     let request =
         DescribeUserScramCredentialsRequest { users: Some(users).filter(|users| !users.is_empty()) };
-    let answer = cluster.any(&request).await?;
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
-    for result in answer.results {
+    let response = cluster.any(&request).await?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
+    for result in response.results {
         let user = &result.user;
         // RESOURCE_NOT_FOUND: silently skip a user who has no credentials.
         if result.error_code == 91 {

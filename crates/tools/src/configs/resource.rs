@@ -12,7 +12,7 @@ use ottla_protocol::messages::{
 };
 
 use super::options::{BROKERS, CLIENT_METRICS, GROUPS, LOGGERS, TOPICS};
-use super::{Failure, refuse, singular};
+use super::{Failure, reject, singular};
 use crate::runtime::{Out, Thrown};
 use crate::topics::filter;
 
@@ -47,14 +47,14 @@ fn source(source: i8) -> &'static str {
 }
 
 /// Returns the broker that must handle the request, or `None` if any can.
-fn only_at(kind: &str, name: &str) -> Result<Option<i32>, Failure> {
+fn required_broker(kind: &str, name: &str) -> Result<Option<i32>, Failure> {
     if !(kind == LOGGERS || kind == BROKERS && !name.is_empty()) {
         return Ok(None);
     }
     match name.parse() {
         Ok(id) => Ok(Some(id)),
         Err(_) => {
-            refuse(format!("The entity name for {kind} must be a valid integer broker id, found: {name}"))
+            reject(format!("The entity name for {kind} must be a valid integer broker id, found: {name}"))
         }
     }
 }
@@ -72,7 +72,7 @@ pub(super) async fn alter(
         let all = delete.iter().chain(add.iter().map(|(key, _)| key));
         let unknown: Vec<&str> = all.filter(|key| !known.contains(*key)).map(String::as_str).collect();
         if !unknown.is_empty() {
-            return refuse(format!("Invalid broker logger(s): {}", unknown.join(",")));
+            return reject(format!("Invalid broker logger(s): {}", unknown.join(",")));
         }
     }
     let removed = delete.iter().map(|key| AlterableConfig {
@@ -93,11 +93,11 @@ pub(super) async fn alter(
         }],
         validate_only: false,
     };
-    let answer = match only_at(kind, name)? {
+    let response = match required_broker(kind, name)? {
         Some(broker) => cluster.node(broker, &request).await?,
         None => cluster.controller(&request).await?,
     };
-    for resource in &answer.responses {
+    for resource in &response.responses {
         Thrown::of_item(resource.error_code, resource.error_message.as_deref())?;
     }
     Ok(())
@@ -169,10 +169,10 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
         BROKERS | LOGGERS => cluster.nodes().iter().map(|node| node.id.to_string()).collect(),
         GROUPS => {
             let mut groups = BTreeSet::new();
-            for (_, answer) in cluster.each(&ListGroupsRequest::default()).await {
-                let answer = answer?;
-                Thrown::of_item(answer.error_code, None)?;
-                groups.extend(answer.groups.into_iter().map(|group| group.group_id));
+            for (_, response) in cluster.each(&ListGroupsRequest::default()).await {
+                let response = response?;
+                Thrown::of_item(response.error_code, None)?;
+                groups.extend(response.groups.into_iter().map(|group| group.group_id));
             }
             // Older brokers cannot list groups that exist only as a configuration.
             match with_configs(cluster, wire(kind, "").0).await {
@@ -187,9 +187,9 @@ async fn entities(cluster: &Cluster, kind: &str) -> Result<BTreeSet<String>, Fai
 }
 
 async fn with_configs(cluster: &Cluster, resource_type: i8) -> Result<BTreeSet<String>, Failure> {
-    let answer = cluster.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] }).await?;
-    Thrown::of_item(answer.error_code, None)?;
-    Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name).collect())
+    let response = cluster.any(&ListConfigResourcesRequest { resource_types: vec![resource_type] }).await?;
+    Thrown::of_item(response.error_code, None)?;
+    Ok(response.config_resources.into_iter().map(|resource| resource.resource_name).collect())
 }
 
 /// Fetches an entity's configuration, sorted by name: every key with `all`, otherwise only its dynamic
@@ -214,12 +214,12 @@ async fn configs(
         include_synonyms: synonyms,
         include_documentation: false,
     };
-    let answer = match only_at(kind, name)? {
+    let response = match required_broker(kind, name)? {
         Some(broker) => cluster.node(broker, &request).await?,
         None => cluster.any(&request).await?,
     };
     let mut configs = Vec::new();
-    for result in answer.results {
+    for result in response.results {
         Thrown::of_item(result.error_code, result.error_message.as_deref())?;
         let own = |config: &DescribeConfigsResourceResult| {
             all || own_source.is_none_or(|own| config.config_source == own)

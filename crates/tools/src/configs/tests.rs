@@ -32,7 +32,7 @@ fn names_belong_to_kinds_in_the_order_given() {
 }
 
 #[test]
-fn wrong_entities_are_refused_in_kafkas_words() {
+fn invalid_entity_errors_match_kafka() {
     for (line, message) in [
         ("--entity-type topics", "Command must include exactly one action: --describe, --alter"),
         ("--describe", "At least one entity type must be specified"),

@@ -20,7 +20,7 @@ pub(crate) struct Command {
     /// Validates the options, and handles `--help` and `--version`.
     pub(crate) check: fn(&Parser, &Found, &mut Out) -> Result<(), Stop>,
     /// A hint added to the error when the cluster does not support this group type.
-    pub(crate) not_served: Option<&'static str>,
+    pub(crate) unsupported_hint: Option<&'static str>,
 }
 
 impl Command {
@@ -81,7 +81,7 @@ impl Command {
                 parser.usage(&thrown.message)
             }
             Failure::Thrown(thrown) => {
-                let why = self.not_served.filter(|_| matches!(thrown.reason, Reason::Unsupported(_)));
+                let why = self.unsupported_hint.filter(|_| matches!(thrown.reason, Reason::Unsupported(_)));
                 let line = format!("Executing {} group command failed due to {}", self.kind, thrown.message);
                 let stop = Stop::said(error_line(&line)).and_err(thrown.causes);
                 match why {
@@ -154,8 +154,8 @@ pub(crate) async fn names(cluster: &Cluster, of: &str, found: &Found) -> Result<
 /// Deletes one group.
 pub(crate) async fn delete(cluster: &Cluster, group: &str) -> Result<(), Thrown> {
     let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    answer.results.iter().try_for_each(|result| Thrown::of_item(result.error_code, None))
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    response.results.iter().try_for_each(|result| Thrown::of_item(result.error_code, None))
 }
 
 /// The mutually exclusive views of `--describe`, for all group types.

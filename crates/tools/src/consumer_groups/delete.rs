@@ -136,14 +136,14 @@ async fn delete_offsets(
         topic.partitions.push(OffsetDeleteRequestPartition { partition_index: at.partition });
     }
     let request = OffsetDeleteRequest { group_id: group.to_owned(), topics };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
     let code = |code: i16| ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
-    let top = code(answer.error_code);
+    let top = code(response.error_code);
     for at in partitions {
         results.insert(at.clone(), if top == ErrorCode::None { Ok(()) } else { Err(top) });
     }
     let mut first = top;
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for at in topic.partitions.iter().filter(|at| at.error_code != 0) {
             let code = code(at.error_code);
             results.insert(TopicPartition::new(topic.name.as_str(), at.partition_index), Err(code));

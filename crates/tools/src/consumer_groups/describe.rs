@@ -9,8 +9,8 @@ use ottla_protocol::ErrorCode;
 use super::layout::{self, OffsetRow};
 use super::server::{self, Group};
 use super::{Failure, error_line, executed, rethrown};
-use crate::absent;
 use crate::args::jopt::Found;
+use crate::not_found;
 use crate::runtime::{Out, Thrown};
 
 pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
@@ -66,7 +66,7 @@ async fn not_found(cluster: &Cluster, name: &str, thrown: Thrown) -> Thrown {
             .caused(&format!("    next: it is a {kind} group: kafka-{kind}-groups describes it"));
     }
     // Print the message of Kafka before 4.0 first; the message of 4.3 follows.
-    let hint = absent::hint(name, &absent::groups(cluster).await);
+    let hint = not_found::hint(name, &not_found::groups(cluster).await);
     eprintln!("Error: Consumer group '{name}' does not exist.{hint}");
     executed(thrown)
 }

@@ -31,8 +31,12 @@ pub fn run(args: &[OsString]) -> ExitCode {
     runtime::tool("kafka-consumer-groups", args, consumer_groups)
 }
 
-const COMMAND: command::Command =
-    command::Command { kind: "consumer", parser: options::parser, check: options::check, not_served: None };
+const COMMAND: command::Command = command::Command {
+    kind: "consumer",
+    parser: options::parser,
+    check: options::check,
+    unsupported_hint: None,
+};
 
 fn consumer_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
     let (parser, found) = COMMAND.read(args, out)?;

@@ -101,8 +101,8 @@ impl Reset<'_> {
     ) -> Result<Offsets, Failure> {
         let found = self.found;
         if let Some(offset) = found.long("to-offset") {
-            let wanted = partitions.iter().map(|at| (at.clone(), offset)).collect();
-            return Ok(within(self.cluster, &wanted).await?);
+            let requested = partitions.iter().map(|at| (at.clone(), offset)).collect();
+            return Ok(within(self.cluster, &requested).await?);
         }
         if found.has("to-earliest") {
             return Ok(server::offsets(self.cluster, partitions, OffsetSpec::Earliest).await?);
@@ -123,12 +123,12 @@ impl Reset<'_> {
         }
         if let Some(path) = found.value("from-file") {
             let mut plan = plan::from_csv(&file(path)?, &found.values("group"))?;
-            let Some(wanted) = plan.remove(group) else {
+            let Some(requested) = plan.remove(group) else {
                 writeln!(out, "{}", error_line(&format!("No reset plan for group {group} found")))?;
                 self.has_failed = true;
                 return Ok(Offsets::new());
             };
-            return Ok(within(self.cluster, &wanted).await?);
+            return Ok(within(self.cluster, &requested).await?);
         }
         if found.has("to-current") {
             let committed = server::committed(self.cluster, group).await.map_err(rethrown)?;
@@ -158,10 +158,10 @@ pub(crate) async fn named(cluster: &Cluster, topics: &[&str]) -> Result<Vec<Topi
 }
 
 /// Clamps offsets to each log's range and logs every change.
-pub(crate) async fn within(cluster: &Cluster, wanted: &Offsets) -> Result<Offsets, Thrown> {
-    let starts = server::offsets(cluster, wanted.keys(), OffsetSpec::Earliest).await?;
-    let ends = server::offsets(cluster, wanted.keys(), OffsetSpec::Latest).await?;
-    let (offsets, warnings) = plan::within(wanted, &starts, &ends);
+pub(crate) async fn within(cluster: &Cluster, requested: &Offsets) -> Result<Offsets, Thrown> {
+    let starts = server::offsets(cluster, requested.keys(), OffsetSpec::Earliest).await?;
+    let ends = server::offsets(cluster, requested.keys(), OffsetSpec::Latest).await?;
+    let (offsets, warnings) = plan::within(requested, &starts, &ends);
     for warning in warnings {
         runtime::log("WARN", &warning, "org.apache.kafka.tools.OffsetsUtils");
     }
@@ -288,10 +288,10 @@ pub(crate) async fn commit(
         topics,
         ..OffsetCommitRequest::default()
     };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await;
-    let answer = answer.map_err(Thrown::from)?;
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await;
+    let response = response.map_err(Thrown::from)?;
     let mut failed: Vec<(TopicPartition, i16)> = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let of_id = known.topics.iter().find(|known| known.topic_id == topic.topic_id);
         let name = match topic.name.as_str() {
             "" => of_id.and_then(|topic| topic.name.as_deref()).unwrap_or_default(),

@@ -61,17 +61,17 @@ const STATES: [&str; 8] = [
 ];
 
 /// Converts a broker's type or state to the Java client's spelling. An empty string stays empty.
-pub(crate) fn spelled(known: &[&str], word: &str) -> String {
-    let spelled = known.iter().find(|known| known.eq_ignore_ascii_case(word));
-    match spelled {
-        Some(spelled) => (*spelled).to_owned(),
+pub(crate) fn java_spelling(known: &[&str], word: &str) -> String {
+    let java_spelling = known.iter().find(|known| known.eq_ignore_ascii_case(word));
+    match java_spelling {
+        Some(java_spelling) => (*java_spelling).to_owned(),
         None if word.is_empty() => String::new(),
         None => "Unknown".to_owned(),
     }
 }
 
 /// Converts a nonzero error code to its exception.
-pub(crate) fn refused(code: i16, message: Option<&str>) -> Result<(), Thrown> {
+pub(crate) fn check_error(code: i16, message: Option<&str>) -> Result<(), Thrown> {
     Thrown::of_item(code, message)
 }
 
@@ -84,12 +84,12 @@ pub(crate) async fn list(
 ) -> Result<Vec<ListedGroup>, Thrown> {
     let request = ListGroupsRequest { states_filter: states.to_vec(), types_filter: types.to_vec() };
     let mut groups: BTreeMap<String, ListedGroup> = BTreeMap::new();
-    for (_, answer) in cluster.each(&request).await {
-        let answer = answer?;
-        refused(answer.error_code, None)?;
-        for mut group in answer.groups {
-            group.group_type = spelled(&TYPES, &group.group_type);
-            group.group_state = spelled(&STATES, &group.group_state);
+    for (_, response) in cluster.each(&request).await {
+        let response = response?;
+        check_error(response.error_code, None)?;
+        for mut group in response.groups {
+            group.group_type = java_spelling(&TYPES, &group.group_type);
+            group.group_state = java_spelling(&STATES, &group.group_state);
             if protocols.is_none_or(|protocols| protocols.contains(&group.protocol_type.as_str())) {
                 groups.insert(group.group_id.clone(), group);
             }
@@ -125,13 +125,13 @@ pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Th
     };
     let mut why_not = None;
     match cluster.coordinator(CoordinatorKind::Group, group, &request).await {
-        Ok(answer) => {
-            for described in answer.groups {
+        Ok(response) => {
+            for described in response.groups {
                 match ErrorCode::from_i16(described.error_code) {
                     Some(ErrorCode::None) => return Ok(of_consumer(described, node)),
                     Some(ErrorCode::GroupIdNotFound) => why_not = described.error_message,
                     Some(ErrorCode::UnsupportedVersion) => {}
-                    _ => refused(described.error_code, described.error_message.as_deref())?,
+                    _ => check_error(described.error_code, described.error_message.as_deref())?,
                 }
             }
         }
@@ -140,8 +140,8 @@ pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Th
     }
     let request =
         DescribeGroupsRequest { groups: vec![group.to_owned()], include_authorized_operations: false };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    let Some(described) = answer.groups.into_iter().next() else {
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    let Some(described) = response.groups.into_iter().next() else {
         let message = format!("the coordinator did not describe {group}");
         return Err(Thrown::new("java.lang.IllegalStateException", message));
     };
@@ -149,7 +149,7 @@ pub(crate) async fn describe(cluster: &Cluster, group: &str) -> Result<Group, Th
         Some(ErrorCode::GroupIdNotFound) => why_not.as_deref().or(described.error_message.as_deref()),
         _ => described.error_message.as_deref(),
     };
-    refused(described.error_code, message)?;
+    check_error(described.error_code, message)?;
     if !matches!(described.protocol_type.as_str(), "" | "consumer") {
         return Err(Thrown::illegal_argument(format!(
             "GroupId {group} is not a consumer group ({}).",
@@ -174,7 +174,7 @@ fn of_consumer(described: consumer_group_describe_response::DescribedGroup, coor
     });
     Group {
         id: described.group_id,
-        state: spelled(&STATES, &described.group_state),
+        state: java_spelling(&STATES, &described.group_state),
         assignor: described.assignor_name,
         coordinator,
         members: members.collect(),
@@ -206,7 +206,7 @@ fn of_classic(described: describe_groups_response::DescribedGroup, coordinator: 
     });
     Group {
         id: described.group_id,
-        state: spelled(&STATES, &described.group_state),
+        state: java_spelling(&STATES, &described.group_state),
         assignor: described.protocol_data,
         coordinator,
         members: members.collect(),
@@ -222,32 +222,32 @@ pub(crate) async fn committed(
 ) -> Result<BTreeMap<TopicPartition, (i64, Option<i32>)>, Thrown> {
     // Before version 8, OffsetFetch names one group at the top level; later versions have a list of groups.
     let node = coordinator(cluster, group).await?;
-    let line = cluster.connection(node.id).await?;
-    let request = if line.version_of::<OffsetFetchRequest>().is_ok_and(|version| version < 8) {
+    let connection = cluster.connection(node.id).await?;
+    let request = if connection.version_of::<OffsetFetchRequest>().is_ok_and(|version| version < 8) {
         OffsetFetchRequest { group_id: group.to_owned(), topics: None, ..OffsetFetchRequest::default() }
     } else {
         let group_id = group.to_owned();
         let group = OffsetFetchRequestGroup { group_id, member_id: None, member_epoch: -1, topics: None };
         OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() }
     };
-    let answer = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
-    refused(answer.error_code, None)?;
+    let response = cluster.coordinator(CoordinatorKind::Group, group, &request).await?;
+    check_error(response.error_code, None)?;
     let mut offsets = BTreeMap::new();
     let mut put = |topic: &str, partition: i32, offset: i64, epoch: i32| {
         if offset >= 0 {
             offsets.insert(TopicPartition::new(topic, partition), (offset, (epoch >= 0).then_some(epoch)));
         }
     };
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for at in &topic.partitions {
             put(&topic.name, at.partition_index, at.committed_offset, at.committed_leader_epoch);
         }
     }
     // From version 10 on topics have ids in place of names.
-    let nameless = answer.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.name.is_empty());
+    let nameless = response.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.name.is_empty());
     let names = if nameless { ids(&cluster.metadata(None).await?) } else { BTreeMap::new() };
-    for group in &answer.groups {
-        refused(group.error_code, None)?;
+    for group in &response.groups {
+        check_error(group.error_code, None)?;
         for topic in &group.topics {
             let name = match names.get(&topic.topic_id) {
                 Some(name) if topic.name.is_empty() => name,
@@ -273,11 +273,11 @@ pub(crate) async fn topics(cluster: &Cluster, names: &BTreeSet<&str>) -> Result<
         return Ok(MetadataResponse::default());
     }
     let names: Vec<&str> = names.iter().copied().collect();
-    let answer = cluster.metadata(Some(&names)).await?;
-    for topic in &answer.topics {
-        refused(topic.error_code, None)?;
+    let response = cluster.metadata(Some(&names)).await?;
+    for topic in &response.topics {
+        check_error(topic.error_code, None)?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Lists the `spec` offset of each partition. One failed partition fails the call, like Java's `all()`.
@@ -291,10 +291,10 @@ pub(crate) async fn offsets(
     if wanted.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let answer =
+    let response =
         cluster.list_offsets(&wanted, Isolation::ReadUncommitted).await.map_err(|e| rethrown(e.into()))?;
     let mut offsets = BTreeMap::new();
-    for (partition, found) in answer {
+    for (partition, found) in response {
         match found {
             Ok(found) => {
                 offsets.insert(partition, found.offset);

@@ -6,7 +6,7 @@ use ottla_client::{Node, TopicPartition};
 
 use super::layout::{self, OffsetRow};
 use super::plan::{self, Offsets};
-use super::server::{Group, Member, TYPES, assigned, spelled};
+use super::server::{Group, Member, TYPES, assigned, java_spelling};
 use super::{describe, list};
 
 fn at(topic: &str, partition: i32) -> TopicPartition {
@@ -61,7 +61,7 @@ fn a_row_without_committed_offset_has_no_lag() {
 }
 
 #[test]
-fn the_head_of_the_members_stands_even_above_nothing() {
+fn members_header_is_printed_without_members() {
     assert_eq!(
         layout::members("g", &[], false, false),
         "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     \n"
@@ -88,7 +88,7 @@ fn assignments_are_text_by_topic() {
 }
 
 #[test]
-fn bytes_that_are_no_assignment_say_nothing() {
+fn invalid_assignment_bytes_are_empty() {
     let assigned = |bytes: &[u8]| assigned(&bytes::Bytes::copy_from_slice(bytes));
     assert!(assigned(&[0, 0, 0, 9, 1]).is_empty());
     assert!(assigned(&[0]).is_empty());
@@ -197,7 +197,7 @@ fn durations_are_read_as_java_reads_them() {
 }
 
 #[test]
-fn partitions_come_as_java_has_them() {
+fn partitions_follow_java_hash_order() {
     let items: Vec<(TopicPartition, ())> = (0..3).map(|partition| (at("t", partition), ())).collect();
     let order: Vec<i32> = plan::java_order(items).into_iter().map(|(at, ())| at.partition).collect();
     // "t".hashCode() = 116; (31 + p) * 31 + 116 = 1077, 1108, 1139: buckets 5 (1077), 4 (1108), 3 (1139) of 16.
@@ -205,10 +205,10 @@ fn partitions_come_as_java_has_them() {
 }
 
 #[test]
-fn words_of_servers_are_spelled_as_java_spells_them() {
-    assert_eq!(spelled(&TYPES, "classic"), "Classic");
-    assert_eq!(spelled(&TYPES, "new"), "Unknown");
-    assert_eq!(spelled(&TYPES, ""), "");
+fn types_and_states_use_java_spelling() {
+    assert_eq!(java_spelling(&TYPES, "classic"), "Classic");
+    assert_eq!(java_spelling(&TYPES, "new"), "Unknown");
+    assert_eq!(java_spelling(&TYPES, ""), "");
 }
 
 #[test]

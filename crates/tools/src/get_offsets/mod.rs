@@ -97,26 +97,26 @@ async fn offsets(
     let exclude = found.has("exclude-internal-topics");
     let all = cluster.metadata(None).await.map_err(|error| failed(error.into()))?;
     // Sorted as text, so t-10 comes before t-2.
-    let mut wanted: BTreeMap<String, TopicPartition> = BTreeMap::new();
+    let mut selected: BTreeMap<String, TopicPartition> = BTreeMap::new();
     for topic in all.topics.iter().filter(|topic| !(exclude && topic.is_internal)) {
         let Some(name) = topic.name.as_deref() else { continue };
         for partition in &topic.partitions {
             if filter.allows(name, partition.partition_index) {
                 let partition = TopicPartition::new(name, partition.partition_index);
-                wanted.insert(partition.to_string(), partition);
+                selected.insert(partition.to_string(), partition);
             }
         }
     }
-    if wanted.is_empty() {
+    if selected.is_empty() {
         return Err(occurred("Could not match any topic-partitions with the specified filters"));
     }
     let specs: Vec<(TopicPartition, OffsetSpec)> =
-        wanted.values().map(|partition| (partition.clone(), spec)).collect();
-    let answer = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await;
-    let mut answer = answer.map_err(|error| failed(error.into()))?;
+        selected.values().map(|partition| (partition.clone(), spec)).collect();
+    let response = cluster.list_offsets(&specs, Isolation::ReadUncommitted).await;
+    let mut response = response.map_err(|error| failed(error.into()))?;
     let mut offsets = Vec::new();
-    for partition in wanted.into_values() {
-        match answer.remove(&partition) {
+    for partition in selected.into_values() {
+        match response.remove(&partition) {
             Some(Ok(found)) if found.offset >= 0 => offsets.push((partition, found.offset)),
             Some(Err(code)) => eprintln!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",

@@ -15,8 +15,8 @@ struct Command {
     about: &'static str,
     /// Only in the interactive shell.
     interactive: bool,
-    least: usize,
-    most: usize,
+    min_args: usize,
+    max_args: usize,
 }
 
 const fn command(
@@ -25,9 +25,9 @@ const fn command(
     argument: Option<(&'static str, &'static str)>,
     about: &'static str,
     interactive: bool,
-    (least, most): (usize, usize),
+    (min_args, max_args): (usize, usize),
 ) -> Command {
-    Command { name, usage, argument, about, interactive, least, most }
+    Command { name, usage, argument, about, interactive, min_args, max_args }
 }
 
 const ANY: usize = usize::MAX;
@@ -115,7 +115,7 @@ positional arguments:
 
 /// Whether the shell continues after a command.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Ended {
+pub(super) enum Flow {
     Command,
     Exit,
 }
@@ -142,15 +142,15 @@ impl Shell {
     }
 
     /// Runs one command, given as words.
-    pub(super) fn run(&mut self, words: &[String], out: &mut Out) -> Result<Ended, Stop> {
+    pub(super) fn run(&mut self, words: &[String], out: &mut Out) -> Result<Flow, Stop> {
         let used = words.iter().rposition(|word| !word.is_empty()).map_or(0, |last| last + 1);
-        let Some((name, arguments)) = words[..used].split_first() else { return Ok(Ended::Command) };
+        let Some((name, arguments)) = words[..used].split_first() else { return Ok(Flow::Command) };
         match self.choose(name, arguments) {
-            Ok(command) if command.name == "exit" => return Ok(Ended::Exit),
+            Ok(command) if command.name == "exit" => return Ok(Flow::Exit),
             Ok(command) => self.act(command.name, arguments, out)?,
             Err(message) => writeln!(out, "{message}")?,
         }
-        Ok(Ended::Command)
+        Ok(Flow::Command)
     }
 
     /// Looks up a command and checks its arguments. The errors match argparse4j's.
@@ -169,10 +169,10 @@ impl Shell {
         if let Some(flag) = arguments.iter().find(|a| a.len() > 1 && a.starts_with('-')) {
             return Err(format!("unrecognized arguments: '{flag}'"));
         }
-        if arguments.len() < command.least {
+        if arguments.len() < command.min_args {
             return Err("too few arguments".to_owned());
         }
-        if let Some(extra) = arguments.get(command.most) {
+        if let Some(extra) = arguments.get(command.max_args) {
             return Err(format!("unrecognized arguments: '{extra}'"));
         }
         if command.name == "history"
@@ -440,9 +440,9 @@ mod tests {
             "history 2",
         ] {
             shell.remember(line);
-            assert_eq!(shell.run(&words(line), &mut out).unwrap(), Ended::Command);
+            assert_eq!(shell.run(&words(line), &mut out).unwrap(), Flow::Command);
         }
-        assert_eq!(shell.run(&words("exit"), &mut out).unwrap(), Ended::Exit);
+        assert_eq!(shell.run(&words("exit"), &mut out).unwrap(), Flow::Exit);
         assert_eq!(
             String::from_utf8(out.into_test()).unwrap(),
             "/image/topics\ncd: nope: no such directory.\ncd: ../provenance: not a directory.\n/\n\

@@ -69,7 +69,7 @@ pub(super) fn find(image: &Image, path: &str, working_directory: &str) -> Vec<Fo
 
 /// One element of a pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Piece {
+enum Token {
     Literal(char),
     One,
     Many,
@@ -77,20 +77,20 @@ enum Piece {
 
 /// A component with wildcards, as its alternatives.
 #[derive(Debug, PartialEq, Eq)]
-struct Pattern(Vec<Vec<Piece>>);
+struct Pattern(Vec<Vec<Token>>);
 
 /// Alternatives, each a list of pieces.
-type Paths = Vec<Vec<Piece>>;
+type Paths = Vec<Vec<Token>>;
 
 impl Pattern {
     /// Returns `None` if the component has no wildcards or is malformed; it is then matched literally.
     fn parse(component: &str) -> Option<Pattern> {
         let mut wild = false;
-        let mut done: Vec<Vec<Piece>> = vec![Vec::new()];
+        let mut done: Vec<Vec<Token>> = vec![Vec::new()];
         // Inside braces: the prefixes before them, and the alternatives so far.
         let mut group: Option<(Paths, Paths)> = None;
         let mut chars = component.chars();
-        let push = |paths: &mut Vec<Vec<Piece>>, piece: &Piece| {
+        let push = |paths: &mut Vec<Vec<Token>>, piece: &Token| {
             for path in paths {
                 path.push(piece.clone());
             }
@@ -99,9 +99,9 @@ impl Pattern {
             match c {
                 '?' | '*' => {
                     wild = true;
-                    push(&mut done, if c == '?' { &Piece::One } else { &Piece::Many });
+                    push(&mut done, if c == '?' { &Token::One } else { &Token::Many });
                 }
-                '\\' => push(&mut done, &Piece::Literal(chars.next().unwrap_or('\\'))),
+                '\\' => push(&mut done, &Token::Literal(chars.next().unwrap_or('\\'))),
                 '{' => {
                     if group.is_some() {
                         return None;
@@ -119,7 +119,7 @@ impl Pattern {
                         done = alternatives;
                     }
                 }
-                c => push(&mut done, &Piece::Literal(c)),
+                c => push(&mut done, &Token::Literal(c)),
             }
         }
         (wild && group.is_none()).then_some(Pattern(done))
@@ -131,21 +131,21 @@ impl Pattern {
     }
 }
 
-fn matches(pieces: &[Piece], name: &[char]) -> bool {
+fn matches(pieces: &[Token], name: &[char]) -> bool {
     // `retry` is the position to backtrack to when the text after the last `*` does not match.
     let (mut p, mut n, mut retry) = (0, 0, None);
     loop {
         match pieces.get(p) {
-            Some(Piece::Many) => {
+            Some(Token::Many) => {
                 retry = Some((p, n));
                 p += 1;
                 continue;
             }
-            Some(Piece::One) if n < name.len() => {
+            Some(Token::One) if n < name.len() => {
                 (p, n) = (p + 1, n + 1);
                 continue;
             }
-            Some(Piece::Literal(c)) if name.get(n) == Some(c) => {
+            Some(Token::Literal(c)) if name.get(n) == Some(c) => {
                 (p, n) = (p + 1, n + 1);
                 continue;
             }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use crate::args::argparse::{Arg, Parser};
 use crate::runtime::{self, Out, Stop};
-use commands::{Ended, Shell};
+use commands::{Flow, Shell};
 
 /// Runs the tool.
 pub fn run(args: &[OsString]) -> ExitCode {
@@ -53,7 +53,7 @@ fn shell(args: &[String], out: &mut Out) -> Result<(), Stop> {
         };
         let line = line.map_err(|error| Stop::error(format!("Unexpected error: {error}")))?;
         shell.remember(&line);
-        if shell.run(&commands::words(&line), out)? == Ended::Exit {
+        if shell.run(&commands::words(&line), out)? == Flow::Exit {
             return Ok(());
         }
     }

@@ -6,11 +6,11 @@
 mod cat;
 pub mod config;
 mod debug;
-mod deeds;
 mod doctor;
 mod group;
 mod handbook;
 mod notices;
+mod outcomes;
 mod rebalance;
 mod status;
 mod topic;
@@ -55,7 +55,7 @@ fn no_zookeeper(_: &[OsString]) -> ExitCode {
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Form {
+pub(crate) enum OutputFormat {
     /// Human-readable text.
     Text,
     /// A single JSON value.
@@ -67,15 +67,15 @@ pub(crate) enum Form {
 pub(crate) struct Output {
     /// Output format.
     #[arg(short, long, value_enum, default_value = "text", global = true)]
-    output: Form,
+    output: OutputFormat,
     /// Same as -o json.
     #[arg(long, global = true)]
     json: bool,
 }
 
 impl Output {
-    pub(crate) fn form(self) -> Form {
-        if self.json { Form::Json } else { self.output }
+    pub(crate) fn form(self) -> OutputFormat {
+        if self.json { OutputFormat::Json } else { self.output }
     }
 }
 
@@ -84,11 +84,11 @@ const COMMAND_CONFIG: &str = "command-config";
 /// The path given with `--command-config`.
 static COMMAND_CONFIG_FILE: OnceLock<String> = OnceLock::new();
 /// The properties loaded from `--command-config`.
-static OWN_PROPERTIES: OnceLock<Properties> = OnceLock::new();
+static BASE_PROPERTIES: OnceLock<Properties> = OnceLock::new();
 
 /// Returns the base configuration for every client that this command creates.
-pub(crate) fn own_properties() -> Properties {
-    OWN_PROPERTIES.get().cloned().unwrap_or_default()
+pub(crate) fn base_properties() -> Properties {
+    BASE_PROPERTIES.get().cloned().unwrap_or_default()
 }
 
 /// Parses a command line with clap. After printing help or a usage error, returns the exit status as `Err`.
@@ -97,14 +97,14 @@ pub(crate) fn own_properties() -> Properties {
 pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P, ExitCode> {
     let name = OsString::from(format!("ottla {name}"));
     let mut command = P::command();
-    let asks = asks_a_cluster(&command);
-    if asks {
+    let connects = connects_to_cluster(&command);
+    if connects {
         let file = clap::Arg::new(COMMAND_CONFIG).long(COMMAND_CONFIG).value_name("FILE").global(true);
         let help = "Client properties file, for a cluster that requires TLS or SASL authentication";
         command = command.arg(file.env("OTTLA_COMMAND_CONFIG").help(help));
     }
     let parsed = command.try_get_matches_from_mut(std::iter::once(&name).chain(args)).and_then(|matches| {
-        let file = if asks { login_file(&matches) } else { None };
+        let file = if connects { command_config_file(&matches) } else { None };
         Ok((P::from_arg_matches(&matches)?, file))
     });
     let (parsed, file) = parsed.map_err(|error| {
@@ -117,26 +117,26 @@ pub(crate) fn parse<P: clap::Parser>(name: &str, args: &[OsString]) -> Result<P,
             eprintln!("{}", stop.err);
             ExitCode::from(1)
         })?;
-        let _ = (OWN_PROPERTIES.set(read), COMMAND_CONFIG_FILE.set(file));
+        let _ = (BASE_PROPERTIES.set(read), COMMAND_CONFIG_FILE.set(file));
     }
     Ok(parsed)
 }
 
 /// Returns whether the command or one of its subcommands takes `--bootstrap`.
-fn asks_a_cluster(command: &clap::Command) -> bool {
+fn connects_to_cluster(command: &clap::Command) -> bool {
     command.get_arguments().any(|arg| arg.get_long() == Some("bootstrap"))
-        || command.get_subcommands().any(asks_a_cluster)
+        || command.get_subcommands().any(connects_to_cluster)
 }
 
 /// Returns the `--command-config` path. The innermost subcommand's value wins.
-fn login_file(matches: &clap::ArgMatches) -> Option<String> {
-    let below = matches.subcommand().and_then(|(_, below)| login_file(below));
+fn command_config_file(matches: &clap::ArgMatches) -> Option<String> {
+    let below = matches.subcommand().and_then(|(_, below)| command_config_file(below));
     below.or_else(|| matches.try_get_one::<String>(COMMAND_CONFIG).ok().flatten().cloned())
 }
 
 /// Connects to the cluster at `bootstrap`.
 pub(crate) async fn join(bootstrap: &str) -> Result<Cluster, String> {
-    join_with(bootstrap, &own_properties()).await
+    join_with(bootstrap, &base_properties()).await
 }
 
 /// Connects to the cluster at `bootstrap` with the given client properties.

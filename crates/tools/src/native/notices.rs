@@ -16,26 +16,26 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const BROKER: i8 = 4;
 /// The size limit of a health response. It has one line per problem, so anything larger is not a health
 /// response.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_HEALTH_BYTES: usize = 1 << 20;
 /// The size limit of a metrics response.
-const METRICS_BYTES: usize = 64 << 20;
+const MAX_METRICS_BYTES: usize = 64 << 20;
 
 /// Returns the warnings of all live brokers, except those already in `known` (a failed directory, for
 /// example).
 pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec<String> {
-    let told = of_each(cluster, |cluster, id, host| async move { of(&cluster, id, &host).await }).await;
-    let of_one = |(id, told): (i32, Result<Vec<String>, String>)| match told {
+    let results = of_each(cluster, |cluster, id, host| async move { of(&cluster, id, &host).await }).await;
+    let of_one = |(id, results): (i32, Result<Vec<String>, String>)| match results {
         Ok(notices) => {
             let lines = notices.into_iter().map(|notice| format!("broker {id}: {notice}"));
             lines.filter(|line| !known.iter().any(|(_, what)| what == line)).collect()
         }
         Err(why) => vec![why],
     };
-    told.into_iter().flat_map(of_one).collect()
+    results.into_iter().flat_map(of_one).collect()
 }
 
 /// Returns one broker's warnings. The list is empty if the broker has no operations port, or has it on an
@@ -44,17 +44,18 @@ pub(super) async fn of_all(cluster: &Cluster, known: &[(Health, String)]) -> Vec
 /// # Errors
 /// Fails if the port should be reachable but does not return this broker's status.
 async fn of(cluster: &Cluster, id: i32, host: &str) -> Result<Vec<String>, String> {
-    let Some(told) = told_port(cluster, id).await else { return Ok(Vec::new()) };
-    let Some(at) = reachable(told, host).await else { return Ok(Vec::new()) };
-    let silent =
+    let Some(reported) = reported_ops_address(cluster, id).await else { return Ok(Vec::new()) };
+    let Some(at) = reachable(reported, host).await else { return Ok(Vec::new()) };
+    let failed =
         |why: String| format!("failed to get the health of broker {id} from its operations port {at}: {why}");
-    let (status, body) = http_get(at, "/healthz?verbose", MOST_BYTES, PATIENCE).await.map_err(silent)?;
+    let (status, body) =
+        http_get(at, "/healthz?verbose", MAX_HEALTH_BYTES, REQUEST_TIMEOUT).await.map_err(failed)?;
     // The health endpoint requires authentication. That is not a problem of the node.
     if status == 401 {
         return Ok(Vec::new());
     }
     notices(&body, id, &cluster_id(cluster).await)
-        .ok_or_else(|| silent("the response is not from this broker".to_owned()))
+        .ok_or_else(|| failed("the response is not from this broker".to_owned()))
 }
 
 /// Fetches `/metrics` from each live broker.
@@ -63,28 +64,31 @@ pub(super) async fn metrics_of_all(cluster: &Cluster) -> Vec<(i32, Result<String
 }
 
 /// Calls `ask` concurrently with the ID and host of each live broker. The results are sorted by ID.
-async fn of_each<F>(cluster: &Cluster, ask: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
+async fn of_each<F>(cluster: &Cluster, query: impl Fn(Cluster, i32, String) -> F) -> Vec<(i32, F::Output)>
 where
     F: Future<Output: Send> + Send + 'static,
 {
     let nodes = cluster.nodes().into_iter().filter(|node| !node.fenced);
-    let asked: JoinSet<_> = nodes
+    let tasks: JoinSet<_> = nodes
         .map(|node| {
-            let (id, answer) = (node.id, ask(cluster.clone(), node.id, node.host.clone()));
-            async move { (id, answer.await) }
+            let (id, result) = (node.id, query(cluster.clone(), node.id, node.host.clone()));
+            async move { (id, result.await) }
         })
         .collect();
-    let mut told = asked.join_all().await;
-    told.sort_by_key(|(id, _)| *id);
-    told
+    let mut results = tasks.join_all().await;
+    results.sort_by_key(|(id, _)| *id);
+    results
 }
 
 async fn metrics(cluster: &Cluster, id: i32, host: &str) -> Result<String, String> {
-    let told = told_port(cluster, id).await.ok_or("the broker reports no operations port")?;
-    let at = reachable(told, host)
+    let reported = reported_ops_address(cluster, id).await.ok_or("the broker reports no operations port")?;
+    let at = reachable(reported, host)
         .await
         .ok_or("the broker's operations port is not reachable from this machine")?;
-    match http_get(at, "/metrics", METRICS_BYTES, PATIENCE).await.map_err(|why| format!("{at}: {why}"))? {
+    match http_get(at, "/metrics", MAX_METRICS_BYTES, REQUEST_TIMEOUT)
+        .await
+        .map_err(|why| format!("{at}: {why}"))?
+    {
         (200, body) => Ok(body),
         _ => Err(format!(
             "{at} did not return metrics; if it requires authentication, add metrics to ottla.ops.open"
@@ -97,37 +101,37 @@ async fn cluster_id(cluster: &Cluster) -> String {
 }
 
 /// Reads a broker's operations address with DescribeConfigs. Apache Kafka's brokers have no such key.
-async fn told_port(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
+async fn reported_ops_address(cluster: &Cluster, id: i32) -> Option<SocketAddr> {
     let resource = DescribeConfigsResource {
         resource_type: BROKER,
         resource_name: id.to_string(),
         configuration_keys: Some(vec![OPS_LISTENER.to_owned()]),
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-    let answer = timeout(PATIENCE, cluster.node(id, &request)).await.ok()?.ok()?;
+    let response = timeout(REQUEST_TIMEOUT, cluster.node(id, &request)).await.ok()?.ok()?;
     let config =
-        answer.results.into_iter().flat_map(|result| result.configs).find(|c| c.name == OPS_LISTENER)?;
+        response.results.into_iter().flat_map(|result| result.configs).find(|c| c.name == OPS_LISTENER)?;
     config.value?.parse().ok()
 }
 
 /// Returns the address at which this machine reaches the operations port of the broker advertised as `host`.
-async fn reachable(told: SocketAddr, host: &str) -> Option<SocketAddr> {
-    let found = timeout(PATIENCE, lookup_host((host, told.port()))).await.ok()?.ok()?;
-    place(told, &found.map(|at| at.ip()).collect::<Vec<_>>(), is_here)
+async fn reachable(reported: SocketAddr, host: &str) -> Option<SocketAddr> {
+    let found = timeout(REQUEST_TIMEOUT, lookup_host((host, reported.port()))).await.ok()?.ok()?;
+    place(reported, &found.map(|at| at.ip()).collect::<Vec<_>>(), is_local)
 }
 
 /// Accepts only the broker's own addresses, so that a broker cannot redirect the tool to another host.
-fn place(told: SocketAddr, broker: &[IpAddr], is_here: impl Fn(IpAddr) -> bool) -> Option<SocketAddr> {
+fn place(reported: SocketAddr, broker: &[IpAddr], is_local: impl Fn(IpAddr) -> bool) -> Option<SocketAddr> {
     let first = *broker.first()?;
-    match told.ip() {
-        ip if ip.is_unspecified() => Some(SocketAddr::new(first, told.port())),
-        ip if ip.is_loopback() => is_here(first).then_some(told),
-        ip => broker.contains(&ip).then_some(told),
+    match reported.ip() {
+        ip if ip.is_unspecified() => Some(SocketAddr::new(first, reported.port())),
+        ip if ip.is_loopback() => is_local(first).then_some(reported),
+        ip => broker.contains(&ip).then_some(reported),
     }
 }
 
 /// Returns whether `ip` belongs to this machine, which is the only case in which binding to it succeeds.
-fn is_here(ip: IpAddr) -> bool {
+fn is_local(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
@@ -148,14 +152,14 @@ struct Quorum {
 
 /// Extracts the warnings from a health response. Returns `None` if it is from another node or cluster.
 fn notices(body: &str, id: i32, cluster_id: &str) -> Option<Vec<String>> {
-    let mut told: NodeStatus = serde_json::from_str(body).ok()?;
-    if told.node_id != id || told.cluster_id != cluster_id {
+    let mut status: NodeStatus = serde_json::from_str(body).ok()?;
+    if status.node_id != id || status.cluster_id != cluster_id {
         return None;
     }
     // The fault tolerance warning concerns the whole cluster, so it is not repeated for each broker.
-    let of_voters = fault_tolerance(told.quorum.voters.len());
-    told.notices.retain(|notice| Some(notice) != of_voters.as_ref());
-    Some(told.notices)
+    let of_voters = fault_tolerance(status.quorum.voters.len());
+    status.notices.retain(|notice| Some(notice) != of_voters.as_ref());
+    Some(status.notices)
 }
 
 #[cfg(test)]
@@ -166,20 +170,20 @@ mod tests {
         ["1 controller: no fault tolerance for metadata; use 3","t-0 is not compacted and only grows: why"]}"#;
 
     #[test]
-    fn a_node_tells_what_only_it_knows() {
-        let told = |id, cluster| notices(BODY, id, cluster);
-        assert_eq!(told(2, "c"), Some(vec!["t-0 is not compacted and only grows: why".to_owned()]));
-        assert_eq!((told(1, "c"), told(2, "d")), (None, None), "another node has taken the port");
+    fn extracts_node_local_warnings() {
+        let results = |id, cluster| notices(BODY, id, cluster);
+        assert_eq!(results(2, "c"), Some(vec!["t-0 is not compacted and only grows: why".to_owned()]));
+        assert_eq!((results(1, "c"), results(2, "d")), (None, None), "another node has taken the port");
         for strange in ["", "{}", "[]", "<html>"] {
             assert_eq!(notices(strange, 2, "c"), None);
         }
     }
 
     #[test]
-    fn a_broker_is_asked_at_its_own_addresses_alone() {
-        let asked = |told: &str, is_here| {
+    fn connects_only_to_the_brokers_own_addresses() {
+        let asked = |results: &str, is_local| {
             let broker = ["10.0.0.7".parse().unwrap()];
-            place(told.parse().unwrap(), &broker, |_| is_here).map(|at| at.to_string())
+            place(results.parse().unwrap(), &broker, |_| is_local).map(|at| at.to_string())
         };
         assert_eq!(asked("0.0.0.0:8781", false).unwrap(), "10.0.0.7:8781");
         assert_eq!(asked("10.0.0.7:8781", false).unwrap(), "10.0.0.7:8781");

@@ -1,6 +1,6 @@
 //! `ottla status` (a one-screen cluster overview) and `ottla health` (a health check for scripts).
 
-mod answer;
+mod json_output;
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -11,10 +11,10 @@ use clap::Parser;
 use ottla_client::overview::{Health, Survey};
 use ottla_client::{Cluster, ClusterError};
 
-use super::{Form, Output, block_on, notices, own_properties, parse, unreachable};
-use crate::answer::json;
+use super::{Output, OutputFormat, base_properties, block_on, notices, parse, unreachable};
+use crate::json_output::json;
 use crate::stdio::{self, Colour};
-use answer::{HealthAnswer, StatusAnswer};
+use json_output::{HealthJson, StatusJson};
 
 /// Show the cluster's brokers, controller quorum and problems.
 #[derive(Debug, Parser)]
@@ -49,33 +49,33 @@ struct HealthArguments {
 }
 
 /// Reports a hung cluster sooner than the one-minute timeout of Kafka's tools.
-const PATIENCE_MS: u64 = 5_000;
+const REQUEST_TIMEOUT_MS: u64 = 5_000;
 /// Shorter than the request timeout, so that a server that accepts the connection but never responds is
 /// reported first.
 const CONNECT_MS: &str = "4000";
 
 /// Connects with the short timeouts of `status` and `health`.
 pub(super) async fn connect(bootstrap: &str) -> Result<Cluster, ClusterError> {
-    let patience = PATIENCE_MS.to_string();
-    let properties = own_properties()
-        .with("default.api.timeout.ms", &patience)
-        .with("request.timeout.ms", &patience)
+    let timeout_ms = REQUEST_TIMEOUT_MS.to_string();
+    let properties = base_properties()
+        .with("default.api.timeout.ms", &timeout_ms)
+        .with("request.timeout.ms", &timeout_ms)
         .with("socket.connection.setup.timeout.ms", CONNECT_MS)
         .with("socket.connection.setup.timeout.max.ms", CONNECT_MS)
         .with("client.id", "ottla-status");
     Cluster::connect(bootstrap, &properties).await
 }
 
-async fn look(bootstrap: &str) -> Result<Survey, ClusterError> {
+async fn survey(bootstrap: &str) -> Result<Survey, ClusterError> {
     let cluster = connect(bootstrap).await?;
     let view = Survey::ask(&cluster).await;
     cluster.close();
     view
 }
 
-/// Like [`look`], but also fetches node-local warnings, such as a disk that is filling up or a log that
+/// Like [`survey`], but also fetches node-local warnings, such as a disk that is filling up or a log that
 /// cannot be compacted.
-async fn look_closely(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
+async fn survey_with_notices(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterError> {
     let cluster = connect(bootstrap).await?;
     let view = Survey::ask(&cluster).await;
     let notices = match &view {
@@ -87,30 +87,30 @@ async fn look_closely(bootstrap: &str) -> Result<(Survey, Vec<String>), ClusterE
 }
 
 pub(super) fn status(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("status", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("status", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
         loop {
-            let code = match look_closely(&wanted.bootstrap).await {
+            let code = match survey_with_notices(&arguments.bootstrap).await {
                 Ok((view, notices)) => {
-                    let shown = match wanted.output.form() {
-                        Form::Text => text(&view, &notices, now_ms()),
-                        Form::Json => json(&StatusAnswer::of(&view, &notices)) + "\n",
+                    let shown = match arguments.output.form() {
+                        OutputFormat::Text => text(&view, &notices, now_ms()),
+                        OutputFormat::Json => json(&StatusJson::of(&view, &notices)) + "\n",
                     };
-                    if wanted.watch.is_some() && wanted.output.form() == Form::Text {
+                    if arguments.watch.is_some() && arguments.output.form() == OutputFormat::Text {
                         stdio::clear_screen();
                     }
                     print!("{shown}");
                     ExitCode::SUCCESS
                 }
                 Err(error) => {
-                    eprintln!("{}", unreachable(&wanted.bootstrap, &error));
+                    eprintln!("{}", unreachable(&arguments.bootstrap, &error));
                     ExitCode::from(1)
                 }
             };
-            match wanted.watch {
+            match arguments.watch {
                 Some(seconds) if stdio::is_read() => {
                     tokio::time::sleep(Duration::from_secs_f64(seconds.clamp(0.1, 3600.0))).await
                 }
@@ -121,31 +121,31 @@ pub(super) fn status(args: &[OsString]) -> ExitCode {
 }
 
 pub(super) fn health(args: &[OsString]) -> ExitCode {
-    let wanted: HealthArguments = match parse("health", args) {
-        Ok(wanted) => wanted,
+    let arguments: HealthArguments = match parse("health", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
-        let end = tokio::time::Instant::now() + Duration::from_secs_f64(wanted.wait.clamp(0.0, 86_400.0));
+        let end = tokio::time::Instant::now() + Duration::from_secs_f64(arguments.wait.clamp(0.0, 86_400.0));
         loop {
-            let found = look(&wanted.bootstrap).await;
+            let found = survey(&arguments.bootstrap).await;
             let health = found.as_ref().map_or(Health::Unreachable, Survey::health);
             if health != Health::Healthy && tokio::time::Instant::now() < end {
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 continue;
             }
             let complaints: Vec<String> = match &found {
-                Ok(view) => view.complaints().into_iter().map(|(_, what)| what).collect(),
-                Err(error) => vec![unreachable(&wanted.bootstrap, error)],
+                Ok(view) => view.complaints().into_iter().map(|(_, message)| message).collect(),
+                Err(error) => vec![unreachable(&arguments.bootstrap, error)],
             };
-            match wanted.output.form() {
-                Form::Text => {
+            match arguments.output.form() {
+                OutputFormat::Text => {
                     println!("{}", coloured(health));
                     for complaint in complaints {
                         println!("  {complaint}");
                     }
                 }
-                Form::Json => println!("{}", json(&HealthAnswer::of(health, complaints))),
+                OutputFormat::Json => println!("{}", json(&HealthJson::of(health, complaints))),
             }
             return ExitCode::from(health as u8);
         }
@@ -171,8 +171,8 @@ fn text(view: &Survey, notices: &[String], now_ms: i64) -> String {
     let mut out = String::new();
     let health = view.health();
     let _ = writeln!(out, "cluster {}: {}", view.cluster_id, coloured(health));
-    for what in view.complaints().iter().map(|(_, what)| what).chain(notices) {
-        let _ = writeln!(out, "  {what}");
+    for message in view.complaints().iter().map(|(_, message)| message).chain(notices) {
+        let _ = writeln!(out, "  {message}");
     }
     let _ = writeln!(out, "\nbrokers");
     let rows = view.brokers.iter().map(|broker| {
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_stand_to_the_right() {
+    fn numbers_are_right_aligned() {
         let mut out = String::new();
         table(
             &mut out,
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_told_as_people_do() {
+    fn formats_relative_times() {
         assert_eq!(ago(-1, 5), "unknown");
         assert_eq!(ago(1_000, 2_000), "now");
         assert_eq!(ago(1_000, 31_000), "30 s ago");

@@ -20,7 +20,7 @@ use crate::consumer_groups::executed;
 use crate::runtime::{self, Out, Stop, Thrown, java};
 #[cfg(test)]
 pub(crate) use options::parser;
-use plan::{DirMove, Replica, Wanted, command_failed, join};
+use plan::{DirMove, ReassignmentSpec, Replica, command_failed, join};
 
 const EXISTING: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
@@ -67,7 +67,7 @@ impl From<std::io::Error> for Failure {
 
 /// Kafka's TerseException: the message alone, on standard output.
 fn terse(message: impl std::fmt::Display) -> Failure {
-    Failure::Stop(Stop::said(message))
+    Failure::Stop(Stop::status_lines(message))
 }
 
 fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
@@ -76,7 +76,7 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::said(format!("Error: {}", misuse.message()))
+            Stop::status_lines(format!("Error: {}", misuse.message()))
         } else {
             Stop::error(misuse.message()).and_err(misuse.more())
         }
@@ -91,7 +91,9 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
         act(&cluster, &found, out).await
     });
     done.map_err(|failure| match failure {
-        Failure::Thrown(thrown) => Stop::said(format!("Error: {}", thrown.message)).and_err(thrown.causes),
+        Failure::Thrown(thrown) => {
+            Stop::status_lines(format!("Error: {}", thrown.message)).and_err(thrown.causes)
+        }
         Failure::Stop(stop) => stop,
     })
 }
@@ -105,13 +107,13 @@ async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Fail
         return generate(cluster, found, out).await;
     }
     let path = found.value("reassignment-json-file").unwrap_or_default();
-    let wanted = plan::reassignment(&json::read(path)?, path)?;
+    let spec = plan::reassignment(&json::read(path)?, path)?;
     if found.has("verify") {
-        verify(cluster, found, &wanted, out).await
+        verify(cluster, found, &spec, out).await
     } else if found.has("execute") {
-        execute(cluster, found, &wanted, out).await
+        execute(cluster, found, &spec, out).await
     } else {
-        cancel(cluster, found, &wanted, out).await
+        cancel(cluster, found, &spec, out).await
     }
 }
 
@@ -130,8 +132,13 @@ async fn generate(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
     Ok(())
 }
 
-async fn execute(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out) -> Result<(), Failure> {
-    let proposed = plan::executable(wanted)?;
+async fn execute(
+    cluster: &Cluster,
+    found: &Found,
+    spec: &ReassignmentSpec,
+    out: &mut Out,
+) -> Result<(), Failure> {
+    let proposed = plan::executable(spec)?;
     let ongoing = server::ongoing(cluster).await?;
     if !found.has("additional") && !ongoing.is_empty() {
         return Err(terse(EXISTING));
@@ -165,13 +172,13 @@ async fn execute(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Ou
         writeln!(out, "The inter-broker throttle limit was set to {throttle} B/s")?;
     }
     if dir_throttle >= 0 {
-        let brokers = wanted.dirs.keys().map(|replica| replica.broker).collect();
+        let brokers = spec.dirs.keys().map(|replica| replica.broker).collect();
         server::throttle_brokers(cluster, &brokers, &server::DIR_RATE, dir_throttle).await?;
         writeln!(out, "The replica-alter-dir throttle limit was set to {dir_throttle} B/s")?;
     }
     let fixed = found.has("disallow-replication-factor-change");
-    let asked = proposed.iter().map(|(at, replicas)| (at.clone(), Some(replicas.clone()))).collect();
-    let errors = server::alter(cluster, asked, !fixed).await?;
+    let targets = proposed.iter().map(|(at, replicas)| (at.clone(), Some(replicas.clone()))).collect();
+    let errors = server::alter(cluster, targets, !fixed).await?;
     if !errors.is_empty() {
         return Err(terse(format!("Error reassigning partition(s):\n{}", lines(&errors))));
     }
@@ -182,10 +189,10 @@ async fn execute(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Ou
         plural(names.len()),
         join(&names, ",")
     )?;
-    if wanted.dirs.is_empty() {
+    if spec.dirs.is_empty() {
         return Ok(());
     }
-    move_dirs(cluster, found, wanted.dirs.clone(), out).await
+    move_dirs(cluster, found, spec.dirs.clone(), out).await
 }
 
 fn plural(count: usize) -> &'static str {
@@ -230,43 +237,56 @@ async fn move_dirs(
     }
 }
 
-async fn dir_moves(cluster: &Cluster, wanted: &Wanted) -> Result<BTreeMap<Replica, DirMove>, Failure> {
-    let known = server::dirs(cluster, &wanted.dirs.keys().cloned().collect()).await?;
+async fn dir_moves(
+    cluster: &Cluster,
+    spec: &ReassignmentSpec,
+) -> Result<BTreeMap<Replica, DirMove>, Failure> {
+    let known = server::dirs(cluster, &spec.dirs.keys().cloned().collect()).await?;
     let of = |(replica, target): (&Replica, &String)| {
         let dirs = known.get(replica);
         let current = dirs.and_then(|dirs| dirs.current.as_deref());
         let future = dirs.and_then(|dirs| dirs.future.as_deref());
         (replica.clone(), DirMove::of(target, current, future))
     };
-    Ok(wanted.dirs.iter().map(of).collect())
+    Ok(spec.dirs.iter().map(of).collect())
 }
 
-async fn verify(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out) -> Result<(), Failure> {
+async fn verify(
+    cluster: &Cluster,
+    found: &Found,
+    spec: &ReassignmentSpec,
+    out: &mut Out,
+) -> Result<(), Failure> {
     let ongoing = server::ongoing(cluster).await?;
     let targets: BTreeMap<&TopicPartition, &Vec<i32>> =
-        wanted.partitions.iter().map(|(at, replicas)| (at, replicas)).collect();
+        spec.partitions.iter().map(|(at, replicas)| (at, replicas)).collect();
     let rest: BTreeSet<&str> =
         targets.keys().filter(|at| !ongoing.contains_key(**at)).map(|at| &*at.topic).collect();
-    let current = server::replicas_there(cluster, &rest).await?;
+    let current = server::existing_replicas(cluster, &rest).await?;
     writeln!(out, "Status of partition reassignment:")?;
     for (at, target) in targets {
         let now = current.get(at).map(Vec::as_slice).unwrap_or_default();
         let now = (!ongoing.contains_key(at)).then_some(now);
         writeln!(out, "{}", plan::verified(at, now, target))?;
     }
-    let moves = dir_moves(cluster, wanted).await?;
-    let said = moves.iter().map(|(replica, of)| of.line(replica, &wanted.dirs[replica]));
-    writeln!(out, "{}", said.collect::<Vec<_>>().join("\n"))?;
+    let moves = dir_moves(cluster, spec).await?;
+    let status_lines = moves.iter().map(|(replica, of)| of.line(replica, &spec.dirs[replica]));
+    writeln!(out, "{}", status_lines.collect::<Vec<_>>().join("\n"))?;
     let moving = moves.values().any(|of| matches!(of, DirMove::Active { .. }));
     if ongoing.is_empty() && !moving && !found.has("preserve-throttles") {
-        clear_throttles(cluster, wanted, out).await?;
+        clear_throttles(cluster, spec, out).await?;
     }
     Ok(())
 }
 
-async fn cancel(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out) -> Result<(), Failure> {
+async fn cancel(
+    cluster: &Cluster,
+    found: &Found,
+    spec: &ReassignmentSpec,
+    out: &mut Out,
+) -> Result<(), Failure> {
     let ongoing = server::ongoing(cluster).await?;
-    let named: BTreeSet<&TopicPartition> = wanted.partitions.iter().map(|(at, _)| at).collect();
+    let named: BTreeSet<&TopicPartition> = spec.partitions.iter().map(|(at, _)| at).collect();
     let active: Vec<TopicPartition> = ongoing
         .iter()
         .filter(|(at, of)| {
@@ -290,7 +310,7 @@ async fn cancel(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out
         writeln!(out, "Successfully cancelled partition reassignment{plural} for: {}", join(&active, ","))?;
     }
     let mut back = BTreeMap::new();
-    for (replica, of) in dir_moves(cluster, wanted).await? {
+    for (replica, of) in dir_moves(cluster, spec).await? {
         if let DirMove::Active { current, .. } = of {
             back.insert(replica, current);
         }
@@ -303,18 +323,18 @@ async fn cancel(cluster: &Cluster, found: &Found, wanted: &Wanted, out: &mut Out
     if found.has("preserve-throttles") {
         return Ok(());
     }
-    clear_throttles(cluster, wanted, out).await
+    clear_throttles(cluster, spec, out).await
 }
 
 /// Removes every throttle that a reassignment may have set. The source brokers are no longer known, so all
 /// brokers are cleared.
-async fn clear_throttles(cluster: &Cluster, wanted: &Wanted, out: &mut Out) -> Result<(), Failure> {
+async fn clear_throttles(cluster: &Cluster, spec: &ReassignmentSpec, out: &mut Out) -> Result<(), Failure> {
     let mut brokers: BTreeSet<i32> = cluster.nodes().iter().map(|node| node.id).collect();
-    brokers.extend(wanted.partitions.iter().flat_map(|(_, replicas)| replicas));
+    brokers.extend(spec.partitions.iter().flat_map(|(_, replicas)| replicas));
     let named: Vec<i32> = java::hash_order_by(brokers.iter().copied().collect(), |broker| *broker as u32);
     writeln!(out, "Clearing broker-level throttles on broker{} {}", plural(named.len()), join(&named, ","))?;
     server::clear_broker_throttles(cluster, &brokers).await?;
-    let topics: BTreeSet<&str> = wanted.partitions.iter().map(|(at, _)| &*at.topic).collect();
+    let topics: BTreeSet<&str> = spec.partitions.iter().map(|(at, _)| &*at.topic).collect();
     let named = java::hash_order(topics.iter().copied().collect(), |topic| topic);
     writeln!(out, "Clearing topic-level throttles on topic{} {}", plural(named.len()), named.join(","))?;
     server::clear_topic_throttles(cluster, &topics).await?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::json;
-use crate::answer;
+use crate::json_output;
 use crate::runtime::{Thrown, java_list};
 
 /// The `log_dirs` entry that lets the broker choose the directory.
@@ -38,7 +38,7 @@ impl fmt::Display for Replica {
 /// A parsed reassignment file: its partitions in file order, including duplicates, and the requested log
 /// directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct ReassignmentSpec {
     pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
     pub(super) dirs: BTreeMap<Replica, String>,
 }
@@ -55,13 +55,13 @@ fn version(data: &serde_json::Map<String, Value>) -> Result<(), Thrown> {
 }
 
 /// Parses the file of `--reassignment-json-file`.
-pub(super) fn reassignment(text: &str, path: &str) -> Result<Wanted, Thrown> {
+pub(super) fn reassignment(text: &str, path: &str) -> Result<ReassignmentSpec, Thrown> {
     let data = json::parse(text, path)
         .map_err(|thrown| Thrown { message: format!("{}: {}", thrown.class, thrown.message), ..thrown })?;
     let data = json::object(&data)?;
     version(data)?;
-    let mut wanted = Wanted::default();
-    let Some(list) = data.get("partitions") else { return Ok(wanted) };
+    let mut spec = ReassignmentSpec::default();
+    let Some(list) = data.get("partitions") else { return Ok(spec) };
     for entry in json::array(list)? {
         let entry = json::object(entry)?;
         let topic = json::text(json::field(entry, "topic")?)?;
@@ -78,30 +78,30 @@ pub(super) fn reassignment(text: &str, path: &str) -> Result<Wanted, Thrown> {
                 )));
             }
             for (broker, dir) in replicas.iter().zip(dirs).filter(|(_, dir)| *dir != ANY_LOG_DIR) {
-                wanted.dirs.insert(Replica { broker: *broker, at: at.clone() }, dir.to_owned());
+                spec.dirs.insert(Replica { broker: *broker, at: at.clone() }, dir.to_owned());
             }
         }
-        wanted.partitions.push((at, replicas));
+        spec.partitions.push((at, replicas));
     }
-    Ok(wanted)
+    Ok(spec)
 }
 
 /// Validates a file for `--execute`: no duplicate partitions or replicas, and no empty replica lists.
-pub(super) fn executable(wanted: &Wanted) -> Result<Assignment, Thrown> {
-    if wanted.partitions.is_empty() {
+pub(super) fn executable(spec: &ReassignmentSpec) -> Result<Assignment, Thrown> {
+    if spec.partitions.is_empty() {
         return Err(command_failed("Partition reassignment list cannot be empty"));
     }
-    if wanted.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
+    if spec.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
         return Err(command_failed("Partition replica list cannot be empty"));
     }
-    let names: Vec<&TopicPartition> = wanted.partitions.iter().map(|(at, _)| at).collect();
+    let names: Vec<&TopicPartition> = spec.partitions.iter().map(|(at, _)| at).collect();
     let twice = join(&duplicates(&names), ",");
     if !twice.is_empty() {
         return Err(command_failed(format!(
             "Partition reassignment contains duplicate topic partitions: {twice}"
         )));
     }
-    let twice: Vec<String> = wanted
+    let twice: Vec<String> = spec
         .partitions
         .iter()
         .map(|(at, replicas)| (at, duplicates(replicas)))
@@ -114,7 +114,7 @@ pub(super) fn executable(wanted: &Wanted) -> Result<Assignment, Thrown> {
             twice.join(". ")
         )));
     }
-    Ok(wanted.partitions.iter().cloned().collect())
+    Ok(spec.partitions.iter().cloned().collect())
 }
 
 /// Parses `--broker-list` and the topics of `--topics-to-move-json-file`.
@@ -177,7 +177,7 @@ pub(super) fn to_json(assignment: &Assignment, dirs: &BTreeMap<Replica, String>)
         let log_dirs = Some(replicas.iter().map(dir).collect());
         ReassignedPartition { topic: &at.topic, partition: at.partition, replicas, log_dirs }
     });
-    answer::json(&ReassignmentFile { version: 1, partitions: partitions.collect() })
+    json_output::json(&ReassignmentFile { version: 1, partitions: partitions.collect() })
 }
 
 fn duplicates<T: Ord + Clone>(items: &[T]) -> Vec<T> {

@@ -43,17 +43,17 @@ pub(super) struct Dirs {
     pub(super) future: Option<String>,
 }
 
-fn refused(code: i16, message: Option<&str>) -> Result<(), Failure> {
+fn check_error(code: i16, message: Option<&str>) -> Result<(), Failure> {
     Thrown::of_item(code, message).map_err(|thrown| executed(thrown).into())
 }
 
 /// Lists all ongoing reassignments.
 pub(crate) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, Failure> {
     let request = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
-    let answer = cluster.controller(&request).await?;
-    refused(answer.error_code, answer.error_message.as_deref())?;
+    let response = cluster.controller(&request).await?;
+    check_error(response.error_code, response.error_message.as_deref())?;
     let mut ongoing = Ongoing::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for of in topic.partitions {
             ongoing.insert(TopicPartition::new(topic.name.as_str(), of.partition_index), of);
         }
@@ -62,7 +62,7 @@ pub(crate) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, Failure> {
 }
 
 /// Fetches the assignment of `topics`, skipping those that do not exist.
-pub(super) async fn replicas_there(
+pub(super) async fn existing_replicas(
     cluster: &Cluster,
     topics: &BTreeSet<&str>,
 ) -> Result<Assignment, Failure> {
@@ -75,7 +75,7 @@ pub(super) async fn replicas_there(
         if topic.error_code == ErrorCode::UnknownTopicOrPartition as i16 {
             continue;
         }
-        refused(topic.error_code, None)?;
+        check_error(topic.error_code, None)?;
         let name = topic.name.unwrap_or_default();
         for partition in topic.partitions {
             replicas.insert(
@@ -92,7 +92,7 @@ pub(super) async fn replicas_of_topics(
     cluster: &Cluster,
     topics: &BTreeSet<&str>,
 ) -> Result<Assignment, Failure> {
-    let replicas = replicas_there(cluster, topics).await?;
+    let replicas = existing_replicas(cluster, topics).await?;
     match topics.iter().find(|topic| !replicas.keys().any(|at| *at.topic == ***topic)) {
         Some(missing) => Err(unknown(format!("Topic {missing} not found."))),
         None => Ok(replicas),
@@ -143,9 +143,9 @@ pub(super) async fn dirs(
         let topics =
             topics.into_iter().map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions });
         let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
-        let answer = cluster.node(broker, &request).await?;
-        refused(answer.error_code, None)?;
-        for dir in answer.results.iter().filter(|dir| dir.error_code == 0) {
+        let response = cluster.node(broker, &request).await?;
+        check_error(response.error_code, None)?;
+        for dir in response.results.iter().filter(|dir| dir.error_code == 0) {
             for topic in &dir.topics {
                 for partition in &topic.partitions {
                     let at = TopicPartition::new(topic.name.as_str(), partition.partition_index);
@@ -160,9 +160,9 @@ pub(super) async fn dirs(
 }
 
 /// The source of randomness for replica placement.
-struct Dice;
+struct UuidRandom;
 
-impl Random for Dice {
+impl Random for UuidRandom {
     fn next_u64(&mut self) -> u64 {
         uuid::Uuid::new_v4().as_u64_pair().1.rotate_left(17) ^ uuid::Uuid::new_v4().as_u64_pair().0
     }
@@ -196,8 +196,8 @@ pub(super) fn propose(
     let mut proposed = Assignment::new();
     for (topic, partitions) in topics {
         let factor = i16::try_from(partitions[0].len()).unwrap_or(i16::MAX);
-        let placed = place(&usable, partitions.len(), factor, &mut Dice).map_err(|refusal| {
-            Thrown::of_item(refusal.code.into(), refusal.message.as_deref())
+        let placed = place(&usable, partitions.len(), factor, &mut UuidRandom).map_err(|error| {
+            Thrown::of_item(error.code.into(), error.message.as_deref())
                 .expect_err("a placement error has a nonzero code")
         })?;
         for (partition, replicas) in (0..).zip(placed) {
@@ -210,11 +210,11 @@ pub(super) fn propose(
 /// Sends AlterPartitionReassignments (`None` cancels a reassignment) and returns the errors by partition.
 pub(crate) async fn alter(
     cluster: &Cluster,
-    wanted: BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    targets: BTreeMap<TopicPartition, Option<Vec<i32>>>,
     may_change_factor: bool,
 ) -> Result<BTreeMap<TopicPartition, String>, Failure> {
     let mut topics: Vec<ReassignableTopic> = Vec::new();
-    for (at, replicas) in wanted {
+    for (at, replicas) in targets {
         if topics.last().is_none_or(|topic| topic.name != *at.topic) {
             topics.push(ReassignableTopic { name: at.topic.to_string(), partitions: Vec::new() });
         }
@@ -226,10 +226,10 @@ pub(crate) async fn alter(
         allow_replication_factor_change: may_change_factor,
         topics,
     };
-    let answer = cluster.controller(&request).await?;
-    refused(answer.error_code, answer.error_message.as_deref())?;
+    let response = cluster.controller(&request).await?;
+    check_error(response.error_code, response.error_message.as_deref())?;
     let mut errors = BTreeMap::new();
-    for topic in &answer.responses {
+    for topic in &response.responses {
         for partition in &topic.partitions {
             if let Err(thrown) = Thrown::of_item(partition.error_code, partition.error_message.as_deref()) {
                 errors.insert(
@@ -245,14 +245,14 @@ pub(crate) async fn alter(
 /// Sends AlterReplicaLogDirs and returns the replicas whose move has started.
 pub(crate) async fn alter_dirs(
     cluster: &Cluster,
-    wanted: &BTreeMap<Replica, String>,
+    targets: &BTreeMap<Replica, String>,
 ) -> Result<Vec<Replica>, Failure> {
     let mut by_broker: BTreeMap<i32, BTreeMap<&str, BTreeMap<String, Vec<i32>>>> = BTreeMap::new();
-    for (replica, dir) in wanted {
+    for (replica, dir) in targets {
         let topics = by_broker.entry(replica.broker).or_default().entry(dir).or_default();
         topics.entry(replica.at.topic.to_string()).or_default().push(replica.at.partition);
     }
-    let mut begun = Vec::new();
+    let mut started = Vec::new();
     for (broker, dirs) in by_broker {
         let dirs = dirs.into_iter().map(|(path, topics)| AlterReplicaLogDir {
             path: path.to_owned(),
@@ -261,13 +261,13 @@ pub(crate) async fn alter_dirs(
                 .map(|(name, partitions)| AlterReplicaLogDirTopic { name, partitions })
                 .collect(),
         });
-        let answer = cluster.node(broker, &AlterReplicaLogDirsRequest { dirs: dirs.collect() }).await?;
-        for topic in &answer.results {
+        let response = cluster.node(broker, &AlterReplicaLogDirsRequest { dirs: dirs.collect() }).await?;
+        for topic in &response.results {
             for partition in &topic.partitions {
                 let at = TopicPartition::new(topic.topic_name.as_str(), partition.partition_index);
                 let replica = Replica { broker, at };
                 match Thrown::of_item(partition.error_code, None) {
-                    Ok(()) => begun.push(replica),
+                    Ok(()) => started.push(replica),
                     // The broker does not have the replica yet.
                     Err(_) if partition.error_code == ErrorCode::ReplicaNotAvailable as i16 => {}
                     Err(thrown) => {
@@ -278,8 +278,8 @@ pub(crate) async fn alter_dirs(
             }
         }
     }
-    begun.sort_unstable();
-    Ok(begun)
+    started.sort_unstable();
+    Ok(started)
 }
 
 /// Alters configurations. Each broker's go to that broker, and those of topics to the controller.
@@ -292,11 +292,14 @@ async fn set(cluster: &Cluster, resources: Vec<AlterConfigsResource>) -> Result<
     }
     for (broker, resources) in calls {
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        let answer = match broker {
+        let response = match broker {
             Some(broker) => cluster.node(broker, &request).await?,
             None => cluster.controller(&request).await?,
         };
-        answer.responses.iter().try_for_each(|of| refused(of.error_code, of.error_message.as_deref()))?;
+        response
+            .responses
+            .iter()
+            .try_for_each(|of| check_error(of.error_code, of.error_message.as_deref()))?;
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ fn file(entries: &str) -> String {
 }
 
 #[test]
-fn a_file_written_is_a_file_read() {
+fn reassignment_file_round_trips() {
     let assignment = Assignment::from([(at("t", 10), vec![1]), (at("t", 2), vec![2, 1])]);
     let replica = Replica { broker: 1, at: at("t", 2) };
     let dirs = BTreeMap::from([(replica.clone(), "/data/\"1\"".to_owned())]);
@@ -68,7 +68,7 @@ fn broken_json_has_a_line_and_a_column() {
 }
 
 #[test]
-fn what_is_generated_from_is_checked() {
+fn generate_validates_its_input() {
     let topics = r#"{"topics":[{"topic":"a"},{"topic":"b"}],"version":1}"#;
     let (brokers, topics) = plan::to_generate(topics, "f.json", "2,1").expect("a good file");
     assert_eq!((brokers, topics), (vec![2, 1], vec!["a".to_owned(), "b".to_owned()]));
@@ -92,7 +92,7 @@ fn ongoing() -> plan::Ongoing {
 }
 
 #[test]
-fn the_list_names_what_comes_and_goes() {
+fn list_shows_adding_and_removing_replicas() {
     assert_eq!(plan::listed(&plan::Ongoing::new()), "No partition reassignments found.");
     assert_eq!(
         plan::listed(&ongoing()),
@@ -113,7 +113,7 @@ fn throttles_name_sources_for_leaders_and_newcomers_for_followers() {
 }
 
 #[test]
-fn verify_says_where_a_partition_stands() {
+fn verify_reports_each_partitions_state() {
     let t = at("t", 0);
     assert_eq!(plan::verified(&t, None, &[1]), "Reassignment of partition t-0 is still in progress.");
     assert_eq!(plan::verified(&t, Some(&[1]), &[1]), "Reassignment of partition t-0 is completed.");

@@ -35,7 +35,7 @@ use crate::runtime::{self, Out, Stop, Thrown};
 use layout::Offset;
 
 /// The group type, as ListGroups spells it.
-const OF: &str = "Share";
+const GROUP_TYPE: &str = "Share";
 /// States that share groups may have.
 const STATES: [&str; 3] = ["Stable", "Dead", "Empty"];
 
@@ -48,7 +48,7 @@ const COMMAND: Command = Command {
     kind: "share",
     parser: options::parser,
     check: options::check,
-    not_served: Some(
+    unsupported_hint: Some(
         "    cause: this cluster does not support share groups (KIP-932); they require the share.version feature\n    next: kafka-groups --list shows the existing groups",
     ),
 };
@@ -60,7 +60,7 @@ fn share_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
     if found.has("list") {
-        command::list(cluster, OF, &STATES, found, out).await
+        command::list(cluster, GROUP_TYPE, &STATES, found, out).await
     } else if found.has("describe") {
         describe(cluster, found, out).await
     } else if found.has("delete") {
@@ -82,13 +82,13 @@ async fn described(cluster: &Cluster, name: &str) -> Result<Group, Thrown> {
     let coordinator = server::coordinator(cluster, name).await?;
     let request =
         ShareGroupDescribeRequest { group_ids: vec![name.to_owned()], include_authorized_operations: false };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let Some(mut described) = answer.groups.into_iter().find(|group| group.group_id == name) else {
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
         let message = format!("the coordinator did not describe {name}");
         return Err(Thrown::new("java.lang.IllegalStateException", message));
     };
     Thrown::of_item(described.error_code, described.error_message.as_deref())?;
-    described.group_state = server::spelled(&STATES, &described.group_state);
+    described.group_state = server::java_spelling(&STATES, &described.group_state);
     Ok(Group { described, coordinator })
 }
 
@@ -134,7 +134,7 @@ pub(crate) async fn starts(
 
 async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
     let mut groups = Vec::new();
-    let names: BTreeSet<String> = command::names(cluster, OF, found).await?.into_iter().collect();
+    let names: BTreeSet<String> = command::names(cluster, GROUP_TYPE, found).await?.into_iter().collect();
     for name in names {
         groups.push(described(cluster, &name).await.map_err(executed)?);
     }
@@ -173,9 +173,9 @@ fn may_show(name: &str, state: &str, rows: usize, out: &mut Out) -> Result<bool,
 async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartition, Option<Offset>>, Thrown> {
     let group = DescribeShareGroupOffsetsRequestGroup { group_id: name.to_owned(), topics: None };
     let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let mut offsets = BTreeMap::new();
-    for group in answer.groups.into_iter().filter(|group| group.group_id == name) {
+    for group in response.groups.into_iter().filter(|group| group.group_id == name) {
         Thrown::of_item(group.error_code, group.error_message.as_deref())?;
         for topic in group.topics {
             for part in topic.partitions {
@@ -201,14 +201,14 @@ async fn offsets(cluster: &Cluster, name: &str) -> Result<BTreeMap<TopicPartitio
 }
 
 async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let there = command::listed(cluster, OF, &[]).await?;
-    let wanted: Vec<String> = match found.has("all-groups") {
-        true => there.iter().map(|group| group.group_id.clone()).collect(),
+    let existing = command::listed(cluster, GROUP_TYPE, &[]).await?;
+    let requested: Vec<String> = match found.has("all-groups") {
+        true => existing.iter().map(|group| group.group_id.clone()).collect(),
         false => found.values("group").into_iter().map(str::to_owned).collect(),
     };
     let mut results: BTreeMap<String, Result<(), Thrown>> = BTreeMap::new();
-    for name in wanted {
-        let listed = there.iter().find(|group| group.group_id == name);
+    for name in requested {
+        let listed = existing.iter().find(|group| group.group_id == name);
         let result = match layout::may_delete("Share", &name, listed.map(|group| &*group.group_state)) {
             Ok(()) => command::delete(cluster, &name).await,
             Err(thrown) => Err(thrown),
@@ -239,12 +239,12 @@ pub(crate) async fn alter(
         });
     }
     let request = AlterShareGroupOffsetsRequest { group_id: name.to_owned(), topics };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let mut failed: Vec<(TopicPartition, Thrown)> = Vec::new();
-    if let Err(thrown) = Thrown::of_item(answer.error_code, answer.error_message.as_deref()) {
+    if let Err(thrown) = Thrown::of_item(response.error_code, response.error_message.as_deref()) {
         failed.extend(targets.keys().map(|at| (at.clone(), thrown.clone())));
     } else {
-        for topic in &answer.responses {
+        for topic in &response.responses {
             for part in &topic.partitions {
                 let at = TopicPartition::new(topic.topic_name.as_str(), part.partition_index);
                 let wrong = Thrown::of_item(part.error_code, part.error_message.as_deref()).err();
@@ -268,12 +268,12 @@ async fn delete_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Resu
         group_id: name.to_owned(),
         topics: topics.iter().map(topic).collect(),
     };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
     let mut rows: BTreeMap<&str, Result<(), String>> = BTreeMap::new();
-    let whole = Thrown::of_item(answer.error_code, answer.error_message.as_deref());
+    let whole = Thrown::of_item(response.error_code, response.error_message.as_deref());
     if let Err(thrown) = &whole {
         let expected = matches!(
-            ErrorCode::from_i16(answer.error_code),
+            ErrorCode::from_i16(response.error_code),
             Some(
                 ErrorCode::InvalidGroupId
                     | ErrorCode::GroupIdNotFound
@@ -288,7 +288,7 @@ async fn delete_offsets(cluster: &Cluster, found: &Found, out: &mut Out) -> Resu
         writeln!(out, "{}", error_line(&line))?;
     }
     for topic in topics {
-        let own = answer.responses.iter().find(|result| result.topic_name == topic);
+        let own = response.responses.iter().find(|result| result.topic_name == topic);
         let result = whole.clone().and_then(|()| {
             own.map_or(Ok(()), |own| Thrown::of_item(own.error_code, own.error_message.as_deref()))
         });

@@ -62,33 +62,33 @@ pub(crate) fn parser() -> Parser {
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     command::check_first(p, found, ABOUT, &command::VIEWS, out)?;
-    let refuse = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
+    let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
     let has = |name: &str| found.has(name);
     let scoped = has("group") || has("all-groups");
     if has("delete") {
-        refuse(!scoped, "Option [delete] takes the options [group] or [all-groups].")?;
-        refuse(
+        reject_if(!scoped, "Option [delete] takes the options [group] or [all-groups].")?;
+        reject_if(
             has("group") && has("all-groups"),
             "Option [delete] takes either [group] or [all-groups], not both.",
         )?;
-        refuse(
+        reject_if(
             has("topic") || has("all-topics"),
             "Option [delete] does not take the options [topic] or [all-topics].",
         )?;
     }
-    refuse(
+    reject_if(
         has("delete-offsets") && !(has("group") && has("topic")),
         "Option [delete-offsets] takes the following options: [group], [topic]",
     )?;
     if has("reset-offsets") {
         command::check_dry_or_real(p, found, false)?;
-        refuse(!has("group"), "Option [reset-offsets] takes the option: [group]")?;
-        refuse(
+        reject_if(!has("group"), "Option [reset-offsets] takes the option: [group]")?;
+        reject_if(
             !SCOPES.iter().any(|scope| has(scope)),
             "Option [reset-offsets] takes one of these options: [all-topics], [from-file], [topic]",
         )?;
         command::check_scenarios(p, found, &SCOPES)?;
-        refuse(
+        reject_if(
             !SCENARIOS.iter().any(|scenario| has(scenario)),
             "Option [reset-offsets] takes one of these options: [from-file], [to-current], [to-datetime], \
              [to-earliest], [to-latest], [to-offset]",
@@ -98,7 +98,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     p.check_invalid(found, "group", &["all-groups"])?;
     p.check_invalid(found, "group", &["list"])?;
     p.check_invalid(found, "topic", &["list", "describe", "delete"])?;
-    refuse(
+    reject_if(
         ACTIONS.iter().filter(|action| has(action)).count() != 1,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, --delete-offsets.",
     )

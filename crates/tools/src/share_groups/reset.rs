@@ -59,11 +59,11 @@ async fn targets(
     out: &mut Out,
 ) -> Result<Option<Offsets>, Failure> {
     let targets = if let Some(offset) = found.long("to-offset") {
-        let wanted: Offsets = partitions.iter().map(|at| (at.clone(), offset)).collect();
-        within(cluster, &wanted).await?
+        let requested: Offsets = partitions.iter().map(|at| (at.clone(), offset)).collect();
+        within(cluster, &requested).await?
     } else if let Some(path) = found.value("from-file") {
-        let Some(wanted) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
-        within(cluster, &wanted).await?
+        let Some(requested) = plan::from_csv(&file(path)?, &[name])?.remove(name) else { return Ok(None) };
+        within(cluster, &requested).await?
     } else if let Some(text) = found.value("to-datetime") {
         at_time(cluster, partitions, plan::date_time(text)?, out).await?
     } else if found.has("to-current") {

@@ -14,7 +14,7 @@ use crate::consumer_groups::command::refused;
 use crate::runtime::{Out, Reason, Thrown};
 
 #[test]
-fn misuse_is_told_in_kafkas_words() {
+fn usage_errors_match_kafka() {
     for (line, said) in [
         (
             "--list --describe --all-groups",
@@ -121,7 +121,7 @@ fn groups_are_tables_of_kafkas_widths() {
 }
 
 #[test]
-fn what_could_not_be_deleted_is_told() {
+fn failed_deletions_are_reported() {
     let mut out = Out::new_for_test();
     let results = BTreeMap::from([
         ("a".to_owned(), Ok(())),

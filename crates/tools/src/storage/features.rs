@@ -8,7 +8,7 @@ use ottla_metadata::features::{Feature, METADATA_VERSION};
 use ottla_protocol::metadata_records::MetadataRecord;
 
 use super::arguments;
-use crate::features::{AS_LISTED, supported_releases};
+use crate::features::{LISTING_ORDER, supported_releases};
 
 /// Resolves `--release-version`, defaulting to the version of new clusters. With `tested`, unstable versions
 /// are accepted too.
@@ -35,7 +35,7 @@ pub(super) fn parse_level(text: &str) -> Result<(String, i16), String> {
 }
 
 /// Formats the bootstrap records like Kafka's `BootstrapMetadata.toString`.
-pub(super) fn told(bootstrap: &Bootstrap) -> String {
+pub(super) fn describe_bootstrap(bootstrap: &Bootstrap) -> String {
     let record = |(record, version): &(MetadataRecord, i16)| {
         let text = match record {
             MetadataRecord::FeatureLevelRecord(level) => {
@@ -54,12 +54,12 @@ pub(super) fn told(bootstrap: &Bootstrap) -> String {
     )
 }
 
-pub(super) fn version_mapping(wanted: &arguments::VersionMapping) -> Result<ExitCode, String> {
-    let version = release(wanted.release_version.as_deref(), true)?;
+pub(super) fn version_mapping(options: &arguments::VersionMapping) -> Result<ExitCode, String> {
+    let version = release(options.release_version.as_deref(), true)?;
     // Echo the name as the user gave it.
-    let name = wanted.release_version.as_deref().unwrap_or(version.name());
+    let name = options.release_version.as_deref().unwrap_or(version.name());
     println!("metadata.version={} ({name})", version.level());
-    for name in AS_LISTED {
+    for name in LISTING_ORDER {
         if let Some(feature) = Feature::named(name) {
             println!("{name}={}", feature.default_level(version));
         }
@@ -67,8 +67,8 @@ pub(super) fn version_mapping(wanted: &arguments::VersionMapping) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) fn dependencies(wanted: &arguments::FeatureDependencies) -> Result<ExitCode, String> {
-    for text in &wanted.feature {
+pub(super) fn dependencies(options: &arguments::FeatureDependencies) -> Result<ExitCode, String> {
+    for text in &options.feature {
         let (name, level) = parse_level(text).map_err(|_| {
             format!(
                 "Invalid feature format: {text}. Expected format: 'feature=version' (e.g. 'group.version=1')"
@@ -104,11 +104,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_records_are_told_in_kafkas_words() {
+    fn bootstrap_metadata_is_formatted_like_kafka() {
         let levels = [("group.version".to_owned(), 1), ("kraft.version".to_owned(), 1)].into();
         let version = MetadataVersion::from_level(29).unwrap();
         assert_eq!(
-            told(&Bootstrap::new(version, &levels)),
+            describe_bootstrap(&Bootstrap::new(version, &levels)),
             "BootstrapMetadata(records=[ApiMessageAndVersion(FeatureLevelRecord(name='metadata.version', featureLevel=29) \
              at version 0), ApiMessageAndVersion(FeatureLevelRecord(name='group.version', featureLevel=1) at version 0)], \
              metadataVersionLevel=29, source=format command)"

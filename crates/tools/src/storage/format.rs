@@ -21,7 +21,7 @@ use ottla_raft::{Endpoints, HostPort, ReplicaKey, VersionRange, Voter, VoterSet}
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
-use super::{Hold, arguments, features as feature_flags};
+use super::{DirectoryLocks, arguments, features as feature_flags};
 use crate::{config_file, scram};
 
 /// The quorum that a metadata directory is formatted for.
@@ -111,7 +111,7 @@ pub fn format(plan: &FormatPlan) -> Result<Vec<Formatted>, FormatError> {
     for dir in &fresh {
         std::fs::create_dir_all(dir).map_err(|error| cannot(dir, "create", &error))?;
     }
-    let _hold = Hold::of(fresh.iter().copied())?;
+    let _locks = DirectoryLocks::of(fresh.iter().copied())?;
     let mut formatted = Vec::new();
     for dir in fresh {
         let is_metadata = *dir == plan.metadata_dir;
@@ -152,12 +152,12 @@ fn voter_set(listener: &str, voters: &[(i32, String, u16, Uuid)]) -> VoterSet {
 
 fn cannot(dir: &Path, what: &str, error: &std::io::Error) -> FormatError {
     let user = rustix::process::geteuid().as_raw();
-    let who = if error.kind() == std::io::ErrorKind::PermissionDenied {
+    let user_note = if error.kind() == std::io::ErrorKind::PermissionDenied {
         format!(" (running as user id {user})")
     } else {
         String::new()
     };
-    FormatError(format!("cannot {what} {}: {error}{who}", dir.display()))
+    FormatError(format!("cannot {what} {}: {error}{user_note}", dir.display()))
 }
 
 /// Returns Kafka's error plus a summary of the directory's contents, so that the user does not delete data by
@@ -214,16 +214,16 @@ fn check_same(plan: &FormatPlan, dir: &Path, found: &MetaProperties) -> Result<(
 }
 
 /// Runs `kafka-storage format`.
-pub(super) fn run(wanted: &arguments::Format) -> Result<ExitCode, String> {
-    let loaded = config_file::load(&wanted.config, &[])?;
+pub(super) fn run(options: &arguments::Format) -> Result<ExitCode, String> {
+    let loaded = config_file::load(&options.config, &[])?;
     let config = &loaded.config;
-    check_cluster_id(&wanted.cluster_id, &wanted.config)?;
-    let users = wanted.add_scram.iter().map(|text| scram::record(text)).collect::<Result<Vec<_>, _>>()?;
-    let voters = voters(config, wanted)?;
+    check_cluster_id(&options.cluster_id, &options.config)?;
+    let users = options.add_scram.iter().map(|text| scram::record(text)).collect::<Result<Vec<_>, _>>()?;
+    let voters = voters(config, options)?;
     for dir in config.dirs.all() {
-        meant(dir).map_err(|why| format!("{}: {why}", wanted.config.display()))?;
+        meant(dir).map_err(|why| format!("{}: {why}", options.config.display()))?;
     }
-    let mut bootstrap = bootstrap(wanted, &voters, config)?;
+    let mut bootstrap = bootstrap(options, &voters, config)?;
     if !users.is_empty() && !bootstrap.version().has_scram() {
         return Err(format!(
             "SCRAM is only supported in metadata.version 3.5-IV2 or later, not in {}",
@@ -236,18 +236,18 @@ pub(super) fn run(wanted: &arguments::Format) -> Result<ExitCode, String> {
         dirs: config.dirs.all().into_iter().map(PathBuf::from).collect(),
         metadata_dir: PathBuf::from(&config.dirs.metadata),
         node_id: config.node_id,
-        cluster_id: wanted.cluster_id.clone(),
+        cluster_id: options.cluster_id.clone(),
         bootstrap,
         voters,
         controller_listener: config.listeners.controller_names.first().cloned().unwrap_or_default(),
-        ignore_formatted: wanted.ignore_formatted,
+        ignore_formatted: options.ignore_formatted,
     };
     let formatted = format(&plan).map_err(|error| error.0)?;
     if formatted.is_empty() {
         println!("All of the log directories are already formatted.");
         return Ok(ExitCode::SUCCESS);
     }
-    println!("Bootstrap metadata: {}", feature_flags::told(&plan.bootstrap));
+    println!("Bootstrap metadata: {}", feature_flags::describe_bootstrap(&plan.bootstrap));
     for one in &formatted {
         println!(
             "Formatting {} {} with {METADATA_VERSION} {}.",
@@ -257,8 +257,8 @@ pub(super) fn run(wanted: &arguments::Format) -> Result<ExitCode, String> {
         );
     }
     let dirs: Vec<String> = formatted.iter().map(|one| one.dir.display().to_string()).collect();
-    eprintln!("{} (log.dirs in {})", dirs.join(", "), wanted.config.display());
-    eprintln!("Next: {}", crate::runtime::start_of(&wanted.config));
+    eprintln!("{} (log.dirs in {})", dirs.join(", "), options.config.display());
+    eprintln!("Next: {}", crate::runtime::start_of(&options.config));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -294,10 +294,11 @@ fn check_cluster_id(id: &str, config: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn voters(config: &NodeConfig, wanted: &arguments::Format) -> Result<Voters, String> {
-    let flagged = wanted.standalone || wanted.no_initial_controllers || wanted.initial_controllers.is_some();
+fn voters(config: &NodeConfig, options: &arguments::Format) -> Result<Voters, String> {
+    let flagged =
+        options.standalone || options.no_initial_controllers || options.initial_controllers.is_some();
     if !config.quorum.voters.is_empty() {
-        if wanted.standalone || wanted.initial_controllers.is_some() {
+        if options.standalone || options.initial_controllers.is_some() {
             return Err("You cannot specify controller.quorum.voters and format the node with --initial-controllers or --standalone. If you want to use dynamic quorum, please remove controller.quorum.voters and specify controller.quorum.bootstrap.servers instead.".into());
         }
         if flagged {
@@ -305,17 +306,17 @@ fn voters(config: &NodeConfig, wanted: &arguments::Format) -> Result<Voters, Str
         }
         return Ok(Voters::Static);
     }
-    if wanted.no_initial_controllers {
+    if options.no_initial_controllers {
         return Ok(Voters::Elsewhere);
     }
-    if let Some(list) = &wanted.initial_controllers {
+    if let Some(list) = &options.initial_controllers {
         return list
             .split(',')
             .map(|v| initial_controller(v.trim()))
             .collect::<Result<_, _>>()
             .map(Voters::First);
     }
-    if wanted.standalone {
+    if options.standalone {
         if !config.roles.controller {
             return Err("You can only use --standalone on a controller.".into());
         }
@@ -346,14 +347,14 @@ fn initial_controller(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     Ok((id.parse().map_err(|_| bad())?, host.to_owned(), port.parse().map_err(|_| bad())?, directory))
 }
 
-fn bootstrap(wanted: &arguments::Format, voters: &Voters, config: &NodeConfig) -> Result<Bootstrap, String> {
+fn bootstrap(options: &arguments::Format, voters: &Voters, config: &NodeConfig) -> Result<Bootstrap, String> {
     let offer = features::Offer::of(config.settings().boolean("unstable.feature.versions.enable"));
-    let version = match wanted.release_version.as_deref() {
+    let version = match options.release_version.as_deref() {
         None => offer.newest(),
         name => feature_flags::release(name, offer == features::Offer::Unstable)?,
     };
     let mut levels: BTreeMap<String, i16> = features::defaults(version);
-    for text in &wanted.feature {
+    for text in &options.feature {
         let (name, level) = feature_flags::parse_level(text)?;
         let range = features::supported_range(&name);
         match name.as_str() {
@@ -395,12 +396,12 @@ mod tests {
     use super::meant;
 
     #[test]
-    fn a_directory_that_nobody_meant_is_not_made() {
+    fn suspicious_directory_name_is_rejected() {
         let temp = tempfile::tempdir().unwrap();
         let quoted = format!("{}/\"data\"", temp.path().display());
         assert_eq!(meant(&quoted[..quoted.len() - 1]), Ok(()), "quotes within");
-        let said = meant(&quoted).unwrap_err();
-        assert!(said.contains("quotes") && said.contains("mkdir -p"), "{said}");
+        let message = meant(&quoted).unwrap_err();
+        assert!(message.contains("quotes") && message.contains("mkdir -p"), "{message}");
         std::fs::create_dir(&quoted).unwrap();
         assert_eq!(meant(&quoted), Ok(()), "it is there");
     }

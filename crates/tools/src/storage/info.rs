@@ -10,8 +10,8 @@ use ottla_records::uuid_text;
 use super::arguments;
 use crate::config_file;
 
-pub(super) fn run(wanted: &arguments::ConfigFlag) -> Result<ExitCode, String> {
-    let loaded = config_file::load(&wanted.config, &[])?;
+pub(super) fn run(options: &arguments::ConfigFlag) -> Result<ExitCode, String> {
+    let loaded = config_file::load(&options.config, &[])?;
     let dirs = loaded.config.dirs.all();
     let mut found: Vec<&str> = Vec::new();
     let mut problems = Vec::new();

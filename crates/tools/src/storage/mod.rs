@@ -3,8 +3,8 @@
 mod arguments;
 mod features;
 mod format;
-mod hold;
 mod info;
+mod locks;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use ottla_records::uuid_text;
 
 pub(crate) use arguments::about_mapped_release;
 pub use format::{FormatError, FormatPlan, Formatted, Voters, format, meant};
-pub use hold::Hold;
+pub use locks::DirectoryLocks;
 
 use crate::runtime;
 use arguments::Command;
@@ -31,13 +31,17 @@ pub fn run(args: &[OsString]) -> ExitCode {
             println!("{}", uuid_text::encode(&uuid_text::random()));
             Ok(ExitCode::SUCCESS)
         }
-        Command::Format(wanted) => format::run(&wanted),
-        Command::Info(wanted) => info::run(&wanted),
-        Command::VersionMapping(wanted) => features::version_mapping(&wanted),
-        Command::FeatureDependencies(wanted) => features::dependencies(&wanted),
+        Command::Format(options) => format::run(&options),
+        Command::Info(options) => info::run(&options),
+        Command::VersionMapping(options) => features::version_mapping(&options),
+        Command::FeatureDependencies(options) => features::dependencies(&options),
     };
     done.unwrap_or_else(|message| {
         eprintln!("{message}");
         ExitCode::from(1)
     })
 }
+
+/// Deprecated name of [`DirectoryLocks`].
+#[deprecated(note = "renamed to `DirectoryLocks`")]
+pub type Hold = DirectoryLocks;

@@ -50,7 +50,7 @@ pub(super) fn read_by_tasks(group: &DescribedGroup) -> Result<BTreeSet<TopicPart
 }
 
 /// Returns a topology's internal topics: the repartition and changelog topics that are not also inputs.
-pub(super) fn made_by_streams(group: &DescribedGroup) -> BTreeSet<String> {
+pub(super) fn internal_topic_names(group: &DescribedGroup) -> BTreeSet<String> {
     let parts = subtopologies(group);
     let inputs: BTreeSet<&String> = parts.iter().flat_map(|part| &part.source_topics).collect();
     let made = parts
@@ -60,13 +60,9 @@ pub(super) fn made_by_streams(group: &DescribedGroup) -> BTreeSet<String> {
 }
 
 /// Formats a group's offsets.
-pub(super) fn offsets(
-    group: &str,
-    standing: &BTreeMap<TopicPartition, PartitionLag>,
-    verbose: bool,
-) -> String {
+pub(super) fn offsets(group: &str, lags: &BTreeMap<TopicPartition, PartitionLag>, verbose: bool) -> String {
     let group_width = length(group).max(15);
-    let topic_width = standing.keys().map(|at| length(&at.topic)).max().unwrap_or(0).max(15);
+    let topic_width = lags.keys().map(|at| length(&at.topic)).max().unwrap_or(0).max(15);
     let line = |cells: [&str; 7]| {
         let [group, topic, partition, committed, epoch, end, lag] = cells;
         let mut cells = vec![(group, group_width), (topic, topic_width), (partition, 10)];
@@ -85,15 +81,15 @@ pub(super) fn offsets(
         "LOG-END-OFFSET",
         "OFFSET-LAG",
     ]);
-    for (at, standing) in java_order(standing.iter().map(|(at, it)| (at.clone(), it)).collect()) {
+    for (at, lags) in java_order(lags.iter().map(|(at, it)| (at.clone(), it)).collect()) {
         text += &line([
             group,
             &at.topic,
             &at.partition.to_string(),
-            &or_missing(standing.committed),
-            &or_missing(standing.leader_epoch),
-            &standing.end.to_string(),
-            &standing.lag.to_string(),
+            &or_missing(lags.committed),
+            &or_missing(lags.leader_epoch),
+            &lags.end.to_string(),
+            &lags.lag.to_string(),
         ]);
     }
     text

@@ -33,7 +33,7 @@ use crate::streams_reset::is_internal;
 use layout::PartitionLag;
 
 /// The group type, as ListGroups spells it.
-const OF: &str = "Streams";
+const GROUP_TYPE: &str = "Streams";
 /// The states of a streams group.
 const STATES: [&str; 6] = ["Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 const TIMEOUT_MS: i32 = 30_000;
@@ -49,7 +49,7 @@ const COMMAND: Command = Command {
     kind: "streams",
     parser: options::parser,
     check: options::check,
-    not_served: Some(
+    unsupported_hint: Some(
         "    cause: this cluster does not support streams groups (KIP-1071); they require the streams.version feature\n    next: applications with group.protocol=classic use consumer groups; see kafka-consumer-groups",
     ),
 };
@@ -61,7 +61,7 @@ fn streams_groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 async fn act(cluster: &Cluster, p: &Parser, found: &Found, out: &mut Out) -> Result<(), Failure> {
     if found.has("list") {
-        command::list(cluster, OF, &STATES, found, out).await
+        command::list(cluster, GROUP_TYPE, &STATES, found, out).await
     } else if found.has("topology") {
         topology::describe(cluster, found, out).await
     } else if found.has("describe") {
@@ -92,13 +92,13 @@ async fn described_with(
         include_topology_description,
         ..Default::default()
     };
-    let answer = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
-    let Some(mut described) = answer.groups.into_iter().find(|group| group.group_id == name) else {
+    let response = cluster.coordinator(CoordinatorKind::Group, name, &request).await?;
+    let Some(mut described) = response.groups.into_iter().find(|group| group.group_id == name) else {
         let message = format!("the coordinator did not describe {name}");
         return Err(Thrown::new("java.lang.IllegalStateException", message));
     };
     Thrown::of_item(described.error_code, described.error_message.as_deref())?;
-    described.group_state = server::spelled(&STATES, &described.group_state);
+    described.group_state = server::java_spelling(&STATES, &described.group_state);
     Ok((described, coordinator))
 }
 
@@ -139,16 +139,16 @@ fn subtopologies(group: &DescribedGroup) -> &[Subtopology] {
 
 async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
     let verbose = found.has("verbose");
-    for name in command::names(cluster, OF, found).await? {
+    for name in command::names(cluster, GROUP_TYPE, found).await? {
         let (group, coordinator) = described(cluster, &name).await.map_err(executed)?;
         if found.has("state") {
             notice(&group, out)?;
             write!(out, "{}", layout::state(&group, &coordinator, verbose))?;
             continue;
         }
-        let standing = match found.has("members") {
+        let lags = match found.has("members") {
             true => BTreeMap::new(),
-            false => standing(cluster, &group).await?,
+            false => lags(cluster, &group).await?,
         };
         if group.group_state == "Dead" || group.members.is_empty() {
             continue;
@@ -156,7 +156,7 @@ async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(),
         notice(&group, out)?;
         match found.has("members") {
             true => write!(out, "{}", layout::members(&group, verbose))?,
-            false => write!(out, "{}", layout::offsets(&name, &standing, verbose))?,
+            false => write!(out, "{}", layout::offsets(&name, &lags, verbose))?,
         }
     }
     Ok(())
@@ -176,7 +176,7 @@ fn notice(group: &DescribedGroup, out: &mut Out) -> Result<(), Failure> {
 }
 
 /// Fetches the offsets and lag of the partitions that the active tasks read.
-async fn standing(
+async fn lags(
     cluster: &Cluster,
     group: &DescribedGroup,
 ) -> Result<BTreeMap<TopicPartition, PartitionLag>, Failure> {
@@ -235,7 +235,7 @@ async fn internal_topics(cluster: &Cluster, name: &str, out: &mut Out) -> Result
         }
     };
     let mut internal = Vec::new();
-    for topic in layout::made_by_streams(&group) {
+    for topic in layout::internal_topic_names(&group) {
         if is_internal(&topic, name) {
             internal.push(topic);
         } else {
@@ -256,9 +256,9 @@ async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(Stri
         topic_names: topics.to_vec(),
         timeout_ms: TIMEOUT_MS,
     };
-    let mut answer = cluster.controller(&request).await?;
-    answer.responses.sort_by(|one, other| one.name.cmp(&other.name));
-    let failed = answer.responses.into_iter().filter_map(|result| {
+    let mut response = cluster.controller(&request).await?;
+    response.responses.sort_by(|one, other| one.name.cmp(&other.name));
+    let failed = response.responses.into_iter().filter_map(|result| {
         let outcome = Thrown::of_item(result.error_code, result.error_message.as_deref());
         Some((result.name.unwrap_or_default(), outcome.err()?))
     });
@@ -266,11 +266,11 @@ async fn delete_topics(cluster: &Cluster, topics: &[String]) -> Result<Vec<(Stri
 }
 
 async fn delete(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
-    let there = command::listed(cluster, OF, &[]).await.map_err(rethrown)?;
-    let wanted = command::names(cluster, OF, found).await?;
+    let existing = command::listed(cluster, GROUP_TYPE, &[]).await.map_err(rethrown)?;
+    let requested = command::names(cluster, GROUP_TYPE, found).await?;
     let (mut results, mut topics) = (BTreeMap::new(), BTreeMap::new());
-    for name in wanted {
-        let listed = there.iter().find(|group| group.group_id == name);
+    for name in requested {
+        let listed = existing.iter().find(|group| group.group_id == name);
         let may = shared::may_delete("Streams", &name, listed.map(|group| &*group.group_state));
         if may.is_ok() && found.has("delete-all-internal-topics") {
             let internal = internal_topics(cluster, &name, out).await?;

@@ -81,23 +81,23 @@ pub(crate) fn parser() -> Parser {
 
 pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
     command::check_first(p, found, ABOUT, &VIEWS, out)?;
-    let refuse = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
+    let reject_if = |wrong: bool, message: &str| if wrong { Err(p.usage(message)) } else { Ok(()) };
     let has = |name: &str| found.has(name);
     let scoped = has("group") || has("all-groups");
     if has("delete") {
-        refuse(!scoped, "Option [delete] takes one of these options: [all-groups], [group]")?;
-        refuse(
+        reject_if(!scoped, "Option [delete] takes one of these options: [all-groups], [group]")?;
+        reject_if(
             has("input-topic") || has("all-input-topics"),
             "Kafka Streams does not support topic-specific offset deletion from a streams group.",
         )?;
     }
     if has("delete-offsets") {
-        refuse(
+        reject_if(
             !(has("input-topic") || has("all-input-topics")) || !has("group"),
             "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], [input-topic]",
         )?;
         let groups = found.values("group");
-        refuse(
+        reject_if(
             groups.len() > 1,
             &format!(
                 "Option [delete-offsets] supports only one [group] at a time, but found: [{}]",
@@ -107,25 +107,25 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     }
     if has("reset-offsets") {
         command::check_dry_or_real(p, found, false)?;
-        refuse(!scoped, "Option [reset-offsets] takes one of these options: [all-groups], [group]")?;
+        reject_if(!scoped, "Option [reset-offsets] takes one of these options: [all-groups], [group]")?;
         command::check_scenarios(p, found, &SCENARIOS)?;
     }
     if has("delete-all-internal-topics") {
-        refuse(
+        reject_if(
             !has("reset-offsets") && !has("delete"),
             "Option [delete-all-internal-topics] takes one of these options: [delete], [reset-offsets]",
         )?;
-        refuse(
+        reject_if(
             has("reset-offsets") && !has("execute"),
             "Option [delete-all-internal-topics] takes [execute] when [reset-offsets] is used.",
         )?;
     } else {
-        refuse(
+        reject_if(
             has("delete-internal-topic") && !(has("reset-offsets") && has("execute")),
             "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
         )?;
     }
-    refuse(
+    reject_if(
         (has("dry-run") || has("execute")) && !has("reset-offsets"),
         "Only Option [reset-offsets] accepts [execute] or [dry-run]",
     )?;
@@ -133,7 +133,7 @@ pub(super) fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop
     p.check_invalid(found, "group", &["all-groups"])?;
     p.check_invalid(found, "group", &["list"])?;
     p.check_invalid(found, "input-topic", &["list", "describe", "delete"])?;
-    refuse(
+    reject_if(
         ACTIONS.iter().filter(|action| has(action)).count() != 1,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or --delete-offsets.",
     )

@@ -6,7 +6,7 @@ use std::io::Write;
 use ottla_client::{Cluster, OffsetSpec, TopicPartition, exception};
 use ottla_protocol::ErrorCode;
 
-use super::{OF, committed, committed_inputs, delete_topics, described, internal_topics, options};
+use super::{GROUP_TYPE, committed, committed_inputs, delete_topics, described, internal_topics, options};
 use crate::args::jopt::{Found, Parser};
 use crate::consumer_groups::command;
 use crate::consumer_groups::plan::{self, Offsets};
@@ -21,7 +21,7 @@ pub(super) async fn reset(
 ) -> Result<(), Failure> {
     let mut done: BTreeMap<String, Vec<(TopicPartition, i64)>> = BTreeMap::new();
     let mut has_failed = false;
-    for name in command::names(cluster, OF, found).await? {
+    for name in command::names(cluster, GROUP_TYPE, found).await? {
         let group = match described(cluster, &name).await {
             Ok((group, _)) => Some(group),
             Err(thrown) if thrown.class == exception::class(ErrorCode::GroupIdNotFound) => None,
@@ -99,14 +99,14 @@ async fn targets(
         let (group, _) = described(cluster, name).await.map_err(rethrown)?;
         committed(cluster, &group).await
     };
-    let wanted = if let Some(offset) = found.long("to-offset") {
+    let requested = if let Some(offset) = found.long("to-offset") {
         partitions.iter().map(|at| (at.clone(), offset)).collect()
     } else if let Some(by) = found.long("shift-by") {
         plan::shifted(partitions, &own().await?, by)?
     } else if let Some(path) = found.value("from-file") {
         let mut plan = plan::from_csv(&groups::reset::file(path)?, &found.values("group"))?;
         match plan.remove(name) {
-            Some(wanted) => wanted,
+            Some(requested) => requested,
             None => {
                 writeln!(out, "{}", error_line(&format!("No reset plan for group {name} found.")))?;
                 Offsets::new()
@@ -131,7 +131,7 @@ async fn targets(
         );
         return Err(p.usage(message).into());
     };
-    Ok(groups::reset::within(cluster, &wanted).await?)
+    Ok(groups::reset::within(cluster, &requested).await?)
 }
 
 /// Deletes the selected internal topics and returns whether that succeeded.

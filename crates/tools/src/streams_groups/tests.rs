@@ -15,7 +15,7 @@ use crate::consumer_groups::command::refused;
 use crate::runtime::{Reason, Thrown};
 
 #[test]
-fn misuse_is_told_in_kafkas_words() {
+fn usage_errors_match_kafka() {
     for (line, said) in [
         (
             "--group g",
@@ -98,7 +98,7 @@ fn active_tasks_read_their_topics() {
     let mut broken = group();
     broken.members[0].assignment.active_tasks[0].subtopology_id = "9".into();
     assert!(layout::read_by_tasks(&broken).is_err_and(|thrown| thrown.message.starts_with("Subtopology 9")));
-    let made: Vec<String> = layout::made_by_streams(&group()).into_iter().collect();
+    let made: Vec<String> = layout::internal_topic_names(&group()).into_iter().collect();
     assert_eq!(made, ["g-store-changelog", "g-x-repartition"]);
 }
 
@@ -118,15 +118,15 @@ fn groups_are_tables_of_kafkas_widths() {
     let verbose = layout::members(&group(), true);
     assert!(verbose.contains("TOPOLOGY-EPOCH MEMBER          MEMBER-PROTOCOL"), "{verbose}");
     assert!(verbose.ends_with("STANDBY: 0:[2]; TARGET-ACTIVE: 0:[0]; \n"), "{verbose}");
-    let standing = PartitionLag { committed: None, leader_epoch: Some(1), end: 7, lag: 3 };
-    let standing = BTreeMap::from([(TopicPartition::new("in", 0), standing)]);
+    let lags = PartitionLag { committed: None, leader_epoch: Some(1), end: 7, lag: 3 };
+    let lags = BTreeMap::from([(TopicPartition::new("in", 0), lags)]);
     assert_eq!(
-        layout::offsets("g", &standing, false),
+        layout::offsets("g", &lags, false),
         "GROUP           TOPIC           PARTITION  OFFSET-LAG\n\
          g               in              0          3\n"
     );
     assert!(
-        layout::offsets("g", &standing, true)
+        layout::offsets("g", &lags, true)
             .ends_with("0          -               1               7               3              \n")
     );
 }

@@ -8,7 +8,7 @@ use ottla_protocol::messages::streams_group_describe_response::{
     DescribedGroup, TopologyDescription, TopologyDescriptionNode as Node,
 };
 
-use super::{OF, described_with};
+use super::{GROUP_TYPE, described_with};
 use crate::args::jopt::Found;
 use crate::consumer_groups::{Failure, command, error_line, executed};
 use crate::runtime::{Out, Stop};
@@ -23,7 +23,7 @@ const SINK: i8 = 3;
 
 pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
     let mut has_failed = false;
-    for name in command::names(cluster, OF, found).await? {
+    for name in command::names(cluster, GROUP_TYPE, found).await? {
         let (group, _) = described_with(cluster, &name, true).await.map_err(executed)?;
         let shown = shown(&group);
         has_failed |= shown.is_err();

@@ -55,8 +55,8 @@ pub(super) async fn create(cluster: &Cluster, found: &Found, out: &mut Out) -> R
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let answer = cluster.controller(&request).await?;
-    for topic in &answer.topics {
+    let response = cluster.controller(&request).await?;
+    for topic in &response.topics {
         if topic.error_code == ErrorCode::TopicAlreadyExists as i16 && found.has("if-not-exists") {
             return Ok(());
         }
@@ -73,7 +73,7 @@ pub(super) async fn alter(cluster: &Cluster, found: &Found) -> Result<(), Failur
         return Ok(());
     }
     let count = found.integer("partitions").unwrap_or_default();
-    let mut wanted = Vec::with_capacity(topics.len());
+    let mut requested = Vec::with_capacity(topics.len());
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     let has_assignment = !assignment.is_empty();
     let known = if has_assignment { cluster.metadata(Some(&names)).await?.topics } else { Vec::new() };
@@ -85,11 +85,11 @@ pub(super) async fn alter(cluster: &Cluster, found: &Found) -> Result<(), Failur
             let new = assignment.iter().skip(existing).cloned();
             new.map(|broker_ids| CreatePartitionsAssignment { broker_ids }).collect()
         });
-        wanted.push(CreatePartitionsTopic { name: name.clone(), count, assignments });
+        requested.push(CreatePartitionsTopic { name: name.clone(), count, assignments });
     }
-    let request = CreatePartitionsRequest { topics: wanted, timeout_ms: TIMEOUT_MS, validate_only: false };
-    let answer = cluster.controller(&request).await?;
-    for topic in &answer.results {
+    let request = CreatePartitionsRequest { topics: requested, timeout_ms: TIMEOUT_MS, validate_only: false };
+    let response = cluster.controller(&request).await?;
+    for topic in &response.results {
         Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())
@@ -109,8 +109,8 @@ pub(super) async fn delete(cluster: &Cluster, found: &Found) -> Result<(), Failu
         timeout_ms: TIMEOUT_MS,
         ..DeleteTopicsRequest::default()
     };
-    let answer = cluster.controller(&request).await?;
-    for topic in &answer.responses {
+    let response = cluster.controller(&request).await?;
+    for topic in &response.responses {
         Thrown::of_item(topic.error_code, topic.error_message.as_deref())?;
     }
     Ok(())

@@ -79,23 +79,23 @@ pub(super) async fn describe(cluster: &Cluster, found: &Found, out: &mut Out) ->
 async fn by_id(cluster: &Cluster, found: &Found, id: Uuid) -> Result<Vec<Topic>, Failure> {
     let exclude = found.has("exclude-internal");
     let all = cluster.metadata(None).await?;
-    let there = all.topics.iter().any(|topic| topic.topic_id == id && !(exclude && topic.is_internal));
-    if !there && found.has("if-exists") {
+    let exists = all.topics.iter().any(|topic| topic.topic_id == id && !(exclude && topic.is_internal));
+    if !exists && found.has("if-exists") {
         return Ok(Vec::new());
     }
-    if !there {
+    if !exists {
         let id = uuid_text::encode(&id);
         return Err(Thrown::illegal_argument(format!("TopicId '{id}' does not exist as expected")).into());
     }
-    let wanted = MetadataRequestTopic { topic_id: id, name: None };
+    let requested = MetadataRequestTopic { topic_id: id, name: None };
     let request = MetadataRequest {
-        topics: Some(vec![wanted]),
+        topics: Some(vec![requested]),
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let answer = cluster.any(&request).await?;
+    let response = cluster.any(&request).await?;
     let mut topics = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         Thrown::of_item(topic.error_code, None)?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
@@ -125,7 +125,7 @@ async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure
             response_partition_limit: limit,
             cursor: cursor.clone(),
         };
-        let answer = match cluster.any(&request).await {
+        let response = match cluster.any(&request).await {
             // Brokers before Kafka 3.8 lack DescribeTopicPartitions and do not report eligible leader
             // replicas.
             Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
@@ -133,7 +133,7 @@ async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure
             }
             other => other?,
         };
-        for topic in answer.topics {
+        for topic in response.topics {
             Thrown::of_item(topic.error_code, None)?;
             let name = topic.name.unwrap_or_default();
             let id = topic.topic_id;
@@ -148,7 +148,7 @@ async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure
                 last_known_elr: Some(partition.last_known_elr.unwrap_or_default()),
             }));
         }
-        match answer.next_cursor {
+        match response.next_cursor {
             Some(next) => {
                 cursor = Some(Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
             }
@@ -160,9 +160,9 @@ async fn by_name(cluster: &Cluster, found: &Found) -> Result<Vec<Topic>, Failure
 
 async fn by_metadata(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, Failure> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let answer = cluster.metadata(Some(&names)).await?;
+    let response = cluster.metadata(Some(&names)).await?;
     let mut topics = Vec::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         Thrown::of_item(topic.error_code, None)?;
         let partitions = topic.partitions.into_iter().map(|partition| Partition {
             index: partition.partition_index,
@@ -206,9 +206,9 @@ async fn configs(
         include_synonyms: false,
         include_documentation: false,
     };
-    let answer = cluster.any(&request).await?;
+    let response = cluster.any(&request).await?;
     let mut by_name = BTreeMap::new();
-    for result in answer.results {
+    for result in response.results {
         Thrown::of_item(result.error_code, result.error_message.as_deref())?;
         by_name.insert(result.resource_name, java::hash_order(result.configs, |config| &config.name));
     }
@@ -231,13 +231,13 @@ async fn reassignments(cluster: &Cluster, topics: &[Topic]) -> Result<Reassignme
                 .collect(),
         ),
     };
-    let answer = match cluster.controller(&request).await {
-        Err(error) if is_unserved(&error) => return Ok(Reassignments::new()),
+    let response = match cluster.controller(&request).await {
+        Err(error) if is_unavailable(&error) => return Ok(Reassignments::new()),
         other => other?,
     };
-    Thrown::of_item(answer.error_code, answer.error_message.as_deref())?;
+    Thrown::of_item(response.error_code, response.error_message.as_deref())?;
     let mut ongoing = Reassignments::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         for partition in topic.partitions {
             ongoing.insert((topic.name.clone(), partition.partition_index), partition);
         }
@@ -247,7 +247,7 @@ async fn reassignments(cluster: &Cluster, topics: &[Topic]) -> Result<Reassignme
 
 /// Returns whether listing reassignments is unsupported or unauthorized, in which case `--describe` omits
 /// them.
-fn is_unserved(error: &ClusterError) -> bool {
+fn is_unavailable(error: &ClusterError) -> bool {
     matches!(error.code(), Some(ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed))
 }
 

@@ -15,8 +15,8 @@ use ottla_client::{Cluster, exception};
 
 pub(crate) use options::CONFIGS;
 
-use crate::absent;
 use crate::args::jopt::Found;
+use crate::not_found;
 use crate::runtime::{self, Out, Stop, Thrown};
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::said(format!("Error while executing topic command : {}", misuse.message()))
+            Stop::report_error(format!("Error while executing topic command : {}", misuse.message()))
         } else {
             misuse.into()
         }
@@ -48,7 +48,7 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
             act(&cluster, &found, out).await
         };
         done.await.map_err(|failure| match failure {
-            Failure::Thrown(thrown) => said(&thrown),
+            Failure::Thrown(thrown) => report_error(&thrown),
             Failure::Stop(stop) => stop,
         })
     })
@@ -67,7 +67,7 @@ impl<T: Into<Thrown>> From<T> for Failure {
 }
 
 /// Reports an exception like Kafka's tool: the message on standard output, and the exception in the log.
-fn said(thrown: &Thrown) -> Stop {
+fn report_error(thrown: &Thrown) -> Stop {
     if thrown.class == exception::CONFIG_EXCEPTION {
         // A failure to create the client is reported only on standard error.
         return Stop::error("Failed to create new KafkaAdminClient").and_err(thrown.text());
@@ -77,7 +77,8 @@ fn said(thrown: &Thrown) -> Stop {
         &format!("{}: {}", thrown.class, thrown.message),
         "org.apache.kafka.tools.TopicCommand",
     );
-    Stop::said(format!("Error while executing topic command : {}", thrown.message)).and_err(&thrown.causes)
+    Stop::report_error(format!("Error while executing topic command : {}", thrown.message))
+        .and_err(&thrown.causes)
 }
 
 async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {
@@ -120,7 +121,7 @@ async fn named(cluster: &Cluster, found: &Found) -> Result<Vec<String>, Failure>
 async fn must_exist(cluster: &Cluster, topics: &[String], found: &Found) -> Result<(), Thrown> {
     match found.value("topic") {
         Some(name) if !name.is_empty() && !found.has("if-exists") && topics.is_empty() => {
-            let hint = absent::hint(name, &absent::topics(cluster).await);
+            let hint = not_found::hint(name, &not_found::topics(cluster).await);
             Err(Thrown::illegal_argument(format!("Topic '{name}' does not exist as expected"))
                 .caused(hint.trim_start_matches('\n')))
         }

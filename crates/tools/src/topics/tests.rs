@@ -18,7 +18,7 @@ fn refused(line: &str) -> String {
 }
 
 #[test]
-fn combinations_are_refused_in_kafkas_words() {
+fn invalid_option_combinations_match_kafka() {
     let one = "Command must include exactly one action: --list, --describe, --create, --alter or --delete";
     assert_eq!(refused("--topic a"), one);
     assert_eq!(refused("--list --create"), one);

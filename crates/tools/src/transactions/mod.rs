@@ -39,7 +39,8 @@ fn transactions(args: &[String], out: &mut Out) -> Result<(), Stop> {
             _ => "describeProducers",
         };
         let cluster = runtime::open(server, &properties).await;
-        let cluster = cluster.map_err(|thrown| failed(what(command, &ns), thrown.calling(call)))?;
+        let cluster =
+            cluster.map_err(|thrown| failed(failure_message(command, &ns), thrown.calling(call)))?;
         match command {
             "list" => list(&cluster, &ns, out).await,
             "describe" => describe(&cluster, &ns, out).await,
@@ -53,23 +54,23 @@ fn transactions(args: &[String], out: &mut Out) -> Result<(), Stop> {
 
 /// Validates the combination of arguments before connecting.
 fn check(command: &str, ns: &Namespace) -> Result<(), Stop> {
-    let refuse = |wrong: bool, message: &str| if wrong { Err(Stop::error(message)) } else { Ok(()) };
+    let reject_if = |wrong: bool, message: &str| if wrong { Err(Stop::error(message)) } else { Ok(()) };
     match command {
         "abort" if !ns.given("start_offset") => {
-            refuse(
+            reject_if(
                 !ns.given("producer_id"),
                 "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)",
             )?;
-            refuse(!ns.given("producer_epoch"), "Missing required argument --producer-epoch")?;
-            refuse(!ns.given("coordinator_epoch"), "Missing required argument --coordinator-epoch")
+            reject_if(!ns.given("producer_epoch"), "Missing required argument --producer-epoch")?;
+            reject_if(!ns.given("coordinator_epoch"), "Missing required argument --coordinator-epoch")
         }
         "find-hanging" => {
             let (topic, broker) = (ns.given("topic"), ns.given("broker_id"));
-            refuse(
+            reject_if(
                 !topic && !broker,
                 "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search",
             )?;
-            refuse(
+            reject_if(
                 ns.given("partition") && !topic,
                 "The --partition argument requires --topic to be provided",
             )
@@ -79,7 +80,7 @@ fn check(command: &str, ns: &Namespace) -> Result<(), Stop> {
 }
 
 /// Returns Kafka's failure message for a command.
-fn what(command: &str, ns: &Namespace) -> String {
+fn failure_message(command: &str, ns: &Namespace) -> String {
     let id = |name: &str| ns.text(name).unwrap_or_default();
     match command {
         "list" => "Failed to list transactions".to_owned(),
@@ -97,8 +98,8 @@ fn what(command: &str, ns: &Namespace) -> String {
 }
 
 /// Formats a failure like Kafka's `printErrorAndExit`.
-fn failed(what: String, thrown: Thrown) -> Stop {
-    Stop::error(format!("{what}: {}. Enable debug logging for additional detail.", thrown.message))
+fn failed(action: String, thrown: Thrown) -> Stop {
+    Stop::error(format!("{action}: {}. Enable debug logging for additional detail.", thrown.message))
         .and_err(thrown.causes)
 }
 
@@ -115,7 +116,7 @@ async fn list(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), St
     let duration = ns.long("duration_filter").unwrap_or(-1);
     let pattern = ns.text("transactional_id_pattern").filter(|pattern| !pattern.is_empty());
     let listed = server::list(cluster, Vec::new(), duration, pattern).await;
-    let listed = listed.map_err(|thrown| failed(what("list", ns), thrown))?;
+    let listed = listed.map_err(|thrown| failed(failure_message("list", ns), thrown))?;
     let rows: Vec<Vec<String>> = listed
         .into_iter()
         .flat_map(|(broker, listings)| {
@@ -136,7 +137,7 @@ async fn list(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), St
 async fn describe(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let id = ns.text("transactional_id").unwrap_or_default();
     let described = server::describe(cluster, id).await;
-    let (coordinator, state) = described.map_err(|thrown| failed(what("describe", ns), thrown))?;
+    let (coordinator, state) = described.map_err(|thrown| failed(failure_message("describe", ns), thrown))?;
     runtime::table(out, &DESCRIPTION, &[description(coordinator, id, &state, now_ms())])?;
     Ok(())
 }
@@ -154,9 +155,9 @@ const DESCRIPTION: [&str; 9] = [
 ];
 
 fn description(coordinator: i32, id: &str, state: &server::Described, now_ms: i64) -> Vec<String> {
-    let begun = state.transaction_start_time_ms;
-    let (start, duration) = match begun {
-        0.. => (begun.to_string(), (now_ms - begun).to_string()),
+    let started = state.transaction_start_time_ms;
+    let (start, duration) = match started {
+        0.. => (started.to_string(), (now_ms - started).to_string()),
         _ => ("None".to_owned(), "None".to_owned()),
     };
     let partitions: Vec<String> =
@@ -177,7 +178,7 @@ fn description(coordinator: i32, id: &str, state: &server::Described, now_ms: i6
 async fn describe_producers(cluster: &Cluster, ns: &Namespace, out: &mut Out) -> Result<(), Stop> {
     let at = partition(ns);
     let producers = server::producers(cluster, std::slice::from_ref(&at), ns.integer("broker_id")).await;
-    let producers = producers.map_err(|thrown| failed(what("describe-producers", ns), thrown))?;
+    let producers = producers.map_err(|thrown| failed(failure_message("describe-producers", ns), thrown))?;
     let rows: Vec<Vec<String>> = producers.into_values().flatten().map(|state| producer(&state)).collect();
     runtime::table(out, &PRODUCERS, &rows)?;
     Ok(())
@@ -193,14 +194,14 @@ const PRODUCERS: [&str; 6] = [
 ];
 
 fn producer(state: &ProducerState) -> Vec<String> {
-    let begun = state.current_txn_start_offset;
+    let started = state.current_txn_start_offset;
     vec![
         state.producer_id.to_string(),
         state.producer_epoch.to_string(),
         state.coordinator_epoch.max(-1).to_string(),
         state.last_sequence.to_string(),
         state.last_timestamp.to_string(),
-        if begun < 0 { "None".to_owned() } else { begun.to_string() },
+        if started < 0 { "None".to_owned() } else { started.to_string() },
     ]
 }
 
@@ -209,7 +210,7 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
     let marker = match ns.long("start_offset") {
         Some(start) => {
             let producers = server::producers(cluster, std::slice::from_ref(&at), None).await;
-            let producers = producers.map_err(|thrown| failed(what("abort", ns), thrown))?;
+            let producers = producers.map_err(|thrown| failed(failure_message("abort", ns), thrown))?;
             let open =
                 producers.into_values().flatten().find(|state| state.current_txn_start_offset == start);
             let Some(open) = open.filter(|_| start >= 0) else {
@@ -242,5 +243,5 @@ async fn abort(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
 async fn force_terminate(cluster: &Cluster, ns: &Namespace) -> Result<(), Stop> {
     let id = ns.text("transactionalId").unwrap_or_default();
     let fenced = server::fence(cluster, id).await;
-    fenced.map_err(|thrown| failed(what("forceTerminateTransaction", ns), thrown))
+    fenced.map_err(|thrown| failed(failure_message("forceTerminateTransaction", ns), thrown))
 }

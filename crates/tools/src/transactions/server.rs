@@ -14,7 +14,7 @@ use ottla_protocol::messages::{
     WriteTxnMarkersRequest,
 };
 
-use crate::consumer_groups::server::spelled;
+use crate::consumer_groups::server::java_spelling;
 use crate::runtime::Thrown;
 
 pub(super) use ottla_protocol::messages::describe_transactions_response::TransactionState as Described;
@@ -34,7 +34,7 @@ const FENCE_TIMEOUT_MS: i32 = 30_000;
 
 /// Converts a transaction state to the Java client's spelling.
 pub(super) fn state(word: &str) -> String {
-    if word.is_empty() { "Unknown".to_owned() } else { spelled(&STATES, word) }
+    if word.is_empty() { "Unknown".to_owned() } else { java_spelling(&STATES, word) }
 }
 
 /// Returns the exception of an error code, with the message that the Java client's handler gives it.
@@ -65,19 +65,19 @@ pub(super) async fn list(
         transactional_id_pattern: pattern.map(str::to_owned),
     };
     let mut listed = BTreeMap::new();
-    for (node, answer) in cluster.each(&request).await {
+    for (node, response) in cluster.each(&request).await {
         let sent = format!("ListTransactions request sent to broker {}", node.id);
-        let answer = match answer {
-            Ok(answer) => answer,
+        let response = match response {
+            Ok(response) => response,
             Err(error) => match code_of(&error) {
                 Some(code) => return Err(listing_failed(code, &sent)),
                 None => return Err(error.into()),
             },
         };
-        if answer.error_code != 0 {
-            return Err(listing_failed(answer.error_code, &sent));
+        if response.error_code != 0 {
+            return Err(listing_failed(response.error_code, &sent));
         }
-        listed.insert(node.id, answer.transaction_states);
+        listed.insert(node.id, response.transaction_states);
     }
     Ok(listed)
 }
@@ -104,8 +104,9 @@ pub(super) async fn describe(cluster: &Cluster, id: &str) -> Result<(i32, Descri
         None => return Err(thrown(ErrorCode::CoordinatorNotAvailable.into(), "no coordinator".into())),
     };
     let request = DescribeTransactionsRequest { transactional_ids: vec![id.to_owned()] };
-    let answer = cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
-    let Some(state) = answer.transaction_states.into_iter().find(|state| state.transactional_id == id) else {
+    let response = cluster.coordinator(CoordinatorKind::Transaction, id, &request).await?;
+    let Some(state) = response.transaction_states.into_iter().find(|state| state.transactional_id == id)
+    else {
         let message = format!("the coordinator did not describe {id}");
         return Err(Thrown::new("java.lang.IllegalStateException", message));
     };
@@ -151,11 +152,11 @@ pub(super) async fn producers(
             .map(|(name, partition_indexes)| TopicRequest { name: name.to_owned(), partition_indexes });
         let request = DescribeProducersRequest { topics: topics.collect() };
         for topic in cluster.node(node, &request).await?.topics {
-            for answer in topic.partitions {
-                let at = TopicPartition::new(topic.name.as_str(), answer.partition_index);
-                let why = match ErrorCode::from_i16(answer.error_code) {
+            for response in topic.partitions {
+                let at = TopicPartition::new(topic.name.as_str(), response.partition_index);
+                let why = match ErrorCode::from_i16(response.error_code) {
                     Some(ErrorCode::None) => {
-                        producers.insert(at, answer.active_producers);
+                        producers.insert(at, response.active_producers);
                         continue;
                     }
                     Some(ErrorCode::NotLeaderOrFollower) if broker.is_some() => {
@@ -163,7 +164,7 @@ pub(super) async fn producers(
                     }
                     Some(ErrorCode::InvalidTopicException) => format!(
                         "Failed to fetch metadata for partition {at} due to invalid topic error: {}",
-                        answer
+                        response
                             .error_message
                             .as_deref()
                             .unwrap_or(exception::message(ErrorCode::InvalidTopicException))
@@ -176,8 +177,8 @@ pub(super) async fn producers(
                         "Failed to describe active producers for partition {at} due to unexpected error"
                     ),
                 };
-                let code = ErrorCode::from_i16(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
-                return Err(thrown(answer.error_code, why)
+                let code = ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+                return Err(thrown(response.error_code, why)
                     .caused(&format!("    cause: {}", exception::message(code))));
             }
         }
@@ -234,8 +235,8 @@ pub(super) async fn abort(cluster: &Cluster, marker: &Marker) -> Result<(), Thro
             ..WritableTxnMarker::default()
         }],
     };
-    let answer = cluster.node(leader, &request).await?;
-    let results = answer.markers.iter().filter(|result| result.producer_id == marker.producer_id);
+    let response = cluster.node(leader, &request).await?;
+    let results = response.markers.iter().filter(|result| result.producer_id == marker.producer_id);
     let mut codes = results
         .flat_map(|result| &result.topics)
         .filter(|topic| topic.name == *at.topic)
@@ -282,7 +283,7 @@ pub(super) async fn fence(cluster: &Cluster, id: &str) -> Result<(), Thrown> {
     };
     let sent = format!("InitProducerId request for transactionalId `{id}`");
     let code = match cluster.coordinator(CoordinatorKind::Transaction, id, &request).await {
-        Ok(answer) => answer.error_code,
+        Ok(response) => response.error_code,
         Err(error) => match code_of(&error) {
             // An error of the coordinator lookup is not a response to this request.
             Some(code) if error_is_of(&error, "InitProducerId") => code,

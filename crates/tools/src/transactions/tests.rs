@@ -18,7 +18,7 @@ fn parsed(args: &[&str]) -> Result<(), Stop> {
 }
 
 #[test]
-fn arguments_are_refused_in_kafkas_words() {
+fn argument_errors_match_kafka() {
     let refused = |args: &[&str]| parsed(args).expect_err("refused").err;
     assert!(
         refused(&["abort", "--topic", "t", "--partition", "0"]).starts_with("The transaction to abort must")
@@ -80,7 +80,7 @@ fn a_producer_without_transaction_has_none() {
 }
 
 #[test]
-fn only_what_no_coordinator_will_end_hangs() {
+fn only_transactions_unknown_to_the_coordinator_hang() {
     let at = |partition| TopicPartition::new("t", partition);
     let producers = BTreeMap::from([
         (at(0), vec![state(1, 0, 5), state(2, 999, 6), state(3, 0, -1)]),

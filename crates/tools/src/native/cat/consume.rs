@@ -11,10 +11,10 @@ use ottla_client::{Consumer, ConsumerRecord, Polled, Role, Seen, Start, TopicPar
 
 use super::super::{block_on, parse};
 use super::format::{Format, delimiter};
-use super::json::Written;
+use super::json::JsonRecord;
 use super::position::Position;
 use super::{connect, no_partition};
-use crate::{absent, answer, stdio};
+use crate::{json_output, not_found, stdio};
 
 /// Consume records and print them. The options follow kcat.
 #[derive(Debug, Parser)]
@@ -72,12 +72,12 @@ Examples:
   ottla consume -t orders -o s@1767225600000 -J -e        from a timestamp, as JSON";
 
 pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("consume", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("consume", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
-        match work(&wanted).await {
+        match work(&arguments).await {
             Ok(()) => ExitCode::SUCCESS,
             Err(message) => {
                 eprintln!("{message}");
@@ -87,33 +87,40 @@ pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
     })
 }
 
-enum Shown {
+enum RecordFormatter {
     Format(Format),
     Json,
-    Plain { between: Option<Vec<u8>>, end: Vec<u8> },
+    Plain { separator: Option<Vec<u8>>, end: Vec<u8> },
 }
 
-impl Shown {
-    fn of(wanted: &Arguments) -> Result<Shown, String> {
-        if let Some(text) = &wanted.format {
-            return Format::parse(text).map(Shown::Format).map_err(|why| format!("-f: {why}"));
+impl RecordFormatter {
+    fn of(arguments: &Arguments) -> Result<RecordFormatter, String> {
+        if let Some(text) = &arguments.format {
+            return Format::parse(text).map(RecordFormatter::Format).map_err(|why| format!("-f: {why}"));
         }
-        if wanted.json {
-            return Ok(Shown::Json);
+        if arguments.json {
+            return Ok(RecordFormatter::Json);
         }
-        let between =
-            wanted.key_delimiter.as_deref().map(delimiter).transpose().map_err(|why| format!("-K: {why}"))?;
-        Ok(Shown::Plain { between, end: delimiter(&wanted.delimiter).map_err(|why| format!("-D: {why}"))? })
+        let separator = arguments
+            .key_delimiter
+            .as_deref()
+            .map(delimiter)
+            .transpose()
+            .map_err(|why| format!("-K: {why}"))?;
+        Ok(RecordFormatter::Plain {
+            separator,
+            end: delimiter(&arguments.delimiter).map_err(|why| format!("-D: {why}"))?,
+        })
     }
 
     fn write(&self, out: &mut impl Write, record: &ConsumerRecord<'_>) -> io::Result<()> {
         match self {
-            Shown::Format(format) => format.write(out, record),
-            Shown::Json => writeln!(out, "{}", answer::json(&Written::of(record))),
-            Shown::Plain { between, end } => {
-                if let Some(between) = between {
+            RecordFormatter::Format(format) => format.write(out, record),
+            RecordFormatter::Json => writeln!(out, "{}", json_output::json(&JsonRecord::of(record))),
+            RecordFormatter::Plain { separator, end } => {
+                if let Some(separator) = separator {
                     out.write_all(record.record.key.unwrap_or_default())?;
-                    out.write_all(between)?;
+                    out.write_all(separator)?;
                 }
                 out.write_all(record.record.value.unwrap_or_default())?;
                 out.write_all(end)
@@ -123,39 +130,39 @@ impl Shown {
 }
 
 /// The reason for stopping in the middle of a fetch response.
-enum End {
+enum StopReason {
     Count,
     Pipe,
     Write(io::Error),
 }
 
-async fn work(wanted: &Arguments) -> Result<(), String> {
-    let shown = Shown::of(wanted)?;
-    let mut settings = wanted.settings.clone();
-    if let Some(group) = &wanted.group {
+async fn work(arguments: &Arguments) -> Result<(), String> {
+    let formatter = RecordFormatter::of(arguments)?;
+    let mut settings = arguments.settings.clone();
+    if let Some(group) = &arguments.group {
         settings.push(format!("group.id={group}"));
-        let reset = if wanted.position.contains(&Position::End) { "latest" } else { "earliest" };
+        let reset = if arguments.position.contains(&Position::StopReason) { "latest" } else { "earliest" };
         settings.push(format!("auto.offset.reset={reset}"));
     }
-    let (cluster, properties) = connect(&wanted.bootstrap, &settings, Role::Consumer).await?;
+    let (cluster, properties) = connect(&arguments.bootstrap, &settings, Role::Consumer).await?;
     let mut consumer = Consumer::new(cluster.clone(), &properties).map_err(|error| error.to_string())?;
     let mut ends: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-    if wanted.group.is_some() {
-        consumer.subscribe(&[&wanted.topic]).map_err(|error| error.to_string())?;
+    if arguments.group.is_some() {
+        consumer.subscribe(&[&arguments.topic]).map_err(|error| error.to_string())?;
     } else {
-        let partitions = partitions(&cluster, wanted).await?;
-        ends = ends_of(&consumer, &partitions, wanted).await?;
-        let starts = starts_of(&consumer, &partitions, wanted).await?;
+        let partitions = partitions(&cluster, arguments).await?;
+        ends = ends_of(&consumer, &partitions, arguments).await?;
+        let starts = starts_of(&consumer, &partitions, arguments).await?;
         consumer.assign(starts).await.map_err(|error| error.to_string())?;
     }
     let bounded =
-        wanted.exit || wanted.position.iter().any(|position| matches!(position, Position::Until(_)));
-    let mut left = wanted.count.unwrap_or(u64::MAX);
+        arguments.exit || arguments.position.iter().any(|position| matches!(position, Position::Until(_)));
+    let mut remaining = arguments.count.unwrap_or(u64::MAX);
     let terminal = io::stdout().is_terminal();
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout().lock());
     let (mut idle, mut stopped) = (0, None);
-    while left > 0 {
-        if bounded && wanted.group.is_none() && reached(&consumer, &ends) {
+    while remaining > 0 {
+        if bounded && arguments.group.is_none() && reached(&consumer, &ends) {
             break;
         }
         let polled = tokio::select! {
@@ -177,13 +184,13 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
                             }
                             return Ok(());
                         }
-                        shown.write(&mut out, record).map_err(|error| match error.kind() {
-                            io::ErrorKind::BrokenPipe => End::Pipe,
-                            _ => End::Write(error),
+                        formatter.write(&mut out, record).map_err(|error| match error.kind() {
+                            io::ErrorKind::BrokenPipe => StopReason::Pipe,
+                            _ => StopReason::Write(error),
                         })?;
                         seen.note(record);
-                        left -= 1;
-                        if left == 0 { Err(End::Count) } else { Ok(()) }
+                        remaining -= 1;
+                        if remaining == 0 { Err(StopReason::Count) } else { Ok(()) }
                     })
                     .map_err(|error| error.to_string())?;
                 if ended.is_err() || !beyond.is_empty() {
@@ -213,11 +220,11 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
                 idle += 1;
                 // A group member does not know its end offsets, so one second without records counts as the
                 // end.
-                if bounded && wanted.group.is_some() && !consumer.assignment().is_empty() && idle >= 5 {
+                if bounded && arguments.group.is_some() && !consumer.assignment().is_empty() && idle >= 5 {
                     break;
                 }
             }
-            Polled::Assigned(list) if !wanted.quiet => {
+            Polled::Assigned(list) if !arguments.quiet => {
                 let list: Vec<String> = list.iter().map(ToString::to_string).collect();
                 eprintln!("assigned: {}", list.join(", "));
             }
@@ -225,9 +232,9 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         }
     }
     let flushed = match stopped {
-        Some(End::Pipe) => Ok(()),
-        Some(End::Write(error)) => Err(error),
-        Some(End::Count) | None => out.flush(),
+        Some(StopReason::Pipe) => Ok(()),
+        Some(StopReason::Write(error)) => Err(error),
+        Some(StopReason::Count) | None => out.flush(),
     };
     consumer.close().await.map_err(|error| error.to_string())?;
     match flushed {
@@ -240,37 +247,37 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
 
 async fn partitions(
     cluster: &ottla_client::Cluster,
-    wanted: &Arguments,
+    arguments: &Arguments,
 ) -> Result<Vec<TopicPartition>, String> {
-    let metadata = cluster.metadata(Some(&[&wanted.topic])).await.map_err(|error| error.to_string())?;
+    let metadata = cluster.metadata(Some(&[&arguments.topic])).await.map_err(|error| error.to_string())?;
     let found = metadata
         .topics
         .iter()
-        .find(|topic| topic.name.as_deref() == Some(&*wanted.topic) && topic.error_code == 0);
-    let Some(found) = found else { return Err(absent::no_topic(cluster, &wanted.topic).await) };
+        .find(|topic| topic.name.as_deref() == Some(&*arguments.topic) && topic.error_code == 0);
+    let Some(found) = found else { return Err(not_found::no_topic(cluster, &arguments.topic).await) };
     let mut all: Vec<i32> = found.partitions.iter().map(|partition| partition.partition_index).collect();
     all.sort_unstable();
-    if let Some(one) = wanted.partition {
+    if let Some(one) = arguments.partition {
         if !all.contains(&one) {
-            return Err(no_partition(&wanted.topic, one, all.len() as i32));
+            return Err(no_partition(&arguments.topic, one, all.len() as i32));
         }
         all = vec![one];
     }
-    Ok(all.into_iter().map(|partition| TopicPartition::new(wanted.topic.as_str(), partition)).collect())
+    Ok(all.into_iter().map(|partition| TopicPartition::new(arguments.topic.as_str(), partition)).collect())
 }
 
 /// Returns the end offset of each partition for `-e` and `e@`.
 async fn ends_of(
     consumer: &Consumer,
     partitions: &[TopicPartition],
-    wanted: &Arguments,
+    arguments: &Arguments,
 ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let say = |error: ottla_client::ConsumerError| error.to_string();
-    let mut ends = consumer.end_offsets(partitions).await.map_err(say)?;
-    for position in &wanted.position {
+    let to_message = |error: ottla_client::ConsumerError| error.to_string();
+    let mut ends = consumer.end_offsets(partitions).await.map_err(to_message)?;
+    for position in &arguments.position {
         if let Position::Until(time) = position {
-            let asked: Vec<_> = partitions.iter().map(|tp| (tp.clone(), *time)).collect();
-            for (tp, found) in consumer.offsets_for_times(&asked).await.map_err(say)? {
+            let timestamps: Vec<_> = partitions.iter().map(|tp| (tp.clone(), *time)).collect();
+            for (tp, found) in consumer.offsets_for_times(&timestamps).await.map_err(to_message)? {
                 if let Some(found) = found {
                     ends.insert(tp, found.offset);
                 }
@@ -283,9 +290,9 @@ async fn ends_of(
 async fn starts_of(
     consumer: &Consumer,
     partitions: &[TopicPartition],
-    wanted: &Arguments,
+    arguments: &Arguments,
 ) -> Result<Vec<(TopicPartition, Start)>, String> {
-    let begin = wanted.position.iter().find(|position| !matches!(position, Position::Until(_)));
+    let begin = arguments.position.iter().find(|position| !matches!(position, Position::Until(_)));
     let last = match begin {
         Some(Position::Last(count)) => {
             let first = consumer.begin_offsets(partitions).await.map_err(|error| error.to_string())?;
@@ -301,7 +308,7 @@ async fn starts_of(
     };
     let start = |tp: &TopicPartition| match begin {
         None | Some(Position::Beginning) => Start::Earliest,
-        Some(Position::End) => Start::Latest,
+        Some(Position::StopReason) => Start::Latest,
         Some(Position::Stored) => Start::Committed,
         Some(Position::Offset(offset)) => Start::Offset(*offset),
         Some(Position::From(time) | Position::Until(time)) => Start::Timestamp(*time),

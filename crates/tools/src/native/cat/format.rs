@@ -6,7 +6,7 @@ use ottla_client::ConsumerRecord;
 
 /// One token of a format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Piece {
+enum Token {
     Text(Vec<u8>),
     Value,
     ValueLength,
@@ -21,7 +21,7 @@ enum Piece {
 
 /// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Format(Vec<Piece>);
+pub(super) struct Format(Vec<Token>);
 
 impl Format {
     /// Parses `text`. The error names the invalid specifier or escape.
@@ -37,15 +37,15 @@ impl Format {
                         rest.chars().next().ok_or("a format cannot end in %; write %% for a percent sign")?;
                     rest = &rest[letter.len_utf8()..];
                     let piece = match letter {
-                        's' => Piece::Value,
-                        'S' => Piece::ValueLength,
-                        'k' => Piece::Key,
-                        'K' => Piece::KeyLength,
-                        't' => Piece::Topic,
-                        'p' => Piece::Partition,
-                        'o' => Piece::Offset,
-                        'T' => Piece::Timestamp,
-                        'h' => Piece::Headers,
+                        's' => Token::Value,
+                        'S' => Token::ValueLength,
+                        'k' => Token::Key,
+                        'K' => Token::KeyLength,
+                        't' => Token::Topic,
+                        'p' => Token::Partition,
+                        'o' => Token::Offset,
+                        'T' => Token::Timestamp,
+                        'h' => Token::Headers,
                         '%' => {
                             plain.push(b'%');
                             continue;
@@ -58,7 +58,7 @@ impl Format {
                         }
                     };
                     if !plain.is_empty() {
-                        pieces.push(Piece::Text(std::mem::take(&mut plain)));
+                        pieces.push(Token::Text(std::mem::take(&mut plain)));
                     }
                     pieces.push(piece);
                 }
@@ -67,7 +67,7 @@ impl Format {
             }
         }
         if !plain.is_empty() {
-            pieces.push(Piece::Text(plain));
+            pieces.push(Token::Text(plain));
         }
         Ok(Format(pieces))
     }
@@ -78,16 +78,16 @@ impl Format {
         let (key, value) = (record.record.key, record.record.value);
         for piece in &self.0 {
             match piece {
-                Piece::Text(text) => out.write_all(text)?,
-                Piece::Value => out.write_all(value.unwrap_or_default())?,
-                Piece::ValueLength => write!(out, "{}", length(value))?,
-                Piece::Key => out.write_all(key.unwrap_or_default())?,
-                Piece::KeyLength => write!(out, "{}", length(key))?,
-                Piece::Topic => out.write_all(record.topic.as_bytes())?,
-                Piece::Partition => write!(out, "{}", record.partition)?,
-                Piece::Offset => write!(out, "{}", record.record.offset)?,
-                Piece::Timestamp => write!(out, "{}", record.record.timestamp)?,
-                Piece::Headers => {
+                Token::Text(text) => out.write_all(text)?,
+                Token::Value => out.write_all(value.unwrap_or_default())?,
+                Token::ValueLength => write!(out, "{}", length(value))?,
+                Token::Key => out.write_all(key.unwrap_or_default())?,
+                Token::KeyLength => write!(out, "{}", length(key))?,
+                Token::Topic => out.write_all(record.topic.as_bytes())?,
+                Token::Partition => write!(out, "{}", record.partition)?,
+                Token::Offset => write!(out, "{}", record.record.offset)?,
+                Token::Timestamp => write!(out, "{}", record.record.timestamp)?,
+                Token::Headers => {
                     for (at, header) in record.record.headers.iter().enumerate() {
                         if at > 0 {
                             out.write_all(b",")?;
@@ -147,19 +147,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_are_understood() {
+    fn parses_format_strings() {
         let format = Format::parse("%t[%p]@%o\\t%%\\x41%s\\n").unwrap();
         assert_eq!(
             format.0,
             [
-                Piece::Topic,
-                Piece::Text(b"[".to_vec()),
-                Piece::Partition,
-                Piece::Text(b"]@".to_vec()),
-                Piece::Offset,
-                Piece::Text(b"\t%A".to_vec()),
-                Piece::Value,
-                Piece::Text(b"\n".to_vec()),
+                Token::Topic,
+                Token::Text(b"[".to_vec()),
+                Token::Partition,
+                Token::Text(b"]@".to_vec()),
+                Token::Offset,
+                Token::Text(b"\t%A".to_vec()),
+                Token::Value,
+                Token::Text(b"\n".to_vec()),
             ]
         );
         for (text, part) in
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn delimiters_are_what_is_typed() {
+    fn parses_delimiter_escapes() {
         assert_eq!(delimiter("\\n").unwrap(), b"\n");
         assert_eq!(delimiter("::").unwrap(), b"::");
         assert!(delimiter("").is_err());

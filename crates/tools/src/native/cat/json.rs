@@ -13,7 +13,7 @@ const BASE64: &str = "base64";
 
 /// A record to serialize.
 #[derive(Serialize)]
-pub(super) struct Written<'a> {
+pub(super) struct JsonRecord<'a> {
     topic: &'a str,
     partition: i32,
     offset: i64,
@@ -32,10 +32,10 @@ enum Bytes<'a> {
     Other { base64: String },
 }
 
-impl<'a> Written<'a> {
-    pub(super) fn of(record: &'a ConsumerRecord<'_>) -> Written<'a> {
+impl<'a> JsonRecord<'a> {
+    pub(super) fn of(record: &'a ConsumerRecord<'_>) -> JsonRecord<'a> {
         let headers = record.record.headers.iter();
-        Written {
+        JsonRecord {
             topic: record.topic,
             partition: record.partition,
             offset: record.record.offset,
@@ -117,15 +117,15 @@ fn headers_of(value: &Value) -> Result<Headers, String> {
     pairs.into_iter().map(pair).collect()
 }
 
-fn bytes_of(what: &str, value: &Value) -> Result<Option<Vec<u8>>, String> {
+fn bytes_of(field: &str, value: &Value) -> Result<Option<Vec<u8>>, String> {
     match value {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.clone().into_bytes())),
         Value::Object(fields) if fields.len() == 1 && fields.contains_key(BASE64) => {
-            let text = fields[BASE64].as_str().ok_or_else(|| format!("{what}: {BASE64} is not a string"))?;
-            STANDARD.decode(text).map(Some).map_err(|error| format!("{what}: {BASE64}: {error}"))
+            let text = fields[BASE64].as_str().ok_or_else(|| format!("{field}: {BASE64} is not a string"))?;
+            STANDARD.decode(text).map(Some).map_err(|error| format!("{field}: {BASE64}: {error}"))
         }
-        other => Err(format!("{what} {}: neither a string, null nor {{\"{BASE64}\": ...}}", short(other))),
+        other => Err(format!("{field} {}: neither a string, null nor {{\"{BASE64}\": ...}}", short(other))),
     }
 }
 
@@ -144,14 +144,14 @@ mod tests {
 
     use super::*;
 
-    fn there_and_back(bytes: Option<&[u8]>) {
+    fn assert_round_trip(bytes: Option<&[u8]>) {
         let line = json!({"payload": super::bytes(bytes), "key": super::bytes(bytes)}).to_string();
         let read = Read::of(&serde_json::from_str(&line).unwrap()).unwrap();
         assert_eq!((read.key.as_deref(), read.value.as_deref()), (bytes, bytes), "{line}");
     }
 
     #[test]
-    fn every_byte_comes_back() {
+    fn every_byte_survives_a_round_trip() {
         let all: Vec<u8> = (0..=255).collect();
         for bytes in [
             b"".as_slice(),
@@ -161,9 +161,9 @@ mod tests {
             b"\xff",
             b"{\"base64\":\"eA==\"}",
         ] {
-            there_and_back(Some(bytes));
+            assert_round_trip(Some(bytes));
         }
-        there_and_back(None);
+        assert_round_trip(None);
         assert_eq!(
             json!(bytes(Some("가 plain text".as_bytes()))),
             json!("가 plain text"),
@@ -172,11 +172,11 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_before_and_of_kcat_are_read() {
+    fn reads_older_and_kcat_json() {
         let before = r#"{"topic":"t","partition":2,"offset":7,"ts":5,"key":null,"payload":"v","headers":[["a","b"],["c",null]]}"#;
         let read = Read::of(&serde_json::from_str(before).unwrap()).unwrap();
         let headers = vec![(b"a".to_vec(), Some(b"b".to_vec())), (b"c".to_vec(), None)];
-        let wanted = Read {
+        let arguments = Read {
             topic: Some("t".to_owned()),
             partition: Some(2),
             timestamp: Some(5),
@@ -184,13 +184,13 @@ mod tests {
             value: Some(b"v".to_vec()),
             headers,
         };
-        assert_eq!(read, wanted);
+        assert_eq!(read, arguments);
         let kcat = r#"{"topic":"t","partition":2,"offset":7,"tstype":"create","ts":5,"broker":1,"headers":["a","b","c",null],"key":null,"payload":"v"}"#;
-        assert_eq!(Read::of(&serde_json::from_str(kcat).unwrap()).unwrap(), wanted);
+        assert_eq!(Read::of(&serde_json::from_str(kcat).unwrap()).unwrap(), arguments);
     }
 
     #[test]
-    fn what_is_no_record_says_why() {
+    fn invalid_record_reports_the_cause() {
         for (line, word) in [
             ("17", "not a JSON object"),
             (r#"{"value":"x"}"#, "payload"),

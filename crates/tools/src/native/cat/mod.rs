@@ -8,14 +8,14 @@ mod produce;
 
 use ottla_client::{Cluster, Properties, Role};
 
-use super::{join_with, own_properties};
+use super::{base_properties, join_with};
 
 pub(super) use consume::run as consume;
 pub(super) use produce::run as produce;
 
 /// Connects to the cluster, applying the `-X key=value` overrides.
 async fn connect(bootstrap: &str, settings: &[String], role: Role) -> Result<(Cluster, Properties), String> {
-    let mut properties = own_properties();
+    let mut properties = base_properties();
     for pair in settings {
         properties.set_pair(pair).map_err(|error| error.to_string())?;
     }

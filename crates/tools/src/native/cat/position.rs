@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling() {
+    fn parses_every_position_syntax() {
         for (text, position) in [
             ("beginning", Position::Beginning),
             ("end", Position::End),

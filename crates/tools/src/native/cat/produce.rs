@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use super::super::{block_on, end, parse};
 use super::format::delimiter;
 use super::{connect, no_partition};
-use crate::absent;
 use crate::files::Beginning;
+use crate::not_found;
 
 /// Produce one record for each line of standard input. The options follow kcat.
 #[derive(Debug, Parser)]
@@ -74,30 +74,30 @@ struct Arguments {
 
 /// The most bytes read from one file. No broker accepts a record this large, so there is no need to read
 /// more.
-const LARGEST: u64 = 1 << 30;
+const MAX_RECORD_BYTES: u64 = 1 << 30;
 
 pub(in super::super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("produce", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("produce", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
         // Reading a pipe blocks, so do it on another thread. This one keeps sending the earlier records.
         let here = Handle::current();
-        let done = tokio::task::spawn_blocking(move || here.block_on(work(&wanted))).await;
+        let done = tokio::task::spawn_blocking(move || here.block_on(work(&arguments))).await;
         end(done.unwrap_or_else(|error| Err(error.to_string())).map(|()| ExitCode::SUCCESS))
     })
 }
 
 /// How long to wait for a topic to be auto-created, or for new partitions.
-const MADE: Duration = Duration::from_secs(10);
+const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn work(wanted: &Arguments) -> Result<(), String> {
-    let mut settings = wanted.settings.clone();
-    settings.extend(wanted.compression.iter().map(|codec| format!("compression.type={codec}")));
-    let (cluster, properties) = connect(&wanted.bootstrap, &settings, Role::Producer).await?;
+async fn work(arguments: &Arguments) -> Result<(), String> {
+    let mut settings = arguments.settings.clone();
+    settings.extend(arguments.compression.iter().map(|codec| format!("compression.type={codec}")));
+    let (cluster, properties) = connect(&arguments.bootstrap, &settings, Role::Producer).await?;
     let producer = Producer::new(cluster.clone(), &properties).await.map_err(|error| error.to_string())?;
-    let headers = wanted
+    let headers = arguments
         .header
         .iter()
         .map(|pair| {
@@ -107,22 +107,22 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         })
         .collect::<Result<Vec<_>, String>>()?;
     let mut sender = Sender {
-        wanted,
+        arguments,
         cluster: &cluster,
         producer: &producer,
         headers: &headers,
-        left: wanted.count.unwrap_or(u64::MAX),
+        left: arguments.count.unwrap_or(u64::MAX),
         waiting: VecDeque::new(),
         failed: 0,
         topics: BTreeMap::new(),
     };
-    if let Some(topic) = &wanted.topic {
+    if let Some(topic) = &arguments.topic {
         sender.partitions_of(topic).await?;
     }
     let read = sender.read().await;
     // Records accepted before an error are still sent.
     producer.flush().await;
-    sender.settle(0).await;
+    sender.await_deliveries(0).await;
     let failed = sender.failed;
     let sent = producer.stats().delivered;
     producer.close(Duration::from_secs(10)).await;
@@ -139,17 +139,17 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
 /// # Errors
 /// Fails if `is_text` and the input is UTF-16, which cannot be split into lines. Binary input may start with
 /// the same bytes and is accepted.
-fn begun(mut input: impl Read, shown: &str, is_text: bool) -> Result<impl BufRead, String> {
+fn skip_bom(mut input: impl Read, source: &str, is_text: bool) -> Result<impl BufRead, String> {
     let mut first = Vec::new();
     while Beginning::of(&first) == Beginning::Unknown {
         let read = input.by_ref().take(1).read_to_end(&mut first);
-        if read.map_err(|error| format!("{shown}: {error}"))? == 0 {
+        if read.map_err(|error| format!("{source}: {error}"))? == 0 {
             break;
         }
     }
     match Beginning::of(&first) {
         Beginning::Wide if is_text => Err(format!(
-            "{shown}: UTF-16 input is not supported\n    \
+            "{source}: UTF-16 input is not supported\n    \
              next: save it as UTF-8, or run: iconv -f UTF-16 -t UTF-8 FILE | ottla produce ..."
         )),
         Beginning::Marked => Ok(BufReader::new(Cursor::new(Vec::new()).chain(input))),
@@ -163,11 +163,11 @@ struct Topic {
     /// Whether this run auto-created the topic.
     is_new: bool,
     /// Whether the user has been warned that the restored records had more partitions than the topic.
-    is_told_small: bool,
+    warned_too_few_partitions: bool,
 }
 
 struct Sender<'a> {
-    wanted: &'a Arguments,
+    arguments: &'a Arguments,
     cluster: &'a Cluster,
     producer: &'a Producer,
     headers: &'a [Header<'a>],
@@ -180,27 +180,33 @@ struct Sender<'a> {
 impl Sender<'_> {
     /// Sends the contents of the files, or of standard input if there are none.
     async fn read(&mut self) -> Result<(), String> {
-        let wanted = self.wanted;
-        let end = wanted.delimiter.as_deref().unwrap_or("\\n");
+        let arguments = self.arguments;
+        let end = arguments.delimiter.as_deref().unwrap_or("\\n");
         let end = delimiter(end).map_err(|why| format!("-D: {why}"))?;
-        let between =
-            wanted.key_delimiter.as_deref().map(delimiter).transpose().map_err(|why| format!("-K: {why}"))?;
-        if wanted.files.is_empty() {
-            return match wanted.json {
+        let separator = arguments
+            .key_delimiter
+            .as_deref()
+            .map(delimiter)
+            .transpose()
+            .map_err(|why| format!("-K: {why}"))?;
+        if arguments.files.is_empty() {
+            return match arguments.json {
                 true => self.json(io::stdin().lock(), "standard input").await,
-                false => self.lines(io::stdin().lock(), "standard input", &end, between.as_deref()).await,
+                false => self.lines(io::stdin().lock(), "standard input", &end, separator.as_deref()).await,
             };
         }
-        for path in &wanted.files {
-            let shown = path.display().to_string();
-            let file = std::fs::File::open(path).map_err(|error| format!("{shown}: {error}"))?;
-            if wanted.json {
-                self.json(file, &shown).await?;
-            } else if wanted.lines {
-                self.lines(file, &shown, &end, between.as_deref()).await?;
+        for path in &arguments.files {
+            let source = path.display().to_string();
+            let file = std::fs::File::open(path).map_err(|error| format!("{source}: {error}"))?;
+            if arguments.json {
+                self.json(file, &source).await?;
+            } else if arguments.lines {
+                self.lines(file, &source, &end, separator.as_deref()).await?;
             } else {
                 let mut whole = Vec::new();
-                file.take(LARGEST).read_to_end(&mut whole).map_err(|error| format!("{shown}: {error}"))?;
+                file.take(MAX_RECORD_BYTES)
+                    .read_to_end(&mut whole)
+                    .map_err(|error| format!("{source}: {error}"))?;
                 self.send(&whole, None).await?;
             }
         }
@@ -217,12 +223,12 @@ impl Sender<'_> {
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         let is_new = metadata.topics.iter().any(|found| found.error_code == unknown);
         if is_new {
-            let hint = absent::hint(topic, &absent::topics(self.cluster).await);
+            let hint = not_found::hint(topic, &not_found::topics(self.cluster).await);
             if !hint.is_empty() {
                 eprintln!("{topic}: the topic did not exist{hint}");
             }
         }
-        let count = match timeout(MADE, self.producer.partitions_of(topic)).await {
+        let count = match timeout(TOPIC_CREATION_TIMEOUT, self.producer.partitions_of(topic)).await {
             Ok(count) => count.map_err(|error| error.to_string())?,
             Err(_) => {
                 return Err(format!(
@@ -231,10 +237,11 @@ impl Sender<'_> {
                 ));
             }
         };
-        if let Some(partition) = self.wanted.partition.filter(|partition| *partition >= count) {
+        if let Some(partition) = self.arguments.partition.filter(|partition| *partition >= count) {
             return Err(no_partition(topic, partition, count));
         }
-        self.topics.insert(topic.to_owned(), Topic { partitions: count, is_new, is_told_small: false });
+        self.topics
+            .insert(topic.to_owned(), Topic { partitions: count, is_new, warned_too_few_partitions: false });
         Ok(count)
     }
 
@@ -242,17 +249,17 @@ impl Sender<'_> {
     async fn lines(
         &mut self,
         input: impl Read,
-        shown: &str,
+        source: &str,
         end: &[u8],
-        between: Option<&[u8]>,
+        separator: Option<&[u8]>,
     ) -> Result<(), String> {
-        let mut input = begun(input, shown, self.wanted.delimiter.is_none())?;
+        let mut input = skip_bom(input, source, self.arguments.delimiter.is_none())?;
         let last = *end.last().expect("not empty");
         let mut line = Vec::new();
         while self.left > 0 {
             line.clear();
             loop {
-                let read = input.read_until(last, &mut line).map_err(|error| format!("{shown}: {error}"))?;
+                let read = input.read_until(last, &mut line).map_err(|error| format!("{source}: {error}"))?;
                 if read == 0 || line.ends_with(end) {
                     break;
                 }
@@ -261,32 +268,32 @@ impl Sender<'_> {
                 break;
             }
             let mut record = line.strip_suffix(end).unwrap_or(&line);
-            if self.wanted.delimiter.is_none() {
+            if self.arguments.delimiter.is_none() {
                 record = record.strip_suffix(b"\r").unwrap_or(record);
             }
-            self.send(record, between).await?;
+            self.send(record, separator).await?;
         }
         Ok(())
     }
 
-    async fn send(&mut self, record: &[u8], between: Option<&[u8]>) -> Result<(), String> {
+    async fn send(&mut self, record: &[u8], separator: Option<&[u8]>) -> Result<(), String> {
         if self.left == 0 {
             return Ok(());
         }
-        let split = between.and_then(|between| {
-            let at = record.windows(between.len()).position(|window| window == between)?;
-            Some((&record[..at], &record[at + between.len()..]))
+        let split = separator.and_then(|separator| {
+            let at = record.windows(separator.len()).position(|window| window == separator)?;
+            Some((&record[..at], &record[at + separator.len()..]))
         });
         let (key, value) = match split {
             Some((key, value)) => (Some(key), value),
             None => (None, record),
         };
-        let none = |bytes: &&[u8]| !(self.wanted.null && bytes.is_empty());
+        let none = |bytes: &&[u8]| !(self.arguments.null && bytes.is_empty());
         self.take(&ToSend {
-            topic: self.wanted.topic.as_deref().unwrap_or_default(),
-            partition: self.wanted.partition.filter(|partition| *partition >= 0),
+            topic: self.arguments.topic.as_deref().unwrap_or_default(),
+            partition: self.arguments.partition.filter(|partition| *partition >= 0),
             timestamp: None,
-            key: key.filter(none).or(self.wanted.key.as_deref().map(str::as_bytes)),
+            key: key.filter(none).or(self.arguments.key.as_deref().map(str::as_bytes)),
             value: Some(value).filter(none),
             headers: self.headers,
         })
@@ -297,16 +304,16 @@ impl Sender<'_> {
         self.left -= 1;
         let sent = self.producer.send(record).await.map_err(|error| error.to_string())?;
         self.waiting.push_back(sent);
-        self.settle(10_000).await;
+        self.await_deliveries(10_000).await;
         Ok(())
     }
 
-    /// Reports failed deliveries, and waits until at most `most` records are unacknowledged.
-    async fn settle(&mut self, most: usize) {
+    /// Reports failed deliveries, and waits until at most `max_pending` records are unacknowledged.
+    async fn await_deliveries(&mut self, max_pending: usize) {
         while let Some(first) = self.waiting.pop_front() {
             let ended = match first.poll_now() {
                 Some(ended) => ended,
-                None if self.waiting.len() < most => return self.waiting.push_front(first),
+                None if self.waiting.len() < max_pending => return self.waiting.push_front(first),
                 None => first.await,
             };
             if let Err(error) = ended {

@@ -5,19 +5,19 @@ use std::process::ExitCode;
 use ottla_config::Problem;
 use serde::Serialize;
 
-use super::super::Form;
+use super::super::OutputFormat;
 use super::{Check, tls_check};
-use crate::{answer, config_file};
+use crate::{config_file, json_output};
 
 #[derive(Serialize)]
 struct Report<'a> {
     file: &'a str,
-    errors: Vec<Found<'a>>,
-    warnings: Vec<Found<'a>>,
+    errors: Vec<ProblemJson<'a>>,
+    warnings: Vec<ProblemJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct Found<'a> {
+struct ProblemJson<'a> {
     place: Option<&'a str>,
     key: Option<&'a str>,
     value: Option<&'a str>,
@@ -26,9 +26,9 @@ struct Found<'a> {
     next: Option<&'a str>,
 }
 
-pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
-    let shown = wanted.file.display().to_string();
-    let overrides = wanted
+pub(super) fn run(arguments: &Check) -> Result<ExitCode, String> {
+    let shown = arguments.file.display().to_string();
+    let overrides = arguments
         .overrides
         .iter()
         .map(|pair| {
@@ -37,7 +37,7 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
                 .ok_or_else(|| format!("--override {pair}: expected KEY=VALUE"))
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let (errors, warnings) = match config_file::read(&wanted.file, &overrides)? {
+    let (errors, warnings) = match config_file::read(&arguments.file, &overrides)? {
         Ok(loaded) if loaded.unserved.is_empty() => {
             let stores = tls_check::problems(&loaded.config);
             (stores.errors, [loaded.warnings, stores.warnings].concat())
@@ -45,8 +45,8 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
         Ok(loaded) => (loaded.unserved, loaded.warnings),
         Err(problems) => (problems.errors, problems.warnings),
     };
-    match wanted.output.form() {
-        Form::Text => {
+    match arguments.output.form() {
+        OutputFormat::Text => {
             for error in &errors {
                 println!("error: {error}");
             }
@@ -55,21 +55,23 @@ pub(super) fn run(wanted: &Check) -> Result<ExitCode, String> {
             }
             match (errors.len(), warnings.len()) {
                 (0, 0) => println!("{shown}: OK"),
-                (0, odd) => println!("{shown}: OK, {odd} warning(s)"),
-                (wrong, odd) => println!("{shown}: {wrong} error(s), {odd} warning(s)"),
+                (0, warning_count) => println!("{shown}: OK, {warning_count} warning(s)"),
+                (error_count, warning_count) => {
+                    println!("{shown}: {error_count} error(s), {warning_count} warning(s)")
+                }
             }
         }
-        Form::Json => {
+        OutputFormat::Json => {
             let (errors, warnings) = (found(&errors), found(&warnings));
-            println!("{}", answer::json(&Report { file: &shown, errors, warnings }));
+            println!("{}", json_output::json(&Report { file: &shown, errors, warnings }));
         }
     }
-    let bad = !errors.is_empty() || (wanted.strict && !warnings.is_empty());
+    let bad = !errors.is_empty() || (arguments.strict && !warnings.is_empty());
     Ok(ExitCode::from(u8::from(bad)))
 }
 
-fn found(problems: &[Problem]) -> Vec<Found<'_>> {
-    let found = problems.iter().map(|problem| Found {
+fn found(problems: &[Problem]) -> Vec<ProblemJson<'_>> {
+    let found = problems.iter().map(|problem| ProblemJson {
         place: problem.place.as_deref(),
         key: problem.key.as_deref(),
         value: problem.value.as_deref(),

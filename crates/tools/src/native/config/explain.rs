@@ -7,54 +7,54 @@ use ottla_config::key::{Support, Update};
 use ottla_config::{Key, keys};
 use serde::Serialize;
 
-use super::super::Form;
+use super::super::OutputFormat;
 use super::Explain;
-use crate::answer;
 use crate::args::nearest::nearest;
+use crate::json_output;
 
 /// The most keys to suggest for a partial name.
-const SHOWN: usize = 8;
+const MAX_SUGGESTIONS: usize = 8;
 
 type Find = fn(&str) -> Option<&'static Key>;
 
 /// The resource types, each with its key lookup.
-const PLACES: [(&str, Find); 4] = [
+const RESOURCE_TYPES: [(&str, Find); 4] = [
     ("node", keys::node_key),
     ("topic", keys::topic_key),
     ("group", keys::group_key),
     ("client metrics", keys::client_metrics_key),
 ];
 
-pub(super) fn run(wanted: &Explain) -> Result<ExitCode, String> {
-    let name = wanted.key.trim();
+pub(super) fn run(arguments: &Explain) -> Result<ExitCode, String> {
+    let name = arguments.key.trim();
     let found: Vec<(&str, &'static Key)> =
-        PLACES.into_iter().filter_map(|(place, find)| find(name).map(|key| (place, key))).collect();
+        RESOURCE_TYPES.into_iter().filter_map(|(place, find)| find(name).map(|key| (place, key))).collect();
     if found.is_empty() {
-        return Err(format!("unknown configuration key '{name}'\n    {}", meant(name)));
+        return Err(format!("unknown configuration key '{name}'\n    {}", suggestion(name)));
     }
-    match wanted.output.form() {
-        Form::Text => {
+    match arguments.output.form() {
+        OutputFormat::Text => {
             let texts: Vec<String> = found.iter().map(|(place, key)| text(place, key)).collect();
             print!("{}", texts.join("\n"));
         }
-        Form::Json => {
-            let keys: Vec<Explained<'_>> =
-                found.iter().map(|(place, key)| Explained::of(place, key)).collect();
-            println!("{}", answer::json(&keys));
+        OutputFormat::Json => {
+            let keys: Vec<KeyDescription<'_>> =
+                found.iter().map(|(place, key)| KeyDescription::of(place, key)).collect();
+            println!("{}", json_output::json(&keys));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns a hint for an unknown key: the keys that contain `name`, or else the closest one.
-fn meant(name: &str) -> String {
+fn suggestion(name: &str) -> String {
     let tables =
         [keys::node_keys(), keys::topic_keys(), keys::group_keys(), keys::client_metrics_keys()].into_iter();
     let known: BTreeSet<&str> = tables.flatten().map(|key| key.name).collect();
     let mut longer: Vec<&str> =
         known.iter().copied().filter(|known| name.len() >= 3 && known.contains(name)).collect();
     longer.sort_by_key(|known| (!known.starts_with(name), known.len()));
-    longer.truncate(SHOWN);
+    longer.truncate(MAX_SUGGESTIONS);
     if longer.len() > 1 {
         return format!("matching keys: {}", longer.join(", "));
     }
@@ -125,7 +125,7 @@ fn text(place: &str, key: &Key) -> String {
 
 /// The JSON form of a key's description.
 #[derive(Serialize)]
-struct Explained<'a> {
+struct KeyDescription<'a> {
     key: &'static str,
     place: &'a str,
     doc: &'static str,
@@ -138,9 +138,9 @@ struct Explained<'a> {
     synonyms: Vec<String>,
 }
 
-impl<'a> Explained<'a> {
-    fn of(place: &'a str, key: &'static Key) -> Explained<'a> {
-        Explained {
+impl<'a> KeyDescription<'a> {
+    fn of(place: &'a str, key: &'static Key) -> KeyDescription<'a> {
+        KeyDescription {
             key: key.name,
             place,
             doc: key.doc,
@@ -159,8 +159,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_of_two_places_is_explained_for_both() {
-        let found: Vec<&str> = PLACES
+    fn key_of_two_resource_types_is_explained_for_both() {
+        let found: Vec<&str> = RESOURCE_TYPES
             .into_iter()
             .filter(|(_, find)| find("min.insync.replicas").is_some())
             .map(|(p, _)| p)
@@ -171,16 +171,16 @@ mod tests {
     }
 
     #[test]
-    fn a_key_nearly_typed_right_is_named() {
-        assert_eq!(meant("min.insync"), "did you mean: ottla config explain min.insync.replicas");
-        assert_eq!(meant("retnetion.ms"), "did you mean: ottla config explain retention.ms");
-        let several = meant("retention");
+    fn misspelled_key_gets_a_suggestion() {
+        assert_eq!(suggestion("min.insync"), "did you mean: ottla config explain min.insync.replicas");
+        assert_eq!(suggestion("retnetion.ms"), "did you mean: ottla config explain retention.ms");
+        let several = suggestion("retention");
         assert!(several.starts_with("matching keys: retention.ms, retention.bytes, log.r"), "{several}");
-        assert!(meant("zzz").contains("CONFIGURATION.md"));
+        assert!(suggestion("zzz").contains("CONFIGURATION.md"));
     }
 
     #[test]
-    fn every_key_has_words() {
+    fn every_key_has_a_description() {
         for key in keys::node_keys() {
             let text = text("node", key);
             assert!(text.lines().all(|line| line.len() > 4), "{text}");

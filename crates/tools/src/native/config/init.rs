@@ -13,7 +13,7 @@ use super::Init;
 use crate::storage;
 
 /// The port offset between two nodes on the same host.
-const STEP: u16 = 10;
+const PORT_STEP: u16 = 10;
 
 /// One node of the planned cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,32 +39,33 @@ impl Node {
     }
 }
 
-pub(super) fn run(wanted: &Init) -> Result<ExitCode, String> {
-    let cluster_id = match &wanted.cluster_id {
+pub(super) fn run(arguments: &Init) -> Result<ExitCode, String> {
+    let cluster_id = match &arguments.cluster_id {
         Some(text) => uuid_text::decode(text).map(|_| text.clone()).map_err(|_| {
             format!("--cluster-id {text}: not a valid cluster ID\n    next: ottla kafka-storage random-uuid")
         })?,
         None => uuid_text::encode(&uuid_text::random()),
     };
-    storage::meant(&wanted.dir.to_string_lossy())?;
-    wanted.data_dir.as_deref().map_or(Ok(()), storage::meant)?;
-    let nodes = plan(wanted)?;
-    std::fs::create_dir_all(&wanted.dir).map_err(|error| format!("{}: {error}", wanted.dir.display()))?;
-    let paths: Vec<_> = nodes.iter().map(|node| wanted.dir.join(node.file())).collect();
-    if let Some(there) = paths.iter().find(|path| path.exists() && !wanted.force) {
+    storage::meant(&arguments.dir.to_string_lossy())?;
+    arguments.data_dir.as_deref().map_or(Ok(()), storage::meant)?;
+    let nodes = plan(arguments)?;
+    std::fs::create_dir_all(&arguments.dir)
+        .map_err(|error| format!("{}: {error}", arguments.dir.display()))?;
+    let paths: Vec<_> = nodes.iter().map(|node| arguments.dir.join(node.file())).collect();
+    if let Some(existing) = paths.iter().find(|path| path.exists() && !arguments.force) {
         return Err(format!(
             "{} already exists; nothing was written\n    next: use another --dir, or --force to overwrite it",
-            there.display()
+            existing.display()
         ));
     }
     for (node, path) in nodes.iter().zip(&paths) {
-        let text = properties(node, &nodes, wanted.fixed);
+        let text = properties(node, &nodes, arguments.fixed);
         let shown = path.display().to_string();
         NodeConfig::load(&shown, text.as_bytes(), &[]).map_err(|problems| problems.to_string())?;
         std::fs::write(path, text).map_err(|error| format!("{shown}: {error}"))?;
         println!("wrote {shown}");
     }
-    print!("{}", next(&nodes, &cluster_id, wanted));
+    print!("{}", next(&nodes, &cluster_id, arguments));
     let voters = nodes.iter().filter(|node| node.controller).count();
     if voters > 1 && voters % 2 == 0 {
         eprintln!(
@@ -77,15 +78,15 @@ pub(super) fn run(wanted: &Init) -> Result<ExitCode, String> {
 }
 
 /// Assigns IDs, ports and directories. Brokers are numbered from 1, then the dedicated controllers.
-fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
+fn plan(arguments: &Init) -> Result<Vec<Node>, String> {
     let mut on_host: BTreeMap<String, u16> = BTreeMap::new();
-    let combined = wanted.controllers.is_empty();
+    let combined = arguments.controllers.is_empty();
     let mut nodes = Vec::new();
-    let hosts = wanted
+    let hosts = arguments
         .nodes
         .iter()
         .map(|host| (host, true))
-        .chain(wanted.controllers.iter().map(|host| (host, false)));
+        .chain(arguments.controllers.iter().map(|host| (host, false)));
     for (host, broker) in hosts {
         let host = host.trim();
         if host.is_empty() || host.contains(['/', '@', ' ']) || (host.contains(':') && !host.starts_with('['))
@@ -95,10 +96,10 @@ fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
             ));
         }
         let number = on_host.entry(host.to_owned()).or_default();
-        let port = wanted.port.checked_add(*number * STEP).filter(|port| *port < u16::MAX);
+        let port = arguments.port.checked_add(*number * PORT_STEP).filter(|port| *port < u16::MAX);
         *number += 1;
         let port = port.ok_or_else(|| {
-            format!("not enough ports for the nodes on {host}, starting at port {}", wanted.port)
+            format!("not enough ports for the nodes on {host}, starting at port {}", arguments.port)
         })?;
         let id = i32::try_from(nodes.len()).expect("the node count fits in an i32") + 1;
         nodes.push(Node {
@@ -113,10 +114,10 @@ fn plan(wanted: &Init) -> Result<Vec<Node>, String> {
         });
     }
     // For a local cluster, keep the data next to the files, so that no special permissions are needed.
-    let here = on_host.keys().all(|host| matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]"));
-    let root = match &wanted.data_dir {
+    let is_local = on_host.keys().all(|host| matches!(host.as_str(), "localhost" | "127.0.0.1" | "[::1]"));
+    let root = match &arguments.data_dir {
         Some(dir) => dir.trim_end_matches('/').to_owned(),
-        None if here => std::path::absolute(&wanted.dir)
+        None if is_local => std::path::absolute(&arguments.dir)
             .map_err(|error| error.to_string())?
             .join("data")
             .display()
@@ -200,7 +201,7 @@ fn properties(node: &Node, nodes: &[Node], fixed: bool) -> String {
 }
 
 /// Returns the commands that format and start the nodes, grouped by host.
-fn next(nodes: &[Node], cluster_id: &str, wanted: &Init) -> String {
+fn next(nodes: &[Node], cluster_id: &str, arguments: &Init) -> String {
     let mut text = format!("\ncluster id {cluster_id}\n");
     let initial: Vec<String> = nodes
         .iter()
@@ -213,12 +214,12 @@ fn next(nodes: &[Node], cluster_id: &str, wanted: &Init) -> String {
             let _ = writeln!(text, "\non {}:", node.host);
             last = &node.host;
         }
-        let voters = match (wanted.fixed, node.controller) {
+        let voters = match (arguments.fixed, node.controller) {
             (true, _) => String::new(),
             (false, true) => format!(" --initial-controllers {}", initial.join(",")),
             (false, false) => " --no-initial-controllers".to_owned(),
         };
-        let file = wanted.dir.join(node.file());
+        let file = arguments.dir.join(node.file());
         let file = file.strip_prefix(".").unwrap_or(&file).display();
         let _ = writeln!(text, "  bin/kafka-storage.sh format -t {cluster_id}{voters} -c {file}");
         let _ = writeln!(text, "  bin/kafka-server-start.sh -daemon {file}");
@@ -230,7 +231,7 @@ fn next(nodes: &[Node], cluster_id: &str, wanted: &Init) -> String {
 mod tests {
     use super::*;
 
-    fn wanted(nodes: &[&str], controllers: &[&str]) -> Init {
+    fn arguments(nodes: &[&str], controllers: &[&str]) -> Init {
         Init {
             nodes: nodes.iter().map(ToString::to_string).collect(),
             controllers: controllers.iter().map(ToString::to_string).collect(),
@@ -251,7 +252,7 @@ mod tests {
             (&["b1", "b2"], &["c1"], true),
             (&["b1", "b2", "b3", "b4"], &["c1", "c2", "c3"], false),
         ] {
-            let plan = plan(&wanted(nodes, controllers)).unwrap();
+            let plan = plan(&arguments(nodes, controllers)).unwrap();
             let mut lists = std::collections::BTreeSet::new();
             for node in &plan {
                 let text = properties(node, &plan, fixed);
@@ -274,25 +275,25 @@ mod tests {
 
     #[test]
     fn nodes_of_one_host_have_ports_of_their_own() {
-        let plan = plan(&wanted(&["h", "h", "g"], &["h"])).unwrap();
+        let plan = plan(&arguments(&["h", "h", "g"], &["h"])).unwrap();
         let ports: Vec<_> =
             plan.iter().map(|node| (node.host.as_str(), node.port, node.controller_port)).collect();
         assert_eq!(ports, [("h", 9092, 9093), ("h", 9102, 9103), ("g", 9092, 9093), ("h", 9112, 9113)]);
     }
 
     #[test]
-    fn what_is_no_host_is_refused() {
+    fn invalid_host_is_rejected() {
         for host in ["", "a:9092", "1@h", "http://h"] {
-            assert!(plan(&wanted(&[host], &[])).unwrap_err().contains("not a host name"), "{host}");
+            assert!(plan(&arguments(&[host], &[])).unwrap_err().contains("not a host name"), "{host}");
         }
     }
 
     #[test]
-    fn every_node_is_told_how_to_be_formatted() {
-        let mut wanted = wanted(&["b1", "b2"], &["c1"]);
-        wanted.fixed = false;
-        let plan = plan(&wanted).unwrap();
-        let text = next(&plan, "ID", &wanted);
+    fn prints_a_format_command_for_every_node() {
+        let mut arguments = arguments(&["b1", "b2"], &["c1"]);
+        arguments.fixed = false;
+        let plan = plan(&arguments).unwrap();
+        let text = next(&plan, "ID", &arguments);
         let format: Vec<&str> = text.lines().filter(|line| line.contains("format -t ID")).collect();
         assert_eq!(format.len(), 3);
         assert!(format[0].contains("--no-initial-controllers -c server-1.properties"), "{text}");

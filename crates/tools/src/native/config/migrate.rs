@@ -7,9 +7,9 @@ use ottla_config::Properties;
 
 use super::Migrate;
 
-pub(super) fn run(wanted: &Migrate) -> Result<ExitCode, String> {
-    let shown = wanted.file.display().to_string();
-    let bytes = std::fs::read(&wanted.file).map_err(|error| format!("{shown}: {error}"))?;
+pub(super) fn run(arguments: &Migrate) -> Result<ExitCode, String> {
+    let shown = arguments.file.display().to_string();
+    let bytes = std::fs::read(&arguments.file).map_err(|error| format!("{shown}: {error}"))?;
     let old = Properties::parse(&shown, &bytes).map_err(|error| error.to_string())?;
     let Some(new) = ottla_config::node::migrate(&old) else {
         println!(
@@ -17,8 +17,8 @@ pub(super) fn run(wanted: &Migrate) -> Result<ExitCode, String> {
         );
         return Ok(ExitCode::SUCCESS);
     };
-    let path = wanted.to.clone().unwrap_or_else(|| {
-        let mut name = wanted.file.clone().into_os_string();
+    let path = arguments.to.clone().unwrap_or_else(|| {
+        let mut name = arguments.file.clone().into_os_string();
         name.push(".kraft");
         PathBuf::from(name)
     });

@@ -109,9 +109,9 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
         Err(code) => return code,
     };
     end(match arguments.command {
-        Command::Init(wanted) => init::run(&wanted),
-        Command::Check(wanted) => check::run(&wanted),
-        Command::Explain(wanted) => explain::run(&wanted),
-        Command::Migrate(wanted) => migrate::run(&wanted),
+        Command::Init(options) => init::run(&options),
+        Command::Check(options) => check::run(&options),
+        Command::Explain(options) => explain::run(&options),
+        Command::Migrate(options) => migrate::run(&options),
     })
 }

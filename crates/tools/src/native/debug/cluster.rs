@@ -33,7 +33,8 @@ pub(super) fn parts(bootstrap: &str) -> Vec<Part> {
         Err(why) => return vec![Part::new("cluster", Err(why))],
     };
     thread::scope(|scope| {
-        let running = COMMANDS.map(|(name, line)| (name, scope.spawn(move || printed(line, bootstrap))));
+        let running =
+            COMMANDS.map(|(name, line)| (name, scope.spawn(move || command_output(line, bootstrap))));
         parts.extend(running.map(|(name, command)| {
             let text =
                 command.join().unwrap_or_else(|_| Err("the thread running the command panicked".to_owned()));
@@ -47,29 +48,33 @@ pub(super) fn parts(bootstrap: &str) -> Vec<Part> {
 fn metrics(bootstrap: &str) -> Result<Vec<Part>, String> {
     runtime()?.block_on(async {
         let cluster = status::connect(bootstrap).await.map_err(|error| error.to_string())?;
-        let told = notices::metrics_of_all(&cluster).await;
+        let metrics_by_broker = notices::metrics_of_all(&cluster).await;
         cluster.close();
-        Ok(told.into_iter().map(|(id, text)| Part::new(format!("cluster/metrics-{id}.txt"), text)).collect())
+        Ok(metrics_by_broker
+            .into_iter()
+            .map(|(id, text)| Part::new(format!("cluster/metrics-{id}.txt"), text))
+            .collect())
     })
 }
 
 /// Runs a command and returns its stdout and stderr. Returns stderr as the error if it failed with empty
 /// stdout.
-fn printed(line: &str, bootstrap: &str) -> Result<String, String> {
+fn command_output(line: &str, bootstrap: &str) -> Result<String, String> {
     let mut words = line.split(' ');
     let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
     command.args(words.next()).stdin(Stdio::null());
-    let mut reach =
+    let mut connection_args =
         vec![if line.starts_with("kafka-") { "--bootstrap-server" } else { "--bootstrap" }, bootstrap];
-    reach.extend(COMMAND_CONFIG_FILE.get().into_iter().flat_map(|file| ["--command-config", file]));
+    connection_args.extend(COMMAND_CONFIG_FILE.get().into_iter().flat_map(|file| ["--command-config", file]));
     // Kafka's tools take the connection options before the subcommand; the native commands take them after
     // it.
     if line.starts_with("kafka-") {
-        command.args(reach).args(words);
+        command.args(connection_args).args(words);
     } else {
-        command.args(words).args(reach);
+        command.args(words).args(connection_args);
     }
-    let said = command.output().map_err(|error| error.to_string())?;
-    let [out, err] = [&said.stdout, &said.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-    if out.is_empty() && !said.status.success() { Err(err) } else { Ok(out + &err) }
+    let output = command.output().map_err(|error| error.to_string())?;
+    let [out, err] =
+        [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    if out.is_empty() && !output.status.success() { Err(err) } else { Ok(out + &err) }
 }

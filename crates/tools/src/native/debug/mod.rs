@@ -36,11 +36,11 @@ Examples:
 enum Command {
     /// Archive the cluster's state and a node's configuration and logs. Contains no passwords, keys or
     /// records.
-    Bundle(Wanted),
+    Bundle(BundleArguments),
 }
 
 #[derive(Debug, Args)]
-struct Wanted {
+struct BundleArguments {
     /// Bootstrap servers, as a comma-separated list of host:port.
     #[arg(short, long, env = "OTTLA_BOOTSTRAP", default_value = "localhost:9092")]
     bootstrap: String,
@@ -74,32 +74,32 @@ impl Part {
 /// Runs the command.
 pub(super) fn run(args: &[OsString]) -> ExitCode {
     match parse("debug", args) {
-        Ok(Arguments { command: Command::Bundle(wanted) }) => end(bundle(&wanted)),
+        Ok(Arguments { command: Command::Bundle(arguments) }) => end(bundle(&arguments)),
         Err(code) => code,
     }
 }
 
-fn bundle(wanted: &Wanted) -> Result<ExitCode, String> {
+fn bundle(arguments: &BundleArguments) -> Result<ExitCode, String> {
     let now = OffsetDateTime::now_utc();
     let name = format!("ottla-debug-{}-{:02}{:02}{:02}", now.date(), now.hour(), now.minute(), now.second());
-    let path = wanted.to.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
+    let path = arguments.to.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
     let mut parts = vec![Part::new("machine.txt", Ok(node::machine()))];
     parts.extend(
-        wanted
+        arguments
             .config
             .as_deref()
             .map(node::of_file)
             .transpose()?
             .into_iter()
-            .flat_map(|node| node.parts(wanted.log_dir.as_deref())),
+            .flat_map(|node| node.parts(arguments.log_dir.as_deref())),
     );
     let failed =
         |error: io::Error| format!("{}: {error}\n    next: choose another file with --to", path.display());
     // Create the file before querying the cluster, which can be slow. Only its owner may read it: it has logs
     // and names.
     let file = File::options().write(true).create_new(true).mode(0o600).open(&path).map_err(failed)?;
-    parts.extend(cluster::parts(&wanted.bootstrap));
-    let contents = secrets::without_logins_in_urls(&contents(&parts));
+    parts.extend(cluster::parts(&arguments.bootstrap));
+    let contents = secrets::redact_url_credentials(&contents(&parts));
     print!("{contents}");
     parts.insert(0, Part::new("contents.txt", Ok(contents)));
     write(file, Path::new(&name), &parts, now).inspect_err(|_| _ = fs::remove_file(&path)).map_err(failed)?;
@@ -127,7 +127,7 @@ fn contents(parts: &[Part]) -> String {
 fn write(file: File, dir: &Path, parts: &[Part], now: OffsetDateTime) -> io::Result<()> {
     let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
     for Part { name, text } in parts {
-        let Ok(text) = text.as_deref().map(secrets::without_logins_in_urls) else { continue };
+        let Ok(text) = text.as_deref().map(secrets::redact_url_credentials) else { continue };
         let mut header = tar::Header::new_gnu();
         header.set_size(text.len() as u64);
         header.set_mode(0o600);

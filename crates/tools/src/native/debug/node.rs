@@ -24,8 +24,8 @@ pub(super) fn machine() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut text =
         format!("ottla {}\n{kind} {release} {processor}, {cores} cores\n", env!("CARGO_PKG_VERSION"));
-    for (path, told) in ottla_platform::system_reports() {
-        let _ = write!(text, "\n{path}\n{told}");
+    for (path, contents) in ottla_platform::system_reports() {
+        let _ = write!(text, "\n{path}\n{contents}");
     }
     text
 }
@@ -71,7 +71,7 @@ impl Node {
             Part::new("node/config-check.txt", Ok(self.problems)),
         ];
         for (number, dir) in self.data_dirs.iter().enumerate() {
-            parts.push(Part::new(format!("node/data-{number}/files.txt"), told(dir, files(dir))));
+            parts.push(Part::new(format!("node/data-{number}/files.txt"), with_path(dir, files(dir))));
             for path in DESCRIPTIONS.map(|name| dir.join(name)).iter().filter(|path| path.exists()) {
                 parts.push(part(&format!("node/data-{number}"), path));
             }
@@ -94,10 +94,10 @@ impl Node {
 
 fn part(within: &str, path: &Path) -> Part {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    Part::new(format!("{within}/{name}"), told(path, tail(path, TAIL_BYTES)))
+    Part::new(format!("{within}/{name}"), with_path(path, tail(path, TAIL_BYTES)))
 }
 
-fn told(path: &Path, text: io::Result<String>) -> Result<String, String> {
+fn with_path(path: &Path, text: io::Result<String>) -> Result<String, String> {
     text.map_err(|error| format!("{}: {error}", path.display()))
 }
 
@@ -132,12 +132,12 @@ fn files(dir: &Path) -> io::Result<String> {
 }
 
 /// Returns the complete lines in the last bytes of a file.
-fn tail(path: &Path, most_bytes: u64) -> io::Result<String> {
+fn tail(path: &Path, max_bytes: u64) -> io::Result<String> {
     let mut file = File::open(path)?;
-    let from = file.metadata()?.len().saturating_sub(most_bytes);
+    let from = file.metadata()?.len().saturating_sub(max_bytes);
     file.seek(SeekFrom::Start(from))?;
     let mut bytes = Vec::new();
-    file.take(most_bytes).read_to_end(&mut bytes)?;
+    file.take(max_bytes).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     Ok(if from == 0 { &text } else { text.split_once('\n').unwrap_or_default().1 }.to_owned())
 }
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_long_log_the_last_whole_lines_are_taken() {
+    fn tail_keeps_the_last_complete_lines() {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, "first\nsecond\nthird\n").unwrap();
         let last = |bytes| tail(file.path(), bytes).unwrap();

@@ -21,7 +21,7 @@ pub(super) fn settings(file: &Properties) -> String {
 }
 
 /// Redacts the credentials of every URL in `text`, as in `https://user:password@host`.
-pub(super) fn without_logins_in_urls(text: &str) -> String {
+pub(super) fn redact_url_credentials(text: &str) -> String {
     let mut pieces = text.split("://");
     let mut out = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_keeps_what_is_known_to_be_no_secret() {
+    fn keeps_only_values_known_not_to_be_secret() {
         let text = "# was: s1\nnode.id=1\nssl.key.password=s2\nlistener.name.a.ssl.keystore.location=/k.p12\n\
                     listener.name.a.plain.sasl.jaas.config=M required \\\n user_a=\"s3\"\n user_b=\"s4\";\ns5\nmy.plugin.word=s6\n";
         assert_eq!(
@@ -51,12 +51,12 @@ mod tests {
     }
 
     #[test]
-    fn urls_lose_their_logins_and_nothing_else() {
+    fn redacts_only_url_credentials() {
         for (text, left) in [
             ("a https://me:s@1@id/keys b http://ü:s@h", "a https://[hidden]@id/keys b http://[hidden]@h"),
             ("A://h:1,B://:2 1@h:3 https://h/@me ://", "A://h:1,B://:2 1@h:3 https://h/@me ://"),
         ] {
-            assert_eq!(without_logins_in_urls(text), left);
+            assert_eq!(redact_url_credentials(text), left);
         }
     }
 }

@@ -10,26 +10,26 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::Findings;
-use crate::native::{notices, own_properties};
+use crate::native::{base_properties, notices};
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The address that VirtualBox's NAT assigns to every guest.
 const NAT: &str = "10.0.2.15";
 
 /// Runs the checks and returns the findings and the cluster's health.
-pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
+pub(super) async fn check(bootstrap: &str) -> (Findings, Health) {
     let mut findings = Findings::default();
     let properties =
-        own_properties().with("default.api.timeout.ms", "5000").with("request.timeout.ms", "5000");
+        base_properties().with("default.api.timeout.ms", "5000").with("request.timeout.ms", "5000");
     let cluster = match Cluster::connect(bootstrap, &properties).await {
         Ok(cluster) => cluster,
         Err(error) => {
-            findings.stop(error);
+            findings.block(error);
             return (findings, Health::Unreachable);
         }
     };
     for (_, address, error) in cluster.bootstrap_failures() {
-        findings.know(format_args!("{address}: {error}"));
+        findings.warn(format_args!("{address}: {error}"));
     }
     let mut health = Health::Unreachable;
     match Survey::ask(&cluster).await {
@@ -41,10 +41,10 @@ pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
                 }
             }
             let complaints = view.complaints();
-            for (health, what) in &complaints {
-                if *health == Health::Down { findings.stop(what) } else { findings.know(what) }
+            for (health, message) in &complaints {
+                if *health == Health::Down { findings.block(message) } else { findings.warn(message) }
             }
-            notices::of_all(&cluster, &complaints).await.iter().for_each(|notice| findings.know(notice));
+            notices::of_all(&cluster, &complaints).await.iter().for_each(|notice| findings.warn(notice));
             voters(&mut findings, &view);
             findings.good(format_args!(
                 "cluster {}: {} brokers, {} partitions",
@@ -53,7 +53,7 @@ pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
                 view.partitions
             ));
         }
-        Err(error) => findings.stop(error),
+        Err(error) => findings.block(error),
     }
     cluster.close();
     (findings, health)
@@ -63,37 +63,37 @@ pub(super) async fn look(bootstrap: &str) -> (Findings, Health) {
 async fn advertised(findings: &mut Findings, id: i32, host: &str, port: u16, bootstrap: &str) {
     let shown = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     if host == NAT {
-        findings.know(format_args!(
+        findings.warn(format_args!(
             "broker {id} advertises {shown}: VirtualBox's NAT gives every machine this address; give the machine a \
              host-only or bridged network, and advertise that address"
         ));
     }
-    let addresses: Vec<_> = match timeout(PATIENCE, lookup_host((host, port))).await {
+    let addresses: Vec<_> = match timeout(CONNECT_TIMEOUT, lookup_host((host, port))).await {
         Ok(Ok(addresses)) => addresses.collect(),
         Ok(Err(error)) => {
-            return findings.stop(format_args!(
+            return findings.block(format_args!(
                 "bootstrap {bootstrap} works but broker {id} advertises {shown} which does not resolve here ({error})\n        \
                  next: add it to DNS or /etc/hosts, or change advertised.listeners"
             ));
         }
         Err(_) => {
             return findings
-                .stop(format_args!("broker {id} advertises {shown}, but the DNS lookup timed out"));
+                .block(format_args!("broker {id} advertises {shown}, but the DNS lookup timed out"));
         }
     };
-    let mut why = "the name resolves to no address".to_owned();
+    let mut cause = "the name resolves to no address".to_owned();
     for address in &addresses {
-        match timeout(PATIENCE, TcpStream::connect(address)).await {
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_)) => {
                 let only = if address.ip().is_loopback() { " (from this machine only)" } else { "" };
                 return findings.good(format_args!("broker {id} is reachable at {shown}{only}"));
             }
-            Ok(Err(error)) => why = format!("{address}: {error}"),
-            Err(_) => why = format!("{address}: timed out after {} s", PATIENCE.as_secs()),
+            Ok(Err(error)) => cause = format!("{address}: {error}"),
+            Err(_) => cause = format!("{address}: timed out after {} s", CONNECT_TIMEOUT.as_secs()),
         }
     }
-    findings.stop(format_args!(
-        "broker {id} advertises {shown}, which is unreachable from here ({why})\n        \
+    findings.block(format_args!(
+        "broker {id} advertises {shown}, which is unreachable from here ({cause})\n        \
          next: check that the broker is up, that no firewall blocks it, and that advertised.listeners is an address on this network"
     ));
 }
@@ -104,7 +104,7 @@ fn voters(findings: &mut Findings, view: &Survey) {
     let voters = quorum.members.iter().filter(|member| member.votes).count();
     // A single node is a test setup and needs no warning. A cluster of several brokers is expected to survive
     // a failure.
-    if let Some(trouble) = fault_tolerance(voters).filter(|_| voters > 1 || view.brokers.len() > 1) {
-        findings.know(trouble);
+    if let Some(warning) = fault_tolerance(voters).filter(|_| voters > 1 || view.brokers.len() > 1) {
+        findings.warn(warning);
     }
 }

@@ -5,8 +5,8 @@
 //! * `--before-move FILE` checks whether an Apache Kafka node can be migrated to Ottla.
 
 mod cluster;
-mod openings;
-mod takeover;
+mod migration;
+mod security;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -17,8 +17,8 @@ use clap::Parser;
 use ottla_client::overview::Health;
 use serde::Serialize;
 
-use super::{Form, Output, block_on, end, parse};
-use crate::answer;
+use super::{Output, OutputFormat, block_on, end, parse};
+use crate::json_output;
 use crate::stdio::{self, Colour};
 
 /// Diagnose a cluster or a configuration; changes nothing. Exits with status 0 if there are no blocking
@@ -59,50 +59,50 @@ struct Report<'a> {
 
 #[derive(Debug, Serialize)]
 struct Finding {
-    kind: Kind,
+    kind: Severity,
     what: String,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-enum Kind {
+enum Severity {
     #[serde(rename = "good")]
     Good,
     /// Works, but differently from Apache Kafka, insecurely, or only for a limited time.
     #[serde(rename = "know")]
-    Know,
+    Warning,
     /// A blocking problem.
     #[serde(rename = "STOPS")]
-    Stops,
+    Blocking,
 }
 
-impl Kind {
+impl Severity {
     fn word(self) -> (&'static str, Colour) {
         match self {
-            Kind::Good => ("ok", Colour::Green),
-            Kind::Know => ("warning", Colour::Yellow),
-            Kind::Stops => ("error", Colour::Red),
+            Severity::Good => ("ok", Colour::Green),
+            Severity::Warning => ("warning", Colour::Yellow),
+            Severity::Blocking => ("error", Colour::Red),
         }
     }
 }
 
 impl Findings {
     fn good(&mut self, what: impl Display) {
-        self.add(Kind::Good, what);
+        self.add(Severity::Good, what);
     }
 
-    fn know(&mut self, what: impl Display) {
-        self.add(Kind::Know, what);
+    fn warn(&mut self, what: impl Display) {
+        self.add(Severity::Warning, what);
     }
 
-    fn stop(&mut self, what: impl Display) {
-        self.add(Kind::Stops, what);
+    fn block(&mut self, what: impl Display) {
+        self.add(Severity::Blocking, what);
     }
 
-    fn add(&mut self, kind: Kind, what: impl Display) {
+    fn add(&mut self, kind: Severity, what: impl Display) {
         self.all.push(Finding { kind, what: what.to_string() });
     }
 
-    fn count(&self, kind: Kind) -> usize {
+    fn count(&self, kind: Severity) -> usize {
         self.all.iter().filter(|finding| finding.kind == kind).count()
     }
 
@@ -119,45 +119,45 @@ impl Findings {
     /// Returns the summary line, which starts with `bad` if there is a blocking problem and with `good`
     /// otherwise.
     fn verdict(&self, good: &str, bad: &str) -> String {
-        match (self.count(Kind::Stops), self.count(Kind::Know)) {
+        match (self.count(Severity::Blocking), self.count(Severity::Warning)) {
             (0, 0) => good.to_owned(),
-            (0, odd) => format!("{good}, {odd} warning(s)"),
-            (stops, _) => format!("{bad}: {stops} blocking problem(s); nothing was changed"),
+            (0, warnings) => format!("{good}, {warnings} warning(s)"),
+            (blocking, _) => format!("{bad}: {blocking} blocking problem(s); nothing was changed"),
         }
     }
 
-    fn end(&self, form: Form, good: &str, bad: &str) -> ExitCode {
+    fn end(&self, form: OutputFormat, good: &str, bad: &str) -> ExitCode {
         let verdict = self.verdict(good, bad);
         match form {
-            Form::Text => {
+            OutputFormat::Text => {
                 self.lines(true).iter().for_each(|line| println!("{line}"));
                 println!("{verdict}");
             }
-            Form::Json => {
-                println!("{}", answer::json(&Report { verdict, findings: &self.all }));
+            OutputFormat::Json => {
+                println!("{}", json_output::json(&Report { verdict, findings: &self.all }));
             }
         }
-        ExitCode::from(u8::from(self.count(Kind::Stops) > 0))
+        ExitCode::from(u8::from(self.count(Severity::Blocking) > 0))
     }
 }
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("doctor", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("doctor", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let form = wanted.output.form();
-    if let Some(file) = &wanted.config {
+    let form = arguments.output.form();
+    if let Some(file) = &arguments.config {
         return end(
-            openings::look(file).map(|findings| findings.end(form, "no blocking problems", "not safe"))
+            security::check(file).map(|findings| findings.end(form, "no blocking problems", "not safe"))
         );
     }
-    match &wanted.before_move {
+    match &arguments.before_move {
         Some(file) => {
-            end(takeover::look(file).map(|findings| findings.end(form, "ready to move", "not ready")))
+            end(migration::check(file).map(|findings| findings.end(form, "ready to move", "not ready")))
         }
         None => block_on(async {
-            let (findings, health) = cluster::look(&wanted.bootstrap).await;
+            let (findings, health) = cluster::check(&arguments.bootstrap).await;
             // Use the same terms as `ottla health` and `ottla status`.
             let good = if health == Health::Healthy { "all is well" } else { health.word() };
             findings.end(form, good, "unhealthy")

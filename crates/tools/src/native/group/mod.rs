@@ -1,6 +1,6 @@
 //! `ottla group`: lists, describes (with lag), resets and deletes groups.
 
-mod answer;
+mod json_output;
 mod reset;
 mod show;
 #[cfg(test)]
@@ -17,11 +17,11 @@ use ottla_client::{Cluster, CoordinatorKind, OffsetSpec, TopicPartition, excepti
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::DeleteGroupsRequest;
 
-use super::deeds::{Asked, Deeds};
-use super::{Form, Output, block_on, end, join, parse};
-use crate::absent;
+use super::outcomes::{Operation, Outcomes};
+use super::{Output, OutputFormat, block_on, end, join, parse};
 use crate::consumer_groups::describe;
 use crate::consumer_groups::server::{self, Group};
+use crate::not_found;
 use crate::runtime::Thrown;
 use crate::{share_groups, stdio, streams_groups};
 use show::{Described, Members};
@@ -74,14 +74,14 @@ enum Command {
 }
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("group", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("group", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
         loop {
-            let again = wanted.watch.filter(|_| wanted.command.can_be_watched());
-            let done = work(&wanted, again.is_some()).await;
+            let again = arguments.watch.filter(|_| arguments.command.can_be_watched());
+            let done = work(&arguments, again.is_some()).await;
             let code = end(done);
             match again {
                 Some(seconds) if stdio::is_read() => {
@@ -100,19 +100,19 @@ impl Command {
 }
 
 /// Formats an exception for the user: its innermost message and any known causes, without the Java class.
-fn why(thrown: Thrown) -> String {
+fn error_text(thrown: Thrown) -> String {
     let message = &thrown.innermost().message;
     if thrown.causes.is_empty() { message.to_owned() } else { format!("{message}\n{}", thrown.causes) }
 }
 
 /// Runs the subcommand once. With `in_place` (for `--watch`), clears the terminal before printing.
-async fn work(wanted: &Arguments, in_place: bool) -> Result<ExitCode, String> {
-    let cluster = join(&wanted.bootstrap).await?;
-    let form = wanted.output.form();
-    let done = match &wanted.command {
+async fn work(arguments: &Arguments, in_place: bool) -> Result<ExitCode, String> {
+    let cluster = join(&arguments.bootstrap).await?;
+    let form = arguments.output.form();
+    let done = match &arguments.command {
         Command::Delete { names } => Ok(delete(&cluster, names, form).await),
-        _ => look(&cluster, wanted, form).await.map(|shown| {
-            if in_place && form == Form::Text {
+        _ => render(&cluster, arguments, form).await.map(|shown| {
+            if in_place && form == OutputFormat::Text {
                 stdio::clear_screen();
             }
             print!("{shown}");
@@ -123,10 +123,10 @@ async fn work(wanted: &Arguments, in_place: bool) -> Result<ExitCode, String> {
     done
 }
 
-async fn look(cluster: &Cluster, wanted: &Arguments, form: Form) -> Result<String, String> {
-    match &wanted.command {
+async fn render(cluster: &Cluster, arguments: &Arguments, form: OutputFormat) -> Result<String, String> {
+    match &arguments.command {
         Command::List => {
-            let mut groups = server::list(cluster, &[], &[], None).await.map_err(why)?;
+            let mut groups = server::list(cluster, &[], &[], None).await.map_err(error_text)?;
             groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
             Ok(show::list(&groups, form))
         }
@@ -140,56 +140,56 @@ async fn look(cluster: &Cluster, wanted: &Arguments, form: Form) -> Result<Strin
         Command::Members { names } => {
             let mut groups = Vec::new();
             for name in names {
-                let found = one(cluster, name).await?;
+                let found = find_group(cluster, name).await?;
                 let read = found.group.members.iter().flat_map(|member| &member.assignment).cloned();
                 let in_flight = found.in_flight(cluster, read.collect()).await?;
                 groups.push(Members { group: found.group, in_flight });
             }
             Ok(show::members(&groups, form))
         }
-        Command::Reset(how) => {
-            let group = one(cluster, &how.name).await;
-            reset::run(cluster, how, group, form).await
+        Command::Reset(reset_args) => {
+            let group = find_group(cluster, &reset_args.name).await;
+            reset::run(cluster, reset_args, group, form).await
         }
         Command::Delete { .. } => Ok(String::new()),
     }
 }
 
-async fn delete(cluster: &Cluster, names: &[String], form: Form) -> ExitCode {
-    let mut deeds = Deeds::default();
+async fn delete(cluster: &Cluster, names: &[String], form: OutputFormat) -> ExitCode {
+    let mut outcomes = Outcomes::default();
     for name in names {
         let request = DeleteGroupsRequest { groups_names: vec![name.clone()] };
-        let group = Asked::plain("group", name, "deleted");
+        let group = Operation::plain("group", name, "deleted");
         match cluster.coordinator(CoordinatorKind::Group, name, &request).await {
-            Ok(answer) => {
-                let code = answer.results.first().map_or(0, |result| result.error_code);
-                deeds.add(group, code, None);
+            Ok(response) => {
+                let code = response.results.first().map_or(0, |result| result.error_code);
+                outcomes.add(group, code, None);
             }
             Err(error) => {
                 let code = error.code().unwrap_or(ErrorCode::UnknownServerError).code();
-                deeds.add(group, code, Some(&why(Thrown::from(error))));
+                outcomes.add(group, code, Some(&error_text(Thrown::from(error))));
             }
         }
     }
-    let known = if deeds.lacks_a_name() { absent::groups(cluster).await } else { Vec::new() };
-    deeds.end(form, &known)
+    let known = if outcomes.has_unknown_resource() { not_found::groups(cluster).await } else { Vec::new() };
+    outcomes.end(form, &known)
 }
 
 /// An existing group.
-struct Found {
+struct ExistingGroup {
     group: Group,
     /// Whether this is a share group, which has a start offset per partition instead of a committed offset.
-    shares: bool,
+    is_share_group: bool,
 }
 
-impl Found {
+impl ExistingGroup {
     /// Fetches the committed offsets, or a share group's start offsets.
     async fn offsets(&self, cluster: &Cluster) -> Result<Offsets, String> {
-        let found = match self.shares {
+        let found = match self.is_share_group {
             true => share_groups::starts(cluster, &self.group.id).await,
             false => server::committed(cluster, &self.group.id).await,
         };
-        found.map_err(why)
+        found.map_err(error_text)
     }
 
     /// Fetches a share group's in-flight records in `partitions`. Returns `None` for other group types.
@@ -198,12 +198,12 @@ impl Found {
         cluster: &Cluster,
         partitions: BTreeSet<TopicPartition>,
     ) -> Result<Option<InFlight>, String> {
-        if !self.shares {
+        if !self.is_share_group {
             return Ok(None);
         }
         let partitions: Vec<TopicPartition> = partitions.into_iter().collect();
-        let told = InFlight::ask(cluster, &self.group.id, &partitions).await;
-        told.map(Some).map_err(|error| error.to_string())
+        let in_flight = InFlight::ask(cluster, &self.group.id, &partitions).await;
+        in_flight.map(Some).map_err(|error| error.to_string())
     }
 }
 
@@ -211,30 +211,30 @@ impl Found {
 type Offsets = BTreeMap<TopicPartition, (i64, Option<i32>)>;
 
 /// Looks up a classic, consumer, streams or share group.
-async fn one(cluster: &Cluster, name: &str) -> Result<Found, String> {
+async fn find_group(cluster: &Cluster, name: &str) -> Result<ExistingGroup, String> {
     match server::describe(cluster, name).await {
-        Ok(group) if group.state != "Dead" => return Ok(Found { group, shares: false }),
+        Ok(group) if group.state != "Dead" => return Ok(ExistingGroup { group, is_share_group: false }),
         Err(thrown) if thrown.class != exception::class(ErrorCode::GroupIdNotFound) => {
-            return Err(format!("{name}: {}", why(thrown)));
+            return Err(format!("{name}: {}", error_text(thrown)));
         }
         _ => {}
     }
     if let Some(group) = streams_groups::as_consumers(cluster, name).await {
-        return Ok(Found { group, shares: false });
+        return Ok(ExistingGroup { group, is_share_group: false });
     }
     match share_groups::as_consumers(cluster, name).await {
-        Some(group) => Ok(Found { group, shares: true }),
-        None => Err(absent::no_group(cluster, name).await),
+        Some(group) => Ok(ExistingGroup { group, is_share_group: true }),
+        None => Err(not_found::no_group(cluster, name).await),
     }
 }
 
 async fn describe_one(cluster: &Cluster, name: &str) -> Result<Described, String> {
-    let found = one(cluster, name).await?;
+    let found = find_group(cluster, name).await?;
     let committed = found.offsets(cluster).await?;
     let all = describe::partitions_of(&found.group, &committed);
     let in_flight = found.in_flight(cluster, all.iter().copied().cloned().collect()).await?;
-    let (led, gone) = describe::led(cluster, &all).await.map_err(why)?;
-    let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(why)?;
+    let (led, gone) = describe::led(cluster, &all).await.map_err(error_text)?;
+    let ends = server::offsets(cluster, led, OffsetSpec::Latest).await.map_err(error_text)?;
     let rows = describe::table(&found.group, &committed, &ends);
     Ok(Described { group: found.group, rows, gone, in_flight })
 }

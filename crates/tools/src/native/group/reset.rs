@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_client::{Cluster, OffsetSpec, TopicPartition};
 
-use super::super::Form;
-use super::{Found, show, why};
+use super::super::OutputFormat;
+use super::{ExistingGroup, error_text, show};
 use crate::consumer_groups::server;
 use crate::consumer_groups::{plan, reset as kafka};
 use crate::share_groups;
@@ -29,7 +29,7 @@ pub(super) struct Arguments {
 
 /// The target of an offset reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum To {
+pub(super) enum ResetTarget {
     Earliest,
     Latest,
     /// The committed offset, or the end offset if there is none.
@@ -40,23 +40,25 @@ pub(super) enum To {
     Time(i64),
 }
 
-impl To {
-    pub(super) fn read(text: &str, now_ms: i64) -> Result<To, String> {
+impl ResetTarget {
+    pub(super) fn read(text: &str, now_ms: i64) -> Result<ResetTarget, String> {
         let time = |parsed: Result<i64, crate::runtime::Thrown>| {
             parsed.map_err(|thrown| format!("--to {text}: {}", thrown.message))
         };
         Ok(match text {
-            "earliest" => To::Earliest,
-            "latest" => To::Latest,
-            "current" => To::Current,
+            "earliest" => ResetTarget::Earliest,
+            "latest" => ResetTarget::Latest,
+            "current" => ResetTarget::Current,
             _ if text.starts_with(['+', '-']) => match text.parse() {
-                Ok(by) => To::By(by),
+                Ok(by) => ResetTarget::By(by),
                 Err(_) => return Err(format!("--to {text}: not a valid offset shift")),
             },
-            _ if text.starts_with('P') => To::Time(now_ms.saturating_sub(time(plan::duration_ms(text))?)),
+            _ if text.starts_with('P') => {
+                ResetTarget::Time(now_ms.saturating_sub(time(plan::duration_ms(text))?))
+            }
             _ => match text.parse() {
-                Ok(offset) => To::Offset(offset),
-                Err(_) if text.contains('T') => To::Time(time(plan::date_time(text))?),
+                Ok(offset) => ResetTarget::Offset(offset),
+                Err(_) if text.contains('T') => ResetTarget::Time(time(plan::date_time(text))?),
                 Err(_) => {
                     return Err(format!(
                         "--to {text}: expected earliest, latest, current, an offset, +N, -N, a timestamp or a duration"
@@ -69,13 +71,13 @@ impl To {
 
 pub(super) async fn run(
     cluster: &Cluster,
-    how: &Arguments,
-    found: Result<Found, String>,
-    form: Form,
+    reset_args: &Arguments,
+    found: Result<ExistingGroup, String>,
+    form: OutputFormat,
 ) -> Result<String, String> {
-    let to = To::read(&how.to, kafka::now_ms())?;
-    let (committed, shares) = match found {
-        Ok(Found { group, .. }) if group.state != "Empty" => {
+    let to = ResetTarget::read(&reset_args.to, kafka::now_ms())?;
+    let (committed, is_share_group) = match found {
+        Ok(ExistingGroup { group, .. }) if group.state != "Empty" => {
             return Err(format!(
                 "{}: the group is {}, with {} members; stop its consumers first",
                 group.id,
@@ -83,35 +85,35 @@ pub(super) async fn run(
                 group.members.len()
             ));
         }
-        Ok(found) => (found.offsets(cluster).await?, found.shares),
+        Ok(found) => (found.offsets(cluster).await?, found.is_share_group),
         // Offsets can be set for a group that does not exist yet, if the topics are given.
-        Err(message) if how.topic.is_empty() => return Err(message),
-        Err(_) => (server::committed(cluster, &how.name).await.map_err(why)?, false),
+        Err(message) if reset_args.topic.is_empty() => return Err(message),
+        Err(_) => (server::committed(cluster, &reset_args.name).await.map_err(error_text)?, false),
     };
-    let partitions = scope(cluster, how, committed.keys().cloned().collect()).await?;
-    let known = kafka::check(cluster, &partitions).await.map_err(why)?;
+    let partitions = scope(cluster, reset_args, committed.keys().cloned().collect()).await?;
+    let known = kafka::check(cluster, &partitions).await.map_err(error_text)?;
     let new = offsets(cluster, to, &partitions, &committed).await?;
     let moves: Vec<(TopicPartition, Option<i64>, i64)> =
         new.iter().map(|(at, to)| (at.clone(), committed.get(at).map(|(offset, _)| *offset), *to)).collect();
-    if !how.dry_run && !new.is_empty() {
-        match shares {
-            true => share_groups::alter(cluster, &how.name, &new).await.map_err(why)?,
-            false => kafka::commit(cluster, &how.name, &new, known).await.map_err(why)?,
+    if !reset_args.dry_run && !new.is_empty() {
+        match is_share_group {
+            true => share_groups::alter(cluster, &reset_args.name, &new).await.map_err(error_text)?,
+            false => kafka::commit(cluster, &reset_args.name, &new, known).await.map_err(error_text)?,
         }
     }
-    Ok(show::resets(&how.name, &moves, !how.dry_run, form))
+    Ok(show::resets(&reset_args.name, &moves, !reset_args.dry_run, form))
 }
 
 async fn scope(
     cluster: &Cluster,
-    how: &Arguments,
+    reset_args: &Arguments,
     committed: Vec<TopicPartition>,
 ) -> Result<Vec<TopicPartition>, String> {
-    if how.topic.is_empty() {
+    if reset_args.topic.is_empty() {
         return Ok(committed);
     }
-    let topics: Vec<&str> = how.topic.iter().map(String::as_str).collect();
-    let mut partitions = kafka::named(cluster, &topics).await.map_err(why)?;
+    let topics: Vec<&str> = reset_args.topic.iter().map(String::as_str).collect();
+    let mut partitions = kafka::named(cluster, &topics).await.map_err(error_text)?;
     partitions.sort();
     partitions.dedup();
     Ok(partitions)
@@ -119,15 +121,15 @@ async fn scope(
 
 async fn offsets(
     cluster: &Cluster,
-    to: To,
+    to: ResetTarget,
     partitions: &[TopicPartition],
     committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
 ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let ask = |spec| async move { server::offsets(cluster, partitions, spec).await.map_err(why) };
+    let ask = |spec| async move { server::offsets(cluster, partitions, spec).await.map_err(error_text) };
     let wanted: BTreeMap<TopicPartition, i64> = match to {
-        To::Earliest => return ask(OffsetSpec::Earliest).await,
-        To::Latest => return ask(OffsetSpec::Latest).await,
-        To::Time(timestamp) => {
+        ResetTarget::Earliest => return ask(OffsetSpec::Earliest).await,
+        ResetTarget::Latest => return ask(OffsetSpec::Latest).await,
+        ResetTarget::Time(timestamp) => {
             let mut found = ask(OffsetSpec::Timestamp(timestamp)).await?;
             let ends = ask(OffsetSpec::Latest).await?;
             for (at, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
@@ -135,14 +137,14 @@ async fn offsets(
             }
             return Ok(found);
         }
-        To::Current => {
+        ResetTarget::Current => {
             let ends = ask(OffsetSpec::Latest).await?;
             let current = |at: &TopicPartition| committed.get(at).map(|(offset, _)| *offset);
             let or_end = |at: &TopicPartition| current(at).or_else(|| ends.get(at).copied());
             partitions.iter().filter_map(|at| Some((at.clone(), or_end(at)?))).collect()
         }
-        To::Offset(offset) => partitions.iter().map(|at| (at.clone(), offset)).collect(),
-        To::By(by) => plan::shifted(partitions, committed, by).map_err(why)?,
+        ResetTarget::Offset(offset) => partitions.iter().map(|at| (at.clone(), offset)).collect(),
+        ResetTarget::By(by) => plan::shifted(partitions, committed, by).map_err(error_text)?,
     };
     let (starts, ends) = (ask(OffsetSpec::Earliest).await?, ask(OffsetSpec::Latest).await?);
     let (offsets, warnings) = plan::within(&wanted, &starts, &ends);

@@ -1,4 +1,4 @@
-//! Text output of `ottla group`; JSON output is in [`answer`]. No I/O.
+//! Text output of `ottla group`; JSON output is in [`json_output`]. No I/O.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,9 +7,9 @@ use ottla_client::TopicPartition;
 use ottla_client::in_flight::{InFlight, Records};
 use ottla_protocol::messages::list_groups_response::ListedGroup;
 
-use super::super::Form;
+use super::super::OutputFormat;
 use super::super::status::{plain, table};
-use super::answer;
+use super::json_output;
 use crate::consumer_groups::layout::{OffsetRow, assignment};
 use crate::consumer_groups::server::Group;
 
@@ -29,9 +29,9 @@ pub(super) struct Members {
     pub(super) in_flight: Option<InFlight>,
 }
 
-pub(super) fn list(groups: &[ListedGroup], form: Form) -> String {
-    if form == Form::Json {
-        return answer::list(groups) + "\n";
+pub(super) fn list(groups: &[ListedGroup], form: OutputFormat) -> String {
+    if form == OutputFormat::Json {
+        return json_output::list(groups) + "\n";
     }
     if groups.is_empty() {
         return "no groups yet: start a consumer with a group.id to create one\n".to_owned();
@@ -82,9 +82,9 @@ fn notices(in_flight: Option<&InFlight>) -> impl Iterator<Item = &String> {
     in_flight.into_iter().flat_map(|all| &all.silent)
 }
 
-pub(super) fn describe(all: &[Described], form: Form) -> String {
-    if form == Form::Json {
-        return answer::describe(all) + "\n";
+pub(super) fn describe(all: &[Described], form: OutputFormat) -> String {
+    if form == OutputFormat::Json {
+        return json_output::describe(all) + "\n";
     }
     let mut out = String::new();
     for (n, Described { group, rows, gone, in_flight }) in all.iter().enumerate() {
@@ -175,9 +175,9 @@ fn count(n: usize, what: &str) -> String {
     if n == 1 { format!("1 {what}") } else { format!("{n} {what}s") }
 }
 
-pub(super) fn members(groups: &[Members], form: Form) -> String {
-    if form == Form::Json {
-        return answer::members(groups) + "\n";
+pub(super) fn members(groups: &[Members], form: OutputFormat) -> String {
+    if form == OutputFormat::Json {
+        return json_output::members(groups) + "\n";
     }
     let mut out = String::new();
     for (n, Members { group, in_flight }) in groups.iter().enumerate() {
@@ -227,10 +227,10 @@ pub(super) fn resets(
     group: &str,
     moves: &[(TopicPartition, Option<i64>, i64)],
     done: bool,
-    form: Form,
+    form: OutputFormat,
 ) -> String {
-    if form == Form::Json {
-        return answer::resets(group, moves, done) + "\n";
+    if form == OutputFormat::Json {
+        return json_output::resets(group, moves, done) + "\n";
     }
     let mut out = String::new();
     let what = if done { "moved" } else { "would move" };

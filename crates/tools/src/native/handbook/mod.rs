@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::Parser;
 use ottla_client::Cluster;
 
-use super::{block_on, end, own_properties, parse};
+use super::{base_properties, block_on, end, parse};
 use crate::KAFKA_TOOLS;
 use crate::consumer_groups::server;
 use crate::storage;
@@ -86,22 +86,23 @@ struct ManArguments {
 }
 
 pub(super) fn completion(args: &[OsString]) -> ExitCode {
-    let wanted: CompletionArguments = match parse("completion", args) {
-        Ok(wanted) => wanted,
+    let arguments: CompletionArguments = match parse("completion", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    if let Some(names) = wanted.names {
+    if let Some(names) = arguments.names {
         return block_on(async {
             // Completion is interactive, so offer nothing rather than wait for a slow cluster.
-            let found = tokio::time::timeout(Duration::from_secs(1), present(&wanted.bootstrap, names)).await;
+            let found =
+                tokio::time::timeout(Duration::from_secs(1), fetch_names(&arguments.bootstrap, names)).await;
             for name in found.unwrap_or_default() {
                 println!("{name}");
             }
             ExitCode::SUCCESS
         });
     }
-    end(every().map(|pages| {
-        let script = match wanted.shell {
+    end(load_all_pages().map(|pages| {
+        let script = match arguments.shell {
             Some(Shell::Zsh) => shells::zsh(&pages),
             Some(Shell::Fish) => shells::fish(&pages),
             _ => shells::bash(&pages),
@@ -112,8 +113,8 @@ pub(super) fn completion(args: &[OsString]) -> ExitCode {
 }
 
 /// Returns the cluster's topic or group names, or an empty list on any error.
-async fn present(bootstrap: &str, names: Names) -> Vec<String> {
-    let Ok(cluster) = Cluster::connect(bootstrap, &own_properties()).await else { return Vec::new() };
+async fn fetch_names(bootstrap: &str, names: Names) -> Vec<String> {
+    let Ok(cluster) = Cluster::connect(bootstrap, &base_properties()).await else { return Vec::new() };
     let mut found: Vec<String> = match names {
         Names::Topics => match cluster.metadata(None).await {
             Ok(metadata) => metadata.topics.into_iter().filter_map(|topic| topic.name).collect(),
@@ -137,12 +138,12 @@ fn can_be_completed(name: &str) -> bool {
 }
 
 pub(super) fn man(args: &[OsString]) -> ExitCode {
-    let wanted: ManArguments = match parse("man", args) {
-        Ok(wanted) => wanted,
+    let arguments: ManArguments = match parse("man", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    end(match (&wanted.name, &wanted.dir) {
-        (Some(name), _) => one(name).map(|text| {
+    end(match (&arguments.name, &arguments.dir) {
+        (Some(name), _) => render_page(name).map(|text| {
             print!("{text}");
             ExitCode::SUCCESS
         }),
@@ -162,10 +163,10 @@ fn names() -> Vec<String> {
     OWN.iter().map(|name| (*name).to_owned()).chain(kafka).collect()
 }
 
-fn one(name: &str) -> Result<String, String> {
+fn render_page(name: &str) -> Result<String, String> {
     let plain = name.strip_suffix(".sh").unwrap_or(name);
     if plain == "ottla" {
-        return Ok(roff::of_program(&every()?));
+        return Ok(roff::of_program(&load_all_pages()?));
     }
     let names = names();
     let with_prefix = format!("kafka-{plain}");
@@ -173,11 +174,11 @@ fn one(name: &str) -> Result<String, String> {
     let found = names.iter().find(|name| *name == own || *name == plain || **name == with_prefix);
     let found = found
         .ok_or_else(|| format!("no manual page for '{name}'\n    next: run ottla man to list the pages"))?;
-    Ok(roff::of_tool(&ask(found)?))
+    Ok(roff::of_tool(&load_page(found)?))
 }
 
 fn write_all(dir: &std::path::Path) -> Result<ExitCode, String> {
-    let pages = every()?;
+    let pages = load_all_pages()?;
     let section = dir.join("man1");
     let failed = |error: io::Error| format!("{}: {error}", section.display());
     std::fs::create_dir_all(&section).map_err(failed)?;
@@ -190,12 +191,12 @@ fn write_all(dir: &std::path::Path) -> Result<ExitCode, String> {
 }
 
 /// Returns all pages by name.
-fn every() -> Result<BTreeMap<String, Page>, String> {
-    names().into_iter().map(|name| Ok((name.clone(), ask(&name)?))).collect()
+fn load_all_pages() -> Result<BTreeMap<String, Page>, String> {
+    names().into_iter().map(|name| Ok((name.clone(), load_page(&name)?))).collect()
 }
 
 /// Builds a page from the `--help` output of a tool and its subcommands.
-fn ask(name: &str) -> Result<Page, String> {
+fn load_page(name: &str) -> Result<Page, String> {
     let mut page = page::read(name, &help(&[name])?);
     for command in &mut page.commands {
         let text = help(&[name, &command.name])?;
@@ -207,11 +208,11 @@ fn ask(name: &str) -> Result<Page, String> {
 fn help(words: &[&str]) -> Result<String, String> {
     let program =
         std::env::current_exe().map_err(|error| format!("failed to locate the ottla executable: {error}"))?;
-    let what = words.join(" ");
-    let said = Command::new(program).args(words).arg("--help").stdin(Stdio::null()).output();
-    let said = said.map_err(|error| format!("{what} --help: {error}"))?;
-    if !said.status.success() {
-        return Err(format!("{what} --help: {}", String::from_utf8_lossy(&said.stderr)));
+    let command_line = words.join(" ");
+    let output = Command::new(program).args(words).arg("--help").stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("{command_line} --help: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("{command_line} --help: {}", String::from_utf8_lossy(&output.stderr)));
     }
-    Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

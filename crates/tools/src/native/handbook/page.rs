@@ -9,7 +9,7 @@ pub(super) struct Page {
     /// The usage as it was printed; empty if the tool prints none.
     pub(super) usage: String,
     pub(super) options: Vec<Opt>,
-    pub(super) commands: Vec<Sub>,
+    pub(super) commands: Vec<Subcommand>,
     /// Usage examples.
     pub(super) examples: Vec<String>,
 }
@@ -24,7 +24,7 @@ pub(super) struct Opt {
 
 /// A subcommand.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Sub {
+pub(super) struct Subcommand {
     pub(super) name: String,
     pub(super) about: String,
     pub(super) page: Option<Box<Page>>,
@@ -173,7 +173,7 @@ fn of_blocks(lines: &[&str]) -> Page {
                     page.options.push(Opt { title: title.to_owned(), about: right });
                     last = Some(Row::Option);
                 } else if is_command && (indent == 4 || !right.is_empty()) {
-                    page.commands.push(Sub { name: title.to_owned(), about: right, page: None });
+                    page.commands.push(Subcommand { name: title.to_owned(), about: right, page: None });
                     last = Some(Row::Command);
                 } else if indent > 4 || last.is_some() && indent > 2 {
                     let words = trimmed.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -196,11 +196,10 @@ end
     out
 }
 
-/// Writes the completions of a tool run as `called`. If `behind` is not empty, they apply only after that
+/// Writes the completions of a tool run as `called`. If `after` is not empty, they apply only after that
 /// subcommand.
-fn fish_tool(page: &Page, called: &str, behind: &str, out: &mut String) {
-    let seen =
-        if behind.is_empty() { String::new() } else { format!("__fish_seen_subcommand_from {behind}") };
+fn fish_tool(page: &Page, called: &str, after: &str, out: &mut String) {
+    let seen = if after.is_empty() { String::new() } else { format!("__fish_seen_subcommand_from {after}") };
     let commands: Vec<&str> = page.commands.iter().map(|command| command.name.as_str()).collect();
     let when = |more: &str| match (seen.is_empty(), more.is_empty()) {
         (true, true) => String::new(),

@@ -119,7 +119,7 @@ fn tables_of_joptsimple_are_read() {
 }
 
 #[test]
-fn pages_are_roff_that_cannot_be_misread() {
+fn pages_are_escaped_for_roff() {
     let mut page = read("kafka-acls", &table());
     page.about.push(".so it goes \\ on".into());
     let text = roff::of_tool(&page);
@@ -161,7 +161,7 @@ fn every_name_is_a_tool() {
 }
 
 #[test]
-fn every_script_of_the_release_has_its_words() {
+fn every_released_script_has_completions() {
     let bin = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bin");
     for entry in std::fs::read_dir(bin).expect("bin is there") {
         let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");

@@ -7,19 +7,19 @@ use std::fmt::Write as _;
 use super::disks::within::{self, DirMove};
 use super::disks::{Disk, fills};
 use super::layout::Layout;
-use super::plan::{self, Broker, Placed};
+use super::plan::{self, Broker, PartitionAssignment};
 use crate::native::status::table;
 use crate::reassign::plan::{ANY_LOG_DIR, ReassignedPartition, ReassignmentFile};
 
 pub(super) const BALANCED: &str = "balanced: nothing to move";
 /// The most partitions moved in one round, which is one request to the controller.
-const MOST: usize = 1_000;
+const MAX_PARTITIONS_PER_ROUND: usize = 1_000;
 
 /// The current and the target assignment.
 pub(super) struct Changes {
     pub(super) brokers: Vec<Broker>,
-    pub(super) now: Vec<Placed>,
-    pub(super) then: Vec<Placed>,
+    pub(super) now: Vec<PartitionAssignment>,
+    pub(super) then: Vec<PartitionAssignment>,
     pub(super) dirs: Vec<DirMove>,
 }
 
@@ -77,30 +77,30 @@ impl Changes {
     /// ones, which are deleted only afterwards.
     pub(super) fn fitting(&self, left: &BTreeSet<usize>, brokers: &[Broker]) -> BTreeSet<usize> {
         // Directories that report the same total and free space are assumed to share a disk.
-        let mut room: BTreeMap<(i32, u64, u64), u64> = BTreeMap::new();
+        let mut free_space: BTreeMap<(i32, u64, u64), u64> = BTreeMap::new();
         let mut fits = |at: usize| {
             let mut taken = Vec::new();
             for arrival in self.arrivals(at) {
                 let Some(broker) = brokers.iter().find(|broker| broker.id == arrival.broker) else {
                     return false;
                 };
-                let is_meant = |disk: &&Disk| arrival.dir.map_or(disk.is_open, |dir| disk.dir == dir);
-                let Some(disk) = broker.disks.iter().find(is_meant).filter(|disk| disk.total > 0) else {
+                let is_target = |disk: &&Disk| arrival.dir.map_or(disk.is_open, |dir| disk.dir == dir);
+                let Some(disk) = broker.disks.iter().find(is_target).filter(|disk| disk.total > 0) else {
                     continue;
                 };
                 let key = (broker.id, disk.total, disk.free);
-                let free = room.entry(key).or_insert(disk.free.saturating_sub(disk.reserve()));
+                let free = free_space.entry(key).or_insert(disk.free.saturating_sub(disk.reserve()));
                 if *free < arrival.bytes {
                     return false;
                 }
                 taken.push((key, arrival.bytes));
             }
             for (key, bytes) in taken {
-                room.entry(key).and_modify(|free| *free = free.saturating_sub(bytes));
+                free_space.entry(key).and_modify(|free| *free = free.saturating_sub(bytes));
             }
             true
         };
-        left.iter().copied().filter(|at| fits(*at)).take(MOST).collect()
+        left.iter().copied().filter(|at| fits(*at)).take(MAX_PARTITIONS_PER_ROUND).collect()
     }
 
     /// Counts the replicas that change broker, the reassigned partitions, and the replicas that change disk.
@@ -122,7 +122,7 @@ impl Changes {
     /// Returns the plan in the JSON format of kafka-reassign-partitions.
     pub(super) fn for_kafka(&self) -> ReassignmentFile<'_> {
         let partitions = self.partitions().into_iter().map(|at| {
-            let Placed { topic, partition, replicas, .. } = &self.then[at];
+            let PartitionAssignment { topic, partition, replicas, .. } = &self.then[at];
             let dirs: BTreeMap<i32, &str> =
                 self.arrivals(at).filter_map(|arrival| Some((arrival.broker, arrival.dir?))).collect();
             let log_dirs = (!dirs.is_empty())
@@ -134,10 +134,10 @@ impl Changes {
 
     /// Formats the plan as text.
     pub(super) fn shown(&self) -> String {
-        let replicas = |placed: &[Placed], id: i32| {
+        let replicas = |placed: &[PartitionAssignment], id: i32| {
             placed.iter().filter(|p| p.replicas.contains(&id)).count().to_string()
         };
-        let leads = |placed: &[Placed], id: i32| {
+        let leads = |placed: &[PartitionAssignment], id: i32| {
             placed.iter().filter(|p| p.replicas.first() == Some(&id)).count().to_string()
         };
         let rows = self.brokers.iter().map(|Broker { id, .. }| {
@@ -205,13 +205,13 @@ pub(super) fn bytes(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::answer;
+    use crate::json_output;
 
     const GB: u64 = 1 << 30;
 
     fn changes(now: &[&[i32]], then: &[&[i32]], dirs: Vec<DirMove>) -> Changes {
-        let placed = |all: &[&[i32]]| -> Vec<Placed> {
-            let one = |(partition, replicas): (i32, &&[i32])| Placed {
+        let placed = |all: &[&[i32]]| -> Vec<PartitionAssignment> {
+            let one = |(partition, replicas): (i32, &&[i32])| PartitionAssignment {
                 topic: "names".to_owned(),
                 partition,
                 replicas: replicas.to_vec(),
@@ -219,13 +219,13 @@ mod tests {
             };
             (0..).zip(all).map(one).collect()
         };
-        let disk = |dir: &str, free: u64, holds: BTreeMap<usize, u64>| Disk {
+        let disk = |dir: &str, free: u64, replica_sizes: BTreeMap<usize, u64>| Disk {
             dir: dir.to_owned(),
             total: 100 * GB,
             free: free * GB,
             held: (100 - free) * GB,
             is_open: true,
-            holds,
+            replica_sizes,
         };
         let broker = |id, free| {
             let held = (0..now.len()).filter(|at| now[*at].contains(&id)).map(|at| (at, 10 * GB));
@@ -240,24 +240,24 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_shown_and_is_kafkas_file() {
+    fn plan_is_formatted_as_text_and_reassignment_json() {
         let plan = changes(&[&[1, 2], &[2, 1]], &[&[4, 2], &[2, 1]], Vec::new());
         let text = plan.shown();
         assert!(text.contains("1 replicas move, of 1 partitions") && text.contains("2 -> 1"), "{text}");
         assert!(text.contains("names-0") && !text.contains("names-1"), "{text}");
         assert_eq!(
-            answer::json(&plan.for_kafka()),
+            json_output::json(&plan.for_kafka()),
             r#"{"version":1,"partitions":[{"topic":"names","partition":0,"replicas":[4,2]}]}"#
         );
         assert!(changes(&[&[1]], &[&[1]], Vec::new()).shown().contains(BALANCED));
     }
 
     #[test]
-    fn directories_are_in_it_too() {
+    fn plan_includes_log_directories() {
         let into = DirMove { at: 0, broker: 2, from: Some("/a".into()), to: "/b".into(), bytes: 10 * GB };
         let plan = changes(&[&[1, 2]], &[&[1, 2]], vec![into]);
         assert_eq!(
-            answer::json(&plan.for_kafka()),
+            json_output::json(&plan.for_kafka()),
             r#"{"version":1,"partitions":[{"topic":"names","partition":0,"replicas":[1,2],"log_dirs":["any","/b"]}]}"#
         );
         let text = plan.shown();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_yet_waits() {
+    fn moves_wait_for_free_space() {
         let plan = changes(&[&[1], &[1], &[1]], &[&[4], &[4], &[2]], Vec::new());
         let left = plan.partitions();
         let first = plan.fitting(&left, &plan.brokers);

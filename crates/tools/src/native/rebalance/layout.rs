@@ -9,33 +9,34 @@ use ottla_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use ottla_protocol::messages::{DescribeLogDirsRequest, MetadataResponse};
 
 use super::disks::Disk;
-use super::plan::{Broker, Placed};
-use crate::absent;
-use crate::native::deeds::meaning;
+use super::plan::{Broker, PartitionAssignment};
+use crate::native::outcomes::default_error_message;
+use crate::not_found;
 
 /// The input of the planner.
 pub(super) struct Layout {
     pub(super) brokers: Vec<Broker>,
     /// Sorted by topic and partition.
-    pub(super) placed: Vec<Placed>,
+    pub(super) placed: Vec<PartitionAssignment>,
 }
 
 impl Layout {
     /// Fetches the layout of `topics`, or of all topics if it is empty.
-    pub(super) async fn ask(cluster: &Cluster, topics: &[String]) -> Result<Layout, String> {
-        let say = |error: ClusterError| error.to_string();
-        cluster.describe(true, false).await.map_err(say)?;
+    pub(super) async fn fetch(cluster: &Cluster, topics: &[String]) -> Result<Layout, String> {
+        let to_message = |error: ClusterError| error.to_string();
+        cluster.describe(true, false).await.map_err(to_message)?;
         let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-        let metadata = cluster.metadata((!names.is_empty()).then_some(&names[..])).await.map_err(say)?;
+        let metadata =
+            cluster.metadata((!names.is_empty()).then_some(&names[..])).await.map_err(to_message)?;
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         if let Some(topic) = metadata.topics.iter().find(|topic| topic.error_code == unknown) {
-            return Err(absent::no_topic(cluster, topic.name.as_deref().unwrap_or_default()).await);
+            return Err(not_found::no_topic(cluster, topic.name.as_deref().unwrap_or_default()).await);
         }
         let mut placed = placed(&metadata)?;
         let mut brokers = Vec::new();
         for node in cluster.nodes().into_iter().filter(|node| !node.fenced) {
             let disks = match directories(cluster, node.id, None).await {
-                Ok(told) => disks(&told, &placed),
+                Ok(log_dirs) => disks(&log_dirs, &placed),
                 Err(why) => {
                     eprintln!("failed to get the disk usage of broker {}: {why}", node.id);
                     Vec::new()
@@ -43,7 +44,9 @@ impl Layout {
             };
             brokers.push(Broker { id: node.id, rack: node.rack, disks });
         }
-        for (at, bytes) in brokers.iter().flat_map(|broker| &broker.disks).flat_map(|disk| &disk.holds) {
+        for (at, bytes) in
+            brokers.iter().flat_map(|broker| &broker.disks).flat_map(|disk| &disk.replica_sizes)
+        {
             placed[*at].bytes = placed[*at].bytes.max(*bytes);
         }
         Ok(Layout { brokers, placed })
@@ -51,14 +54,14 @@ impl Layout {
 }
 
 /// Returns the assignment of every partition, sorted by topic and partition.
-fn placed(metadata: &MetadataResponse) -> Result<Vec<Placed>, String> {
+fn placed(metadata: &MetadataResponse) -> Result<Vec<PartitionAssignment>, String> {
     let mut all = Vec::new();
     for topic in &metadata.topics {
         let name = topic.name.clone().unwrap_or_default();
         if topic.error_code != 0 {
-            return Err(format!("{name}: {}", meaning(topic.error_code)));
+            return Err(format!("{name}: {}", default_error_message(topic.error_code)));
         }
-        all.extend(topic.partitions.iter().map(|partition| Placed {
+        all.extend(topic.partitions.iter().map(|partition| PartitionAssignment {
             topic: name.clone(),
             partition: partition.partition_index,
             replicas: partition.replica_nodes.clone(),
@@ -82,26 +85,32 @@ pub(super) async fn directories(
         };
         topics.iter().map(one).collect()
     });
-    let answer = cluster.node(broker, &DescribeLogDirsRequest { topics }).await.map_err(|e| e.to_string())?;
-    match answer.error_code {
-        0 => Ok(answer.results),
-        code => Err(meaning(code).to_owned()),
+    let response =
+        cluster.node(broker, &DescribeLogDirsRequest { topics }).await.map_err(|e| e.to_string())?;
+    match response.error_code {
+        0 => Ok(response.results),
+        code => Err(default_error_message(code).to_owned()),
     }
 }
 
 /// Returns the online directories, with the sizes of the `placed` partitions in each.
-fn disks(told: &[DescribeLogDirsResult], placed: &[Placed]) -> Vec<Disk> {
+fn disks(log_dirs: &[DescribeLogDirsResult], placed: &[PartitionAssignment]) -> Vec<Disk> {
     let place = |topic: &str, partition: i32| {
         placed.binary_search_by(|p| (p.topic.as_str(), p.partition).cmp(&(topic, partition))).ok()
     };
     let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-    let disk = |told: &DescribeLogDirsResult| Disk {
-        dir: told.log_dir.clone(),
-        total: size(told.total_bytes),
-        free: size(told.usable_bytes),
-        held: told.topics.iter().flat_map(|topic| &topic.partitions).map(|p| size(p.partition_size)).sum(),
-        is_open: !told.is_cordoned,
-        holds: told
+    let disk = |log_dirs: &DescribeLogDirsResult| Disk {
+        dir: log_dirs.log_dir.clone(),
+        total: size(log_dirs.total_bytes),
+        free: size(log_dirs.usable_bytes),
+        held: log_dirs
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|p| size(p.partition_size))
+            .sum(),
+        is_open: !log_dirs.is_cordoned,
+        replica_sizes: log_dirs
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
@@ -111,7 +120,7 @@ fn disks(told: &[DescribeLogDirsResult], placed: &[Placed]) -> Vec<Disk> {
             })
             .collect(),
     };
-    told.iter().filter(|dir| dir.error_code == 0).map(disk).collect()
+    log_dirs.iter().filter(|dir| dir.error_code == 0).map(disk).collect()
 }
 
 #[cfg(test)]
@@ -123,8 +132,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disks_are_known_with_what_may_move() {
-        let placed = ["a", "b"].map(|topic| Placed {
+    fn disks_list_their_movable_replicas() {
+        let placed = ["a", "b"].map(|topic| PartitionAssignment {
             topic: topic.to_owned(),
             partition: 0,
             replicas: vec![1],
@@ -153,7 +162,7 @@ mod tests {
         let failed = DescribeLogDirsResult { error_code: 56, ..dir.clone() };
         let disks = disks(&[dir, moving, failed], &placed);
         assert_eq!(disks.len(), 2);
-        assert_eq!((disks[0].free, &disks[0].holds), (40, &BTreeMap::from([(1, 7)])));
-        assert_eq!((disks[1].total, disks[1].is_open, disks[1].holds.len()), (0, false, 0));
+        assert_eq!((disks[0].free, &disks[0].replica_sizes), (40, &BTreeMap::from([(1, 7)])));
+        assert_eq!((disks[1].total, disks[1].is_open, disks[1].replica_sizes.len()), (0, false, 0));
     }
 }

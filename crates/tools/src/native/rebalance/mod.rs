@@ -3,12 +3,12 @@
 //!
 //! It uses Kafka's partition reassignment, and its JSON plan is valid input for kafka-reassign-partitions.
 
-mod carry;
 mod changes;
 mod disks;
+mod execute;
 mod layout;
-mod limit;
 mod plan;
+mod throttle;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -16,8 +16,8 @@ use std::process::ExitCode;
 use clap::Parser;
 use ottla_client::TopicPartition;
 
-use super::{Form, Output, block_on, end, join, parse};
-use crate::answer;
+use super::{Output, OutputFormat, block_on, end, join, parse};
+use crate::json_output;
 use changes::{BALANCED, Changes};
 use layout::Layout;
 
@@ -32,7 +32,7 @@ struct Arguments {
     #[arg(long)]
     execute: bool,
     /// Limit copying from, to and within each broker to this many bytes per second, as in 50M.
-    #[arg(long, value_name = "BYTES", value_parser = limit::rate, requires = "execute")]
+    #[arg(long, value_name = "BYTES", value_parser = throttle::rate, requires = "execute")]
     throttle: Option<i64>,
     /// Rebalance only these topics. Defaults to all.
     #[arg(short, long, value_name = "NAME")]
@@ -52,18 +52,18 @@ Examples:
   ottla rebalance --plan -o json > plan.json    for kafka-reassign-partitions";
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("rebalance", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("rebalance", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    block_on(async { end(work(&wanted).await.map(|()| ExitCode::SUCCESS)) })
+    block_on(async { end(work(&arguments).await.map(|()| ExitCode::SUCCESS)) })
 }
 
-async fn work(wanted: &Arguments) -> Result<(), String> {
-    let cluster = join(&wanted.bootstrap).await?;
+async fn work(arguments: &Arguments) -> Result<(), String> {
+    let cluster = join(&arguments.bootstrap).await?;
     cluster.describe(true, false).await.map_err(|error| error.to_string())?;
-    if !wanted.execute {
-        let moving = carry::moving(&cluster).await?;
+    if !arguments.execute {
+        let moving = execute::moving(&cluster).await?;
         if !moving.is_empty() {
             return Err(format!(
                 "cannot plan while {} partitions are being moved\n    next: wait for them \
@@ -71,32 +71,32 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
                 moving.len()
             ));
         }
-        let changes = Changes::plan(Layout::ask(&cluster, &wanted.topic).await?);
-        match wanted.output.form() {
-            Form::Json => println!("{}", answer::json(&changes.for_kafka())),
-            Form::Text => print!("{}", changes.shown()),
+        let changes = Changes::plan(Layout::fetch(&cluster, &arguments.topic).await?);
+        match arguments.output.form() {
+            OutputFormat::Json => println!("{}", json_output::json(&changes.for_kafka())),
+            OutputFormat::Text => print!("{}", changes.shown()),
         }
         return Ok(());
     }
-    if let Some(rate) = wanted.throttle {
-        let ongoing = carry::ongoing(&cluster).await?;
+    if let Some(rate) = arguments.throttle {
+        let ongoing = execute::ongoing(&cluster).await?;
         if !ongoing.is_empty() {
-            limit::set(&cluster, &ongoing, None, rate).await?;
+            throttle::set(&cluster, &ongoing, None, rate).await?;
         }
     }
-    let mut moved = carry::finish_earlier(&cluster).await?;
-    let changes = Changes::plan(Layout::ask(&cluster, &wanted.topic).await?);
+    let mut moved = execute::finish_earlier(&cluster).await?;
+    let changes = Changes::plan(Layout::fetch(&cluster, &arguments.topic).await?);
     let partitions = changes.partitions();
-    let mut carried = Ok(());
+    let mut executed = Ok(());
     if !partitions.is_empty() {
-        if let Some(rate) = wanted.throttle {
-            limit::set(&cluster, &Default::default(), Some(&changes), rate).await?;
+        if let Some(rate) = arguments.throttle {
+            throttle::set(&cluster, &Default::default(), Some(&changes), rate).await?;
         }
         println!("moving {}", changes.summary());
-        carried = carry::out(&cluster, &changes, &wanted.topic).await;
+        executed = execute::run(&cluster, &changes, &arguments.topic).await;
         // Keep the throttles while any move is in progress.
-        if carried.is_err() && !carry::moving(&cluster).await?.is_empty() {
-            return carried;
+        if executed.is_err() && !execute::moving(&cluster).await?.is_empty() {
+            return executed;
         }
     }
     let led_by_another = partitions.iter().filter(|at| {
@@ -108,11 +108,11 @@ async fn work(wanted: &Arguments) -> Result<(), String> {
         TopicPartition::new(placed.topic.as_str(), placed.partition)
     }));
     let is_balanced = partitions.is_empty() && moved.is_empty();
-    carry::lead(&cluster, moved).await?;
-    if limit::clear(&cluster).await? {
+    execute::elect_preferred_leaders(&cluster, moved).await?;
+    if throttle::clear(&cluster).await? {
         println!("removed the replication throttle");
     }
-    carried?;
+    executed?;
     println!("{}", if is_balanced { BALANCED } else { "done" });
     Ok(())
 }

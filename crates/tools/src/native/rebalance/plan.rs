@@ -23,14 +23,14 @@ pub(super) struct Broker {
 
 impl Broker {
     /// Returns whether the broker can accept replicas.
-    pub(super) fn takes(&self) -> bool {
-        self.disks.is_empty() || self.disks.iter().any(Disk::takes)
+    pub(super) fn accepts_replicas(&self) -> bool {
+        self.disks.is_empty() || self.disks.iter().any(Disk::accepts_replicas)
     }
 }
 
 /// A partition and its replicas, the preferred leader first.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct PartitionAssignment {
     /// The topic's name.
     pub topic: String,
     /// The partition's number.
@@ -41,7 +41,7 @@ pub(super) struct Placed {
     pub bytes: u64,
 }
 
-impl Placed {
+impl PartitionAssignment {
     /// Returns the replica list with `from` replaced by `to`, or `None` if that would span fewer brokers or
     /// racks.
     pub(super) fn moved(&self, from: i32, to: i32, brokers: &[Broker]) -> Option<Vec<i32>> {
@@ -80,7 +80,7 @@ impl Load {
 }
 
 /// Returns the target assignment, in the order of `now`. Replicas on brokers that are down are not moved.
-pub(super) fn plan(brokers: &[Broker], now: &[Placed]) -> Vec<Placed> {
+pub(super) fn plan(brokers: &[Broker], now: &[PartitionAssignment]) -> Vec<PartitionAssignment> {
     let mut then = now.to_vec();
     spread_replicas(brokers, &mut then);
     between::spread(brokers, now, &mut then);
@@ -89,7 +89,7 @@ pub(super) fn plan(brokers: &[Broker], now: &[Placed]) -> Vec<Placed> {
 }
 
 /// Moves a replica from a broker with more to one with fewer until no two differ by more than one.
-fn spread_replicas(brokers: &[Broker], placed: &mut [Placed]) {
+fn spread_replicas(brokers: &[Broker], placed: &mut [PartitionAssignment]) {
     let mut load = Load::default();
     for partition in placed.iter() {
         for id in &partition.replicas {
@@ -97,15 +97,15 @@ fn spread_replicas(brokers: &[Broker], placed: &mut [Placed]) {
         }
     }
     let mut ids: Vec<i32> = brokers.iter().map(|broker| broker.id).collect();
-    let takes: BTreeSet<i32> =
-        brokers.iter().filter(|broker| broker.takes()).map(|broker| broker.id).collect();
+    let accepts_replicas: BTreeSet<i32> =
+        brokers.iter().filter(|broker| broker.accepts_replicas()).map(|broker| broker.id).collect();
     loop {
         ids.sort_by_key(|id| (load.of(*id), *id));
         // Move from the most loaded broker to the least loaded one that can take one of its replicas.
         let pairs = ids.iter().rev().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
         let found = pairs
             .take_while(|(from, _)| load.of(*from) - load.of(ids[0]) > 1)
-            .filter(|(from, to)| load.of(*from) - load.of(*to) > 1 && takes.contains(to))
+            .filter(|(from, to)| load.of(*from) - load.of(*to) > 1 && accepts_replicas.contains(to))
             .find_map(|pair| Some((pair, best(placed, pair, &load, brokers)?)));
         let Some(((from, to), (at, replicas))) = found else { return };
         let partition = &mut placed[at];
@@ -118,13 +118,14 @@ fn spread_replicas(brokers: &[Broker], placed: &mut [Placed]) {
 /// Picks the partition to move and returns its index and new replicas. Prefers, in this order, the most
 /// imbalanced topic, a follower over the leader, and a partition of average size.
 fn best(
-    placed: &[Placed],
+    placed: &[PartitionAssignment],
     (from, to): (i32, i32),
     load: &Load,
     brokers: &[Broker],
 ) -> Option<(usize, Vec<i32>)> {
     let usual = placed.iter().map(|partition| partition.bytes).sum::<u64>() / placed.len().max(1) as u64;
-    let may_move = |(at, partition): (usize, &Placed)| Some((at, partition.moved(from, to, brokers)?));
+    let may_move =
+        |(at, partition): (usize, &PartitionAssignment)| Some((at, partition.moved(from, to, brokers)?));
     placed.iter().enumerate().filter_map(may_move).max_by_key(|(at, _)| {
         let partition = &placed[*at];
         let is_follower = partition.replicas.first() != Some(&from);
@@ -135,7 +136,7 @@ fn best(
 
 /// Reorders replicas until the preferred leader counts differ by at most one, as far as the assignment
 /// allows. A surplus may be passed along a chain of brokers.
-fn spread_leaders(brokers: &[Broker], placed: &mut [Placed]) {
+fn spread_leaders(brokers: &[Broker], placed: &mut [PartitionAssignment]) {
     let alive: BTreeSet<i32> = brokers.iter().map(|broker| broker.id).collect();
     let mut load = Load::default();
     for partition in placed.iter() {
@@ -164,7 +165,12 @@ fn spread_leaders(brokers: &[Broker], placed: &mut [Placed]) {
 
 /// Finds the shortest chain of leader changes from `from` to a broker with at least two fewer leaders. Each
 /// step is a partition index and its new leader.
-fn path(placed: &[Placed], from: i32, alive: &BTreeSet<i32>, load: &Load) -> Option<Vec<(usize, i32)>> {
+fn path(
+    placed: &[PartitionAssignment],
+    from: i32,
+    alive: &BTreeSet<i32>,
+    load: &Load,
+) -> Option<Vec<(usize, i32)>> {
     // Breadth-first search. Maps each broker to the partition and broker through which it was reached.
     let mut reached: BTreeMap<i32, Option<(usize, i32)>> = BTreeMap::from([(from, None)]);
     let mut queue = VecDeque::from([from]);
@@ -205,10 +211,10 @@ mod tests {
         ids.iter().map(|(id, name)| Broker { id: *id, rack: rack(name), disks: Vec::new() }).collect()
     }
 
-    fn topic(name: &str, partitions: &[&[i32]]) -> Vec<Placed> {
+    fn topic(name: &str, partitions: &[&[i32]]) -> Vec<PartitionAssignment> {
         let placed = partitions.iter().zip(0..);
         placed
-            .map(|(replicas, partition)| Placed {
+            .map(|(replicas, partition)| PartitionAssignment {
                 topic: name.into(),
                 partition,
                 replicas: replicas.to_vec(),
@@ -217,20 +223,24 @@ mod tests {
             .collect()
     }
 
-    fn count(placed: &[Placed], id: i32, of: impl Fn(&Placed) -> Vec<i32>) -> usize {
+    fn count(
+        placed: &[PartitionAssignment],
+        id: i32,
+        of: impl Fn(&PartitionAssignment) -> Vec<i32>,
+    ) -> usize {
         placed.iter().flat_map(of).filter(|other| *other == id).count()
     }
 
-    fn replicas(placed: &[Placed], ids: &[i32]) -> Vec<usize> {
+    fn replicas(placed: &[PartitionAssignment], ids: &[i32]) -> Vec<usize> {
         ids.iter().map(|id| count(placed, *id, |p| p.replicas.clone())).collect()
     }
 
-    fn leaders(placed: &[Placed], ids: &[i32]) -> Vec<usize> {
+    fn leaders(placed: &[PartitionAssignment], ids: &[i32]) -> Vec<usize> {
         ids.iter().map(|id| count(placed, *id, |p| p.replicas[..1].to_vec())).collect()
     }
 
-    fn moved(now: &[Placed], then: &[Placed]) -> usize {
-        let new = |(now, then): (&Placed, &Placed)| {
+    fn moved(now: &[PartitionAssignment], then: &[PartitionAssignment]) -> usize {
+        let new = |(now, then): (&PartitionAssignment, &PartitionAssignment)| {
             then.replicas.iter().filter(|id| !now.replicas.contains(id)).count()
         };
         now.iter().zip(then).map(new).sum()
@@ -268,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_on_a_dead_broker_stays_there() {
+    fn replicas_on_a_dead_broker_are_not_moved() {
         let alive = brokers(&[(1, ""), (2, "")]);
         let now = topic("t", &[&[9, 1], &[9, 1], &[9, 1], &[1, 9]]);
         let then = plan(&alive, &now);
@@ -279,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn leaderships_go_by_way_of_others() {
+    fn leadership_moves_along_a_chain_of_brokers() {
         let three = brokers(&[(1, ""), (2, ""), (3, "")]);
         // No partition led by broker 1 has a replica on broker 3.
         let now = topic("t", &[&[1, 2], &[1, 2], &[1, 2], &[2, 3], &[2, 3], &[3, 2]]);

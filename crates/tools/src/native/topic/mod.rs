@@ -19,9 +19,9 @@ use ottla_protocol::messages::{
     IncrementalAlterConfigsRequest, alter_partition_reassignments_request as reassign,
 };
 
-use super::deeds::{Asked, Deeds, Facts, meaning};
+use super::outcomes::{Operation, Outcomes, ResourceState, default_error_message};
 use super::{Output, block_on, end, join, parse};
-use crate::absent;
+use crate::not_found;
 
 /// Manage topics. For Kafka's full set of options, use kafka-topics.
 #[derive(Debug, Parser)]
@@ -88,14 +88,14 @@ enum Command {
 }
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
-    let wanted: Arguments = match parse("topic", args) {
-        Ok(wanted) => wanted,
+    let arguments: Arguments = match parse("topic", args) {
+        Ok(arguments) => arguments,
         Err(code) => return code,
     };
     block_on(async {
         let done = async {
-            let cluster = join(&wanted.bootstrap).await?;
-            let done = work(&cluster, &wanted).await;
+            let cluster = join(&arguments.bootstrap).await?;
+            let done = work(&cluster, &arguments).await;
             cluster.close();
             done
         };
@@ -103,13 +103,13 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     })
 }
 
-async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String> {
-    let say = |error: ClusterError| error.to_string();
-    let form = wanted.output.form();
-    let mut deeds = Deeds::default();
-    match &wanted.command {
+async fn work(cluster: &Cluster, arguments: &Arguments) -> Result<ExitCode, String> {
+    let to_message = |error: ClusterError| error.to_string();
+    let form = arguments.output.form();
+    let mut outcomes = Outcomes::default();
+    match &arguments.command {
         Command::List { all } => {
-            let metadata = cluster.metadata(None).await.map_err(say)?;
+            let metadata = cluster.metadata(None).await.map_err(to_message)?;
             print!("{}", show::list(&metadata, *all, form));
             return Ok(ExitCode::SUCCESS);
         }
@@ -138,19 +138,20 @@ async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String>
                 timeout_ms: TIMEOUT_MS,
                 ..Default::default()
             };
-            let answer = cluster.controller(&request).await.map_err(say)?;
-            for topic in answer.topics {
-                let mut asked = Asked::plain("topic", &topic.name, "created");
+            let response = cluster.controller(&request).await.map_err(to_message)?;
+            for topic in response.topics {
+                let mut operation = Operation::plain("topic", &topic.name, "created");
                 // Brokers older than Kafka 2.4 do not return these fields.
                 if let (partitions @ 1.., replicas @ 1..) = (topic.num_partitions, topic.replication_factor) {
-                    asked.what = format!("{} ({partitions} partitions, {replicas} replicas)", topic.name);
-                    asked.facts = Facts {
+                    operation.description =
+                        format!("{} ({partitions} partitions, {replicas} replicas)", topic.name);
+                    operation.facts = ResourceState {
                         partitions: Some(partitions),
                         replicas: usize::try_from(replicas).ok(),
-                        ..Facts::default()
+                        ..ResourceState::default()
                     };
                 }
-                deeds.add(asked, topic.error_code, topic.error_message.as_deref());
+                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
             }
         }
         Command::Delete { names } => {
@@ -161,25 +162,25 @@ async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String>
                 topic_names: names.clone(),
                 timeout_ms: TIMEOUT_MS,
             };
-            let answer = cluster.controller(&request).await.map_err(say)?;
-            for topic in answer.responses {
+            let response = cluster.controller(&request).await.map_err(to_message)?;
+            for topic in response.responses {
                 let name = topic.name.unwrap_or_default();
-                let asked = Asked::plain("topic", &name, "deleted");
-                deeds.add(asked, topic.error_code, topic.error_message.as_deref());
+                let operation = Operation::plain("topic", &name, "deleted");
+                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
             }
         }
         Command::Grow { name, partitions } => {
             let topic = CreatePartitionsTopic { name: name.clone(), count: *partitions, assignments: None };
             let request =
                 CreatePartitionsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
-            let answer = cluster.controller(&request).await.map_err(say)?;
-            for topic in answer.results {
-                let asked = Asked {
-                    what: format!("{} to {partitions} partitions", topic.name),
-                    facts: Facts { partitions: Some(*partitions), ..Facts::default() },
-                    ..Asked::plain("topic", &topic.name, "grew")
+            let response = cluster.controller(&request).await.map_err(to_message)?;
+            for topic in response.results {
+                let operation = Operation {
+                    description: format!("{} to {partitions} partitions", topic.name),
+                    facts: ResourceState { partitions: Some(*partitions), ..ResourceState::default() },
+                    ..Operation::plain("topic", &topic.name, "grew")
                 };
-                deeds.add(asked, topic.error_code, topic.error_message.as_deref());
+                outcomes.add(operation, topic.error_code, topic.error_message.as_deref());
             }
         }
         Command::Set { name, configs } => {
@@ -194,10 +195,10 @@ async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String>
                 configs: configs.collect(),
             };
             let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-            let answer = cluster.controller(&request).await.map_err(say)?;
-            for resource in answer.responses {
-                let asked = Asked::plain("topic", &resource.resource_name, "set");
-                deeds.add(asked, resource.error_code, resource.error_message.as_deref());
+            let response = cluster.controller(&request).await.map_err(to_message)?;
+            for resource in response.responses {
+                let operation = Operation::plain("topic", &resource.resource_name, "set");
+                outcomes.add(operation, resource.error_code, resource.error_message.as_deref());
             }
         }
         Command::SetRf { name, replicas } => {
@@ -212,29 +213,31 @@ async fn work(cluster: &Cluster, wanted: &Arguments) -> Result<ExitCode, String>
                 allow_replication_factor_change: true,
                 topics: topics.collect::<Result<_, String>>()?,
             };
-            let answer = cluster.controller(&request).await.map_err(say)?;
-            if answer.error_code != 0 {
-                return Err(answer.error_message.unwrap_or_else(|| meaning(answer.error_code).to_owned()));
+            let response = cluster.controller(&request).await.map_err(to_message)?;
+            if response.error_code != 0 {
+                return Err(response
+                    .error_message
+                    .unwrap_or_else(|| default_error_message(response.error_code).to_owned()));
             }
-            for topic in answer.responses {
+            for topic in response.responses {
                 for partition in topic.partitions {
                     let index = partition.partition_index;
-                    let asked = Asked {
-                        what: format!("{}-{index} to {replicas} replicas", topic.name),
-                        facts: Facts {
+                    let operation = Operation {
+                        description: format!("{}-{index} to {replicas} replicas", topic.name),
+                        facts: ResourceState {
                             partition: Some(index),
                             replicas: Some(*replicas),
-                            ..Facts::default()
+                            ..ResourceState::default()
                         },
-                        ..Asked::plain("topic", &topic.name, "moving")
+                        ..Operation::plain("topic", &topic.name, "moving")
                     };
-                    deeds.add(asked, partition.error_code, partition.error_message.as_deref());
+                    outcomes.add(operation, partition.error_code, partition.error_message.as_deref());
                 }
             }
         }
     }
-    let known = if deeds.lacks_a_name() { absent::topics(cluster).await } else { Vec::new() };
-    Ok(deeds.end(form, &known))
+    let known = if outcomes.has_unknown_resource() { not_found::topics(cluster).await } else { Vec::new() };
+    Ok(outcomes.end(form, &known))
 }
 
 const TOPIC: i8 = 2;
@@ -256,8 +259,8 @@ async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<MetadataRespo
     if let Some(topic) = metadata.topics.iter().find(|topic| topic.error_code != 0) {
         let name = topic.name.as_deref().unwrap_or_default();
         return Err(match ErrorCode::from_i16(topic.error_code) {
-            Some(ErrorCode::UnknownTopicOrPartition) => absent::no_topic(cluster, name).await,
-            _ => format!("{name}: {}", meaning(topic.error_code)),
+            Some(ErrorCode::UnknownTopicOrPartition) => not_found::no_topic(cluster, name).await,
+            _ => format!("{name}: {}", default_error_message(topic.error_code)),
         });
     }
     Ok(metadata.topics)

@@ -8,10 +8,10 @@ use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
 pub(super) fn place(
     topic: &MetadataResponseTopic,
     brokers: &[i32],
-    wanted: usize,
+    replication_factor: usize,
 ) -> Result<Vec<reassign::ReassignablePartition>, String> {
-    if wanted == 0 || wanted > brokers.len() {
-        return Err(format!("{wanted} replicas need as many brokers; {} are up", brokers.len()));
+    if replication_factor == 0 || replication_factor > brokers.len() {
+        return Err(format!("{replication_factor} replicas need as many brokers; {} are up", brokers.len()));
     }
     let mut load: Vec<(usize, i32)> = brokers.iter().map(|id| (0, *id)).collect();
     for id in topic.partitions.iter().flat_map(|partition| &partition.replica_nodes) {
@@ -24,12 +24,12 @@ pub(super) fn place(
         let mut replicas = partition.replica_nodes.clone();
         // Order: leader, in-sync replicas, others. Replicas are dropped from the end.
         replicas.sort_by_key(|id| (*id != partition.leader_id, !partition.isr_nodes.contains(id)));
-        for gone in replicas.drain(wanted.min(replicas.len())..) {
+        for gone in replicas.drain(replication_factor.min(replicas.len())..) {
             if let Some(entry) = load.iter_mut().find(|(_, broker)| *broker == gone) {
                 entry.0 -= 1;
             }
         }
-        while replicas.len() < wanted {
+        while replicas.len() < replication_factor {
             let least = load.iter_mut().filter(|(_, id)| !replicas.contains(id)).min();
             let least = least.ok_or("not enough brokers")?;
             least.0 += 1;
@@ -48,8 +48,8 @@ mod tests {
     use super::super::show::tests::topic;
     use super::*;
 
-    fn placed(topic: &MetadataResponseTopic, brokers: &[i32], wanted: usize) -> Vec<Vec<i32>> {
-        place(topic, brokers, wanted).unwrap().into_iter().map(|p| p.replicas.unwrap()).collect()
+    fn placed(topic: &MetadataResponseTopic, brokers: &[i32], replication_factor: usize) -> Vec<Vec<i32>> {
+        place(topic, brokers, replication_factor).unwrap().into_iter().map(|p| p.replicas.unwrap()).collect()
     }
 
     #[test]

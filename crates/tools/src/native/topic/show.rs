@@ -8,9 +8,9 @@ use ottla_protocol::messages::metadata_response::{
 use ottla_records::uuid_text;
 use serde::Serialize;
 
-use super::super::Form;
+use super::super::OutputFormat;
 use super::super::status::table;
-use crate::answer;
+use crate::json_output;
 
 /// The JSON form of a topic in `list`.
 #[derive(Serialize)]
@@ -42,7 +42,7 @@ struct Partition<'a> {
     isr: &'a [i32],
 }
 
-pub(super) fn list(metadata: &MetadataResponse, all: bool, form: Form) -> String {
+pub(super) fn list(metadata: &MetadataResponse, all: bool, form: OutputFormat) -> String {
     let mut topics: Vec<&MetadataResponseTopic> =
         metadata.topics.iter().filter(|topic| all || !topic.is_internal).collect();
     topics.sort_by(|a, b| a.name.cmp(&b.name));
@@ -54,7 +54,7 @@ pub(super) fn list(metadata: &MetadataResponse, all: bool, form: Form) -> String
     };
     let offline = |topic| count(topic, |partition| partition.leader_id < 0);
     let behind = |topic| count(topic, |partition| partition.isr_nodes.len() < partition.replica_nodes.len());
-    if form == Form::Json {
+    if form == OutputFormat::Json {
         let rows = topics.iter().map(|topic| Listed {
             name: topic.name.as_deref(),
             id: uuid_text::encode(&topic.topic_id),
@@ -64,7 +64,7 @@ pub(super) fn list(metadata: &MetadataResponse, all: bool, form: Form) -> String
             offline: offline(topic),
             under_replicated: behind(topic),
         });
-        return answer::json(&rows.collect::<Vec<_>>()) + "\n";
+        return json_output::json(&rows.collect::<Vec<_>>()) + "\n";
     }
     if topics.is_empty() {
         return "no topics yet: ottla topic create orders\n".to_owned();
@@ -86,7 +86,7 @@ pub(super) fn list(metadata: &MetadataResponse, all: bool, form: Form) -> String
     out
 }
 
-pub(super) fn describe(topics: &[MetadataResponseTopic], form: Form) -> String {
+pub(super) fn describe(topics: &[MetadataResponseTopic], form: OutputFormat) -> String {
     let mut out = String::new();
     let mut described = Vec::new();
     for topic in topics {
@@ -125,8 +125,8 @@ pub(super) fn describe(topics: &[MetadataResponseTopic], form: Form) -> String {
         });
     }
     match form {
-        Form::Text => out,
-        Form::Json => answer::json(&described) + "\n",
+        OutputFormat::Text => out,
+        OutputFormat::Json => json_output::json(&described) + "\n",
     }
 }
 
@@ -152,13 +152,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_counted() {
+    fn counts_offline_and_under_replicated_partitions() {
         let metadata = MetadataResponse {
             topics: vec![topic(&[(-1, &[1, 2], &[1]), (2, &[1, 2], &[2]), (1, &[1, 2], &[1, 2])])],
             ..Default::default()
         };
-        assert!(list(&metadata, false, Form::Text).contains("1 offline, 2 under-replicated"));
-        let described = describe(&metadata.topics, Form::Text);
+        assert!(list(&metadata, false, OutputFormat::Text).contains("1 offline, 2 under-replicated"));
+        let described = describe(&metadata.topics, OutputFormat::Text);
         assert!(described.contains("none"), "{described}");
     }
 }

@@ -9,29 +9,30 @@ use ottla_records::Header;
 use serde_json::Value;
 
 use super::super::json;
-use super::{MADE, Sender, begun};
-use crate::native::deeds::meaning;
+use super::{Sender, TOPIC_CREATION_TIMEOUT, skip_bom};
+use crate::native::outcomes::default_error_message;
 
 impl Sender<'_> {
     /// Sends every JSON record of `input`.
-    pub(super) async fn json(&mut self, input: impl Read, shown: &str) -> Result<(), String> {
-        let wanted = self.wanted;
-        let values = serde_json::Deserializer::from_reader(begun(input, shown, true)?).into_iter::<Value>();
+    pub(super) async fn json(&mut self, input: impl Read, source: &str) -> Result<(), String> {
+        let arguments = self.arguments;
+        let values =
+            serde_json::Deserializer::from_reader(skip_bom(input, source, true)?).into_iter::<Value>();
         for (at, value) in values.enumerate() {
             if self.left == 0 {
                 break;
             }
-            let named = |why| format!("{shown}: record {}: {why}", at + 1);
+            let named = |why| format!("{source}: record {}: {why}", at + 1);
             let value = value.map_err(|error| named(error.to_string()))?;
             let record = json::Read::of(&value).map_err(named)?;
-            let topic = wanted.topic.as_ref().or(record.topic.as_ref());
+            let topic = arguments.topic.as_ref().or(record.topic.as_ref());
             let topic =
                 topic.ok_or_else(|| named("the record has no topic; specify one with -t".to_owned()))?;
-            let partition = match (wanted.partition, record.partition) {
-                (None, Some(partition)) => Some(self.place(topic, partition).await?),
-                (wanted, _) => {
+            let partition = match (arguments.partition, record.partition) {
+                (None, Some(partition)) => Some(self.destination_partition(topic, partition).await?),
+                (arguments, _) => {
                     self.partitions_of(topic).await?;
-                    wanted.filter(|partition| *partition >= 0)
+                    arguments.filter(|partition| *partition >= 0)
                 }
             };
             let headers = record.headers.iter();
@@ -55,15 +56,15 @@ impl Sender<'_> {
     /// A topic that this run auto-created is expanded to fit. An existing topic is never changed: if it has
     /// too few partitions, the partition number wraps around, which keeps the order within each source
     /// partition.
-    async fn place(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
+    async fn destination_partition(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
         let count = self.partitions_of(topic).await?;
         let known = self.topics.get_mut(topic).expect("just found");
         if partition < count {
             return Ok(partition);
         }
         if !known.is_new {
-            if !known.is_told_small {
-                known.is_told_small = true;
+            if !known.warned_too_few_partitions {
+                known.warned_too_few_partitions = true;
                 eprintln!(
                     "{topic} has fewer partitions ({count}) than the saved records: writing partition {partition} to partition {}",
                     partition % count
@@ -71,19 +72,21 @@ impl Sender<'_> {
             }
             return Ok(partition % count);
         }
-        let wanted = partition.saturating_add(1);
-        let asked = CreatePartitionsTopic { name: topic.to_owned(), count: wanted, assignments: None };
+        let new_count = partition.saturating_add(1);
+        let topic_request =
+            CreatePartitionsTopic { name: topic.to_owned(), count: new_count, assignments: None };
         let request = CreatePartitionsRequest {
-            topics: vec![asked],
-            timeout_ms: MADE.as_millis() as i32,
+            topics: vec![topic_request],
+            timeout_ms: TOPIC_CREATION_TIMEOUT.as_millis() as i32,
             validate_only: false,
         };
-        let answer = self.cluster.controller(&request).await.map_err(|error| error.to_string())?;
-        if let Some(refused) = answer.results.iter().find(|result| result.error_code != 0) {
-            let why = refused.error_message.as_deref().unwrap_or_else(|| meaning(refused.error_code));
+        let response = self.cluster.controller(&request).await.map_err(|error| error.to_string())?;
+        if let Some(failed) = response.results.iter().find(|result| result.error_code != 0) {
+            let why =
+                failed.error_message.as_deref().unwrap_or_else(|| default_error_message(failed.error_code));
             return Err(format!("{topic}: failed to create partition {partition}: {why}"));
         }
-        known.partitions = wanted;
+        known.partitions = new_count;
         Ok(partition)
     }
 }

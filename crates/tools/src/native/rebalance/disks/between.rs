@@ -3,11 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use super::super::plan::{Broker, Placed};
-use super::{Fill, is_worth_it};
+use super::super::plan::{Broker, PartitionAssignment};
+use super::{DiskUsage, is_worth_it};
 
 /// Swaps replicas until disk usage is about equal or no swap improves it.
-pub(in super::super) fn spread(brokers: &[Broker], now: &[Placed], then: &mut [Placed]) {
+pub(in super::super) fn spread(
+    brokers: &[Broker],
+    now: &[PartitionAssignment],
+    then: &mut [PartitionAssignment],
+) {
     let mut loads = loads(brokers, now, then);
     // Every swap reduces the imbalance, so the loop terminates. The limit cuts off a long tail of tiny gains.
     for _ in 0..then.len().min(10_000) {
@@ -32,22 +36,27 @@ pub(in super::super) fn spread(brokers: &[Broker], now: &[Placed], then: &mut [P
 
 /// A broker's disk usage and replica count after the planned moves.
 struct Load {
-    fill: Fill,
+    fill: DiskUsage,
     count: i64,
-    takes: bool,
+    accepts_replicas: bool,
 }
 
 /// Computes the load of each broker that reported its disk sizes.
-fn loads(brokers: &[Broker], now: &[Placed], then: &[Placed]) -> BTreeMap<i32, Load> {
+fn loads(
+    brokers: &[Broker],
+    now: &[PartitionAssignment],
+    then: &[PartitionAssignment],
+) -> BTreeMap<i32, Load> {
     let of = |broker: &Broker| {
-        let mut fill = Fill::of(broker.disks.iter());
+        let mut fill = DiskUsage::of(broker.disks.iter());
         let mut count = 0;
         for (now, then) in now.iter().zip(then) {
             let [was, is] = [now, then].map(|placed| placed.replicas.contains(&broker.id));
             fill.used += (f64::from(u8::from(is)) - f64::from(u8::from(was))) * then.bytes as f64;
             count += i64::from(is);
         }
-        (fill.total > 0.0).then(|| (broker.id, Load { fill, count, takes: broker.takes() }))
+        (fill.total > 0.0)
+            .then(|| (broker.id, Load { fill, count, accepts_replicas: broker.accepts_replicas() }))
     };
     brokers.iter().filter_map(of).collect()
 }
@@ -59,18 +68,18 @@ type Step = (usize, i32, i32);
 /// has more replicas.
 fn best(
     brokers: &[Broker],
-    placed: &[Placed],
+    placed: &[PartitionAssignment],
     loads: &BTreeMap<i32, Load>,
     (from, to): (i32, i32),
 ) -> Option<Vec<Step>> {
-    let surplus = loads[&from].fill.surplus(&loads[&to].fill).filter(|_| loads[&to].takes)?;
+    let surplus = loads[&from].fill.surplus(&loads[&to].fill).filter(|_| loads[&to].accepts_replicas)?;
     let movable = |from: i32, to: i32| {
-        let may_move = move |(at, partition): (usize, &Placed)| {
+        let may_move = move |(at, partition): (usize, &PartitionAssignment)| {
             partition.moved(from, to, brokers).map(|_| (partition.bytes, at))
         };
         placed.iter().enumerate().filter_map(may_move)
     };
-    let mut back: Vec<(u64, usize)> = match loads[&from].takes {
+    let mut back: Vec<(u64, usize)> = match loads[&from].accepts_replicas {
         true => movable(to, from).collect(),
         false => Vec::new(),
     };
@@ -113,13 +122,13 @@ mod tests {
             free: free * GB,
             held: (100 - free) * GB,
             is_open: true,
-            holds: BTreeMap::new(),
+            replica_sizes: BTreeMap::new(),
         };
         Broker { id, rack: None, disks: vec![disk] }
     }
 
-    fn placed(sizes: &[(u64, &[i32])]) -> Vec<Placed> {
-        let one = |(partition, (gb, replicas)): (i32, &(u64, &[i32]))| Placed {
+    fn placed(sizes: &[(u64, &[i32])]) -> Vec<PartitionAssignment> {
+        let one = |(partition, (gb, replicas)): (i32, &(u64, &[i32]))| PartitionAssignment {
             topic: "t".into(),
             partition,
             replicas: replicas.to_vec(),
@@ -128,7 +137,7 @@ mod tests {
         (0..).zip(sizes).map(one).collect()
     }
 
-    fn bytes(placed: &[Placed], id: i32) -> u64 {
+    fn bytes(placed: &[PartitionAssignment], id: i32) -> u64 {
         placed.iter().filter(|p| p.replicas.contains(&id)).map(|p| p.bytes / GB).sum()
     }
 
@@ -145,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_takes_nothing_gets_nothing() {
+    fn disk_that_accepts_no_replicas_gets_none() {
         let now = placed(&[(30, &[1]), (30, &[1]), (2, &[2])]);
         let mut brokers = [broker(1, 40), broker(2, 98)];
         brokers[1].disks[0].is_open = false;

@@ -5,7 +5,7 @@ pub(super) mod within;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{Broker, Placed};
+use super::plan::{Broker, PartitionAssignment};
 
 /// Disks whose usage differs by less than this fraction count as balanced.
 const TOLERANCE: f64 = 0.05;
@@ -24,7 +24,7 @@ pub(super) struct Disk {
     /// Whether the directory accepts new replicas (is not cordoned).
     pub is_open: bool,
     /// The size of each replica, by partition index in the plan.
-    pub holds: BTreeMap<usize, u64>,
+    pub replica_sizes: BTreeMap<usize, u64>,
 }
 
 impl Disk {
@@ -35,7 +35,7 @@ impl Disk {
     }
 
     /// Returns whether the directory can accept replicas.
-    pub(super) fn takes(&self) -> bool {
+    pub(super) fn accepts_replicas(&self) -> bool {
         self.is_open && (self.total == 0 || self.free > self.reserve())
     }
 }
@@ -43,15 +43,15 @@ impl Disk {
 /// Disk usage including planned moves: the bytes that partitions use, out of those available to partitions.
 /// Files awaiting deletion and other programs' files count towards neither.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-struct Fill {
+struct DiskUsage {
     used: f64,
     total: f64,
 }
 
-impl Fill {
+impl DiskUsage {
     /// Sums several directories. Those that report the same total and free space are assumed to share a disk.
-    fn of<'a>(disks: impl Iterator<Item = &'a Disk>) -> Fill {
-        let (mut fill, mut seen) = (Fill::default(), BTreeSet::new());
+    fn of<'a>(disks: impl Iterator<Item = &'a Disk>) -> DiskUsage {
+        let (mut fill, mut seen) = (DiskUsage::default(), BTreeSet::new());
         for disk in disks.filter(|disk| disk.total > 0) {
             let free = if seen.insert((disk.total, disk.free)) { disk.free } else { 0 };
             fill.used += disk.held as f64;
@@ -66,7 +66,7 @@ impl Fill {
 
     /// Returns the bytes to move to `other` to equalize usage, or `None` if this one is not fuller by more
     /// than the tolerance.
-    fn surplus(&self, other: &Fill) -> Option<f64> {
+    fn surplus(&self, other: &DiskUsage) -> Option<f64> {
         let differ = self.share() - other.share();
         (differ > TOLERANCE).then(|| differ / (1.0 / self.total + 1.0 / other.total))
     }
@@ -78,7 +78,11 @@ fn is_worth_it(bytes: f64, surplus: f64) -> bool {
 }
 
 /// Returns the current and planned usage of each disk of a broker, named by its first directory.
-pub(super) fn fills(broker: &Broker, then: &[Placed], moves: &[within::DirMove]) -> Vec<(String, f64, f64)> {
+pub(super) fn fills(
+    broker: &Broker,
+    then: &[PartitionAssignment],
+    moves: &[within::DirMove],
+) -> Vec<(String, f64, f64)> {
     let disks = &broker.disks;
     let volume = |dir: usize| {
         let same = |disk: &Disk| (disk.total, disk.free) == (disks[dir].total, disks[dir].free);
@@ -91,23 +95,23 @@ pub(super) fn fills(broker: &Broker, then: &[Placed], moves: &[within::DirMove])
             !then[*at].replicas.contains(&broker.id)
                 || moves.iter().any(|into| into.at == *at && into.from.is_some())
         };
-        let left = disk.holds.iter().filter(|(at, _)| leaves(at)).map(|(_, bytes)| *bytes as f64);
+        let left = disk.replica_sizes.iter().filter(|(at, _)| leaves(at)).map(|(_, bytes)| *bytes as f64);
         let came = moves.iter().filter(|into| into.to == disk.dir).map(|into| into.bytes as f64);
         changes[volume(dir)] += came.sum::<f64>() - left.sum::<f64>();
     }
     let is_new = |at: &usize| {
         then[*at].replicas.contains(&broker.id)
-            && !disks.iter().any(|disk| disk.holds.contains_key(at))
+            && !disks.iter().any(|disk| disk.replica_sizes.contains_key(at))
             && !moves.iter().any(|into| into.at == *at)
     };
-    if let Some(open) = disks.iter().position(Disk::takes) {
+    if let Some(open) = disks.iter().position(Disk::accepts_replicas) {
         changes[volume(open)] += (0..then.len()).filter(is_new).map(|at| then[at].bytes as f64).sum::<f64>();
     }
     let known = (0..disks.len()).filter(|dir| volume(*dir) == *dir && disks[*dir].total > 0);
     known
         .map(|dir| {
-            let now = Fill::of((0..disks.len()).filter(|at| volume(*at) == dir).map(|at| &disks[at]));
-            let after = Fill { used: now.used + changes[dir], ..now };
+            let now = DiskUsage::of((0..disks.len()).filter(|at| volume(*at) == dir).map(|at| &disks[at]));
+            let after = DiskUsage { used: now.used + changes[dir], ..now };
             (disks[dir].dir.clone(), now.share(), after.share())
         })
         .collect()

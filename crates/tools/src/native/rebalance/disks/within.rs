@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::super::plan::{Broker, Placed};
-use super::{Disk, Fill, is_worth_it};
+use super::super::plan::{Broker, PartitionAssignment};
+use super::{Disk, DiskUsage, is_worth_it};
 
 /// A replica to be moved to, or created in, a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(in super::super) struct DirMove {
 }
 
 /// Plans the directory moves for the target assignment `then`. Brokers with a single disk are skipped.
-pub(in super::super) fn spread(brokers: &[Broker], then: &[Placed]) -> Vec<DirMove> {
+pub(in super::super) fn spread(brokers: &[Broker], then: &[PartitionAssignment]) -> Vec<DirMove> {
     brokers.iter().flat_map(|broker| of_one(broker, then)).collect()
 }
 
@@ -31,7 +31,7 @@ struct Replica {
     to: usize,
 }
 
-fn of_one(broker: &Broker, then: &[Placed]) -> Vec<DirMove> {
+fn of_one(broker: &Broker, then: &[PartitionAssignment]) -> Vec<DirMove> {
     let disks = &broker.disks;
     let same = |a: &Disk, b: &Disk| (a.total, a.free) == (b.total, b.free);
     let is_one = disks.iter().all(|disk| same(disk, &disks[0]));
@@ -42,11 +42,11 @@ fn of_one(broker: &Broker, then: &[Placed]) -> Vec<DirMove> {
     let volume = |at: usize| disks.iter().position(|disk| same(disk, &disks[at])).unwrap_or(at);
     let on =
         |volume_of: usize| (0..disks.len()).filter(move |at| volume(*at) == volume_of).map(|at| &disks[at]);
-    let mut fills: BTreeMap<usize, Fill> =
-        (0..disks.len()).filter(|at| volume(*at) == *at).map(|at| (at, Fill::of(on(at)))).collect();
+    let mut fills: BTreeMap<usize, DiskUsage> =
+        (0..disks.len()).filter(|at| volume(*at) == *at).map(|at| (at, DiskUsage::of(on(at)))).collect();
     let mut replicas = Vec::new();
     for (dir, disk) in disks.iter().enumerate() {
-        for (&at, &bytes) in &disk.holds {
+        for (&at, &bytes) in &disk.replica_sizes {
             match then[at].replicas.contains(&broker.id) {
                 true => replicas.push(Replica { at, bytes, from: Some(dir), to: dir }),
                 false => fills.entry(volume(dir)).or_default().used -= bytes as f64,
@@ -54,11 +54,12 @@ fn of_one(broker: &Broker, then: &[Placed]) -> Vec<DirMove> {
         }
     }
     let is_new = |at: &usize| {
-        then[*at].replicas.contains(&broker.id) && !disks.iter().any(|disk| disk.holds.contains_key(at))
+        then[*at].replicas.contains(&broker.id)
+            && !disks.iter().any(|disk| disk.replica_sizes.contains_key(at))
     };
     let mut new: Vec<usize> = (0..then.len()).filter(is_new).collect();
     new.sort_by_key(|at| std::cmp::Reverse(then[*at].bytes));
-    let open: Vec<usize> = (0..disks.len()).filter(|at| disks[*at].takes()).collect();
+    let open: Vec<usize> = (0..disks.len()).filter(|at| disks[*at].accepts_replicas()).collect();
     for at in new {
         let share = |dir: &&usize| fills[&volume(**dir)].share();
         let Some(&to) = open.iter().min_by(|a, b| share(a).total_cmp(&share(b))) else { return Vec::new() };
@@ -105,20 +106,20 @@ mod tests {
 
     const GB: u64 = 1 << 30;
 
-    fn disk(dir: &str, free: u64, holds: &[(usize, u64)]) -> Disk {
-        let holds = holds.iter().map(|(at, gb)| (*at, gb * GB)).collect();
+    fn disk(dir: &str, free: u64, replica_sizes: &[(usize, u64)]) -> Disk {
+        let replica_sizes = replica_sizes.iter().map(|(at, gb)| (*at, gb * GB)).collect();
         Disk {
             dir: dir.into(),
             total: 100 * GB,
             free: free * GB,
             held: (100 - free) * GB,
             is_open: true,
-            holds,
+            replica_sizes,
         }
     }
 
-    fn placed(sizes: &[u64]) -> Vec<Placed> {
-        let one = |(partition, gb): (i32, &u64)| Placed {
+    fn placed(sizes: &[u64]) -> Vec<PartitionAssignment> {
+        let one = |(partition, gb): (i32, &u64)| PartitionAssignment {
             topic: "t".into(),
             partition,
             replicas: vec![1],
@@ -127,13 +128,13 @@ mod tests {
         (0..).zip(sizes).map(one).collect()
     }
 
-    fn plan(disks: Vec<Disk>, then: &[Placed]) -> Vec<(usize, Option<String>, String)> {
+    fn plan(disks: Vec<Disk>, then: &[PartitionAssignment]) -> Vec<(usize, Option<String>, String)> {
         let moves = spread(&[Broker { id: 1, rack: None, disks }], then);
         moves.into_iter().map(|into| (into.at, into.from, into.to)).collect()
     }
 
     #[test]
-    fn a_full_disk_gives_to_an_empty_one_and_no_more_than_it_takes() {
+    fn moves_only_enough_to_balance_the_disks() {
         let then = placed(&[40, 30, 5, 5]);
         let full = disk("/a", 20, &[(0, 40), (1, 30), (2, 5), (3, 5)]);
         let moved = plan(vec![full.clone(), disk("/b", 100, &[])], &then);
@@ -142,19 +143,19 @@ mod tests {
         assert_eq!(plan(even, &then), [], "what is even stays");
         let closed = Disk { is_open: false, ..disk("/b", 100, &[]) };
         assert_eq!(plan(vec![full.clone(), closed], &then), [], "a cordoned one gets nothing");
-        let twice = vec![full.clone(), Disk { dir: "/a2".into(), holds: BTreeMap::new(), ..full }];
+        let twice = vec![full.clone(), Disk { dir: "/a2".into(), replica_sizes: BTreeMap::new(), ..full }];
         assert_eq!(plan(twice, &then), [], "two directories on one disk");
     }
 
     #[test]
-    fn new_replicas_go_where_there_is_room() {
+    fn new_replicas_go_to_the_emptiest_disk() {
         let then = placed(&[40, 20, 10]);
         let moved = plan(vec![disk("/a", 60, &[(0, 40)]), disk("/b", 100, &[])], &then);
         assert_eq!(moved, [(1, None, "/b".into()), (2, None, "/b".into())]);
     }
 
     #[test]
-    fn what_leaves_the_broker_makes_room() {
+    fn departing_replicas_free_space() {
         let mut then = placed(&[40, 40]);
         then[0].replicas = vec![2];
         let disks = vec![disk("/a", 20, &[(0, 40), (1, 40)]), disk("/b", 62, &[])];

@@ -6,10 +6,10 @@ use ottla_protocol::messages::list_groups_response::ListedGroup;
 use serde::Serialize;
 
 use super::show::{Described, Members, lag};
-use crate::answer::json;
+use crate::json_output::json;
 
 #[derive(Serialize)]
-struct ListedAnswer<'a> {
+struct ListedJson<'a> {
     group: &'a str,
     r#type: &'a str,
     protocol: &'a str,
@@ -17,7 +17,7 @@ struct ListedAnswer<'a> {
 }
 
 #[derive(Serialize)]
-struct GroupAnswer<'a> {
+struct GroupJson<'a> {
     group: &'a str,
     state: &'a str,
     assignor: &'a str,
@@ -27,13 +27,13 @@ struct GroupAnswer<'a> {
     members: usize,
     lag: i64,
     #[serde(flatten)]
-    share: Option<ShareAnswer<'a>>,
-    partitions: Vec<OffsetsAnswer<'a>>,
+    share: Option<ShareJson<'a>>,
+    partitions: Vec<OffsetsJson<'a>>,
 }
 
 /// Fields that only share groups have.
 #[derive(Serialize)]
-struct ShareAnswer<'a> {
+struct ShareJson<'a> {
     in_flight: Option<i64>,
     /// Records that await redelivery.
     waiting: i64,
@@ -42,7 +42,7 @@ struct ShareAnswer<'a> {
 }
 
 #[derive(Serialize)]
-struct OffsetsAnswer<'a> {
+struct OffsetsJson<'a> {
     topic: &'a str,
     partition: i32,
     committed: Option<i64>,
@@ -52,20 +52,20 @@ struct OffsetsAnswer<'a> {
     host: Option<&'a str>,
     client: Option<&'a str>,
     #[serde(flatten)]
-    held: Option<HeldAnswer>,
+    held: Option<AcquiredJson>,
 }
 
 /// The records that a share group member has acquired. All fields are null if the leader did not report them.
 #[derive(Serialize)]
-struct HeldAnswer {
+struct AcquiredJson {
     in_flight: Option<i64>,
     held_ms: Option<i64>,
     deliveries: Option<i16>,
 }
 
-impl HeldAnswer {
-    fn of(records: Option<Records>) -> HeldAnswer {
-        HeldAnswer {
+impl AcquiredJson {
+    fn of(records: Option<Records>) -> AcquiredJson {
+        AcquiredJson {
             in_flight: records.map(|records| records.count),
             held_ms: records.map(|records| records.oldest_ms),
             deliveries: records.map(|records| records.most_deliveries),
@@ -74,16 +74,16 @@ impl HeldAnswer {
 }
 
 #[derive(Serialize)]
-struct MembersAnswer<'a> {
+struct MembersJson<'a> {
     group: &'a str,
     state: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     notices: Option<&'a [String]>,
-    members: Vec<MemberAnswer<'a>>,
+    members: Vec<MemberJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct MemberAnswer<'a> {
+struct MemberJson<'a> {
     member: &'a str,
     instance: Option<&'a str>,
     client: &'a str,
@@ -91,25 +91,25 @@ struct MemberAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     epoch: Option<i32>,
     #[serde(flatten)]
-    held: Option<HeldAnswer>,
-    partitions: Vec<PartitionAnswer<'a>>,
+    held: Option<AcquiredJson>,
+    partitions: Vec<PartitionJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct PartitionAnswer<'a> {
+struct PartitionJson<'a> {
     topic: &'a str,
     partition: i32,
 }
 
 #[derive(Serialize)]
-struct ResetAnswer<'a> {
+struct ResetJson<'a> {
     group: &'a str,
     done: bool,
-    partitions: Vec<MoveAnswer<'a>>,
+    partitions: Vec<MoveJson<'a>>,
 }
 
 #[derive(Serialize)]
-struct MoveAnswer<'a> {
+struct MoveJson<'a> {
     topic: &'a str,
     partition: i32,
     from: Option<i64>,
@@ -117,7 +117,7 @@ struct MoveAnswer<'a> {
 }
 
 pub(super) fn list(groups: &[ListedGroup]) -> String {
-    let rows = groups.iter().map(|group| ListedAnswer {
+    let rows = groups.iter().map(|group| ListedJson {
         group: &group.group_id,
         r#type: &group.group_type,
         protocol: &group.protocol_type,
@@ -132,7 +132,7 @@ fn known(text: &str) -> Option<&str> {
 
 pub(super) fn describe(all: &[Described]) -> String {
     let groups = all.iter().map(|Described { group, rows, in_flight, .. }| {
-        let partitions = rows.iter().map(|row| OffsetsAnswer {
+        let partitions = rows.iter().map(|row| OffsetsJson {
             topic: &row.topic,
             partition: row.partition,
             committed: row.offset,
@@ -143,10 +143,10 @@ pub(super) fn describe(all: &[Described]) -> String {
             client: known(&row.client),
             held: in_flight.as_ref().map(|all| {
                 let at = TopicPartition::new(row.topic.as_str(), row.partition);
-                HeldAnswer::of(all.of_both(&at, &row.member))
+                AcquiredJson::of(all.of_both(&at, &row.member))
             }),
         });
-        GroupAnswer {
+        GroupJson {
             group: &group.id,
             state: &group.state,
             assignor: &group.assignor,
@@ -154,7 +154,7 @@ pub(super) fn describe(all: &[Described]) -> String {
             coordinator: group.coordinator.id,
             members: group.members.len(),
             lag: lag(rows).0,
-            share: in_flight.as_ref().map(|all| ShareAnswer {
+            share: in_flight.as_ref().map(|all| ShareJson {
                 in_flight: all.all().map(|records| records.count),
                 waiting: all.waiting().count,
                 notices: &all.silent,
@@ -169,19 +169,18 @@ pub(super) fn members(groups: &[Members]) -> String {
     let groups = groups.iter().map(|Members { group, in_flight }| {
         let members = group.members.iter().map(|member| {
             let partitions = member.assignment.iter();
-            let partitions =
-                partitions.map(|at| PartitionAnswer { topic: &at.topic, partition: at.partition });
-            MemberAnswer {
+            let partitions = partitions.map(|at| PartitionJson { topic: &at.topic, partition: at.partition });
+            MemberJson {
                 member: &member.id,
                 instance: member.instance.as_deref(),
                 client: &member.client,
                 host: &member.host,
                 epoch: member.epoch,
-                held: in_flight.as_ref().map(|all| HeldAnswer::of(all.of_member(&member.id))),
+                held: in_flight.as_ref().map(|all| AcquiredJson::of(all.of_member(&member.id))),
                 partitions: partitions.collect(),
             }
         });
-        MembersAnswer {
+        MembersJson {
             group: &group.id,
             state: &group.state,
             notices: in_flight.as_ref().map(|all| all.silent.as_slice()),
@@ -193,11 +192,11 @@ pub(super) fn members(groups: &[Members]) -> String {
 
 /// Offsets before and after a reset.
 pub(super) fn resets(group: &str, moves: &[(TopicPartition, Option<i64>, i64)], done: bool) -> String {
-    let partitions = moves.iter().map(|(at, from, to)| MoveAnswer {
+    let partitions = moves.iter().map(|(at, from, to)| MoveJson {
         topic: &at.topic,
         partition: at.partition,
         from: *from,
         to: *to,
     });
-    json(&ResetAnswer { group, done, partitions: partitions.collect() })
+    json(&ResetJson { group, done, partitions: partitions.collect() })
 }

@@ -13,14 +13,14 @@ macro_rules! codes {
         pub(crate) enum $name { $($(#[$doc])* $variant = $code,)* }
 
         impl $name {
-            pub(crate) const ALL_OF_THEM: &'static [$name] = &[$($name::$variant,)*];
+            pub(crate) const VALUES: &'static [$name] = &[$($name::$variant,)*];
 
             pub(crate) fn code(self) -> i8 {
                 self as i8
             }
 
             pub(crate) fn of(code: i8) -> $name {
-                Self::ALL_OF_THEM.iter().copied().find(|it| it.code() == code).unwrap_or($name::Unknown)
+                Self::VALUES.iter().copied().find(|it| it.code() == code).unwrap_or($name::Unknown)
             }
 
             pub(crate) fn name(self) -> &'static str {
@@ -105,7 +105,7 @@ impl Operation {
 
     /// Parses a value of `--operation`: case-insensitive, without underscores. Anything else is `Unknown`.
     pub(crate) fn named(text: &str) -> Operation {
-        let known = Operation::ALL_OF_THEM.iter().copied();
+        let known = Operation::VALUES.iter().copied();
         let mut named = known.filter(|operation| operation.pascal().eq_ignore_ascii_case(text));
         named.next().unwrap_or(Operation::Unknown)
     }

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 /// Serializes a value as one line of JSON, without a trailing newline.
-pub(crate) fn json(answer: &impl Serialize) -> String {
-    let text = serde_json::to_string(answer)
+pub(crate) fn json(value: &impl Serialize) -> String {
+    let text = serde_json::to_string(value)
         .expect("answer-1: output types have only string keys and always serialize");
     // JSON allows DEL and the C1 controls unescaped, but a terminal may obey them.
     let mut escaped = String::with_capacity(text.len());

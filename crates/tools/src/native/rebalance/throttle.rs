@@ -71,9 +71,9 @@ pub(super) async fn clear(cluster: &Cluster) -> Result<bool, String> {
             configuration_keys: Some(LISTS.map(str::to_owned).to_vec()),
         });
     let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-    let answer = cluster.controller(&request).await.map_err(|error| error.to_string())?;
+    let response = cluster.controller(&request).await.map_err(|error| error.to_string())?;
     let is_limited = |value: &Option<String>| value.as_deref().is_some_and(is_ours);
-    let limited = answer.results.iter().filter(|topic| topic.configs.iter().any(|c| is_limited(&c.value)));
+    let limited = response.results.iter().filter(|topic| topic.configs.iter().any(|c| is_limited(&c.value)));
     let limited: BTreeSet<&str> = limited.map(|topic| topic.resource_name.as_str()).collect();
     if limited.is_empty() {
         return Ok(false);
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_is_written_as_people_do() {
+    fn parses_rates_with_suffixes() {
         assert_eq!(
             ["1", "50M", "50MB", "2G", "7k"].map(|text| rate(text).ok()),
             [Some(1), Some(50_000_000), Some(50_000_000), Some(2_000_000_000), Some(7_000)]
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_a_person_has_set_for_good_stay() {
+    fn wildcard_throttles_are_kept() {
         assert!(is_ours("0:1,0:2") && !is_ours("*") && !is_ours(""));
     }
 }

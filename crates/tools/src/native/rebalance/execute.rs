@@ -12,7 +12,7 @@ use ottla_protocol::messages::{ElectLeadersRequest, elect_leaders_request as ele
 
 use super::changes::{Changes, bytes};
 use super::layout::{Layout, directories};
-use crate::native::deeds::meaning;
+use crate::native::outcomes::default_error_message;
 use crate::reassign::Failure;
 use crate::reassign::plan::{Ongoing, Replica};
 use crate::reassign::server;
@@ -21,9 +21,9 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The `ElectLeaders` election type that picks the first replica.
 const PREFERRED: i8 = 0;
 /// How often to poll for ongoing moves.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How often to print progress when no partition has completed.
-const TELL: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Returns the ongoing reassignments between brokers.
 pub(super) async fn ongoing(cluster: &Cluster) -> Result<Ongoing, String> {
@@ -48,27 +48,27 @@ pub(super) async fn moving(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>
 /// Waits for moves that are already in progress, for example from an interrupted run, and returns their
 /// partitions.
 pub(super) async fn finish_earlier(cluster: &Cluster) -> Result<BTreeSet<TopicPartition>, String> {
-    let (mut all, mut told) = (BTreeSet::new(), usize::MAX);
+    let (mut all, mut last_count) = (BTreeSet::new(), usize::MAX);
     loop {
         let left = moving(cluster).await?;
         if left.is_empty() {
             return Ok(all);
         }
-        if left.len() != told {
+        if left.len() != last_count {
             println!("waiting for {} partitions that are already moving", left.len());
-            told = left.len();
+            last_count = left.len();
         }
         all.extend(left);
-        tokio::time::sleep(3 * LOOK).await;
+        tokio::time::sleep(3 * POLL_INTERVAL).await;
     }
 }
 
 /// Executes all moves, in rounds that fit into the free disk space.
-pub(super) async fn out(cluster: &Cluster, changes: &Changes, topics: &[String]) -> Result<(), String> {
+pub(super) async fn run(cluster: &Cluster, changes: &Changes, topics: &[String]) -> Result<(), String> {
     let mut left = changes.partitions();
     let (mut done, mut failed) = (0, Vec::new());
     while !left.is_empty() {
-        let brokers = Layout::ask(cluster, topics).await?.brokers;
+        let brokers = Layout::fetch(cluster, topics).await?.brokers;
         let round = changes.fitting(&left, &brokers);
         if round.is_empty() {
             return Err(format!(
@@ -118,7 +118,7 @@ async fn finish(
     round: &BTreeSet<usize>,
     (later, done): (usize, u64),
 ) -> Result<Vec<String>, String> {
-    let (mut told, mut told_at) = (usize::MAX, Instant::now());
+    let (mut last_count, mut last_printed) = (usize::MAX, Instant::now());
     loop {
         let moving = ongoing(cluster).await?;
         let Copies { bytes: copied, under_way, elsewhere } = copies(cluster, changes, round).await;
@@ -127,15 +127,15 @@ async fn finish(
         if count == 0 {
             return Ok(elsewhere);
         }
-        if count + later < told || told_at.elapsed() >= TELL {
-            (told, told_at) = (count + later, Instant::now());
+        if count + later < last_count || last_printed.elapsed() >= PROGRESS_INTERVAL {
+            (last_count, last_printed) = (count + later, Instant::now());
             println!(
-                "{told} partitions to go, {} of {} copied",
+                "{last_count} partitions to go, {} of {} copied",
                 bytes(done + copied),
                 bytes(changes.bytes())
             );
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -158,15 +158,15 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
     }
     let mut copies = Copies::default();
     for (broker, topics) in topics {
-        let told = directories(cluster, broker, Some(&topics)).await;
+        let log_dirs = directories(cluster, broker, Some(&topics)).await;
         for arrival in round.iter().flat_map(|at| changes.arrivals(*at)).filter(|to| to.broker == broker) {
-            let Ok(told) = &told else {
+            let Ok(log_dirs) = &log_dirs else {
                 // The broker may be restarting. It resumes its moves between directories afterwards.
                 copies.under_way.extend(arrival.is_there.then_some(arrival.at));
                 continue;
             };
             let placed = &changes.now[arrival.at];
-            let found: Vec<(&str, i64, bool)> = told
+            let found: Vec<(&str, i64, bool)> = log_dirs
                 .iter()
                 .flat_map(|dir| dir.topics.iter().map(move |topic| (dir, topic)))
                 .filter(|(_, topic)| topic.name == placed.topic)
@@ -176,16 +176,17 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
                     (dir.log_dir.as_str(), partition.partition_size, partition.is_future_key)
                 })
                 .collect();
-            let is_there = |(dir, _, _): &&(&str, i64, bool)| arrival.dir.is_none_or(|wanted| wanted == *dir);
+            let is_there =
+                |(dir, _, _): &&(&str, i64, bool)| arrival.dir.is_none_or(|target_dir| target_dir == *dir);
             if let Some((_, size, _)) = found.iter().find(is_there) {
                 copies.bytes += u64::try_from(*size).unwrap_or(0).min(arrival.bytes);
             }
-            let Some(wanted) = arrival.dir else { continue };
+            let Some(target_dir) = arrival.dir else { continue };
             if found.iter().any(|(_, _, is_copy)| *is_copy) {
                 copies.under_way.insert(arrival.at);
-            } else if let Some((dir, _, _)) = found.iter().find(|(dir, _, _)| *dir != wanted) {
+            } else if let Some((dir, _, _)) = found.iter().find(|(dir, _, _)| *dir != target_dir) {
                 copies.elsewhere.push(format!(
-                    "{} is still in {dir} on broker {broker} and did not move to {wanted}; see the broker's log",
+                    "{} is still in {dir} on broker {broker} and did not move to {target_dir}; see the broker's log",
                     name(changes, arrival.at)
                 ));
             }
@@ -195,7 +196,10 @@ async fn copies(cluster: &Cluster, changes: &Changes, round: &BTreeSet<usize>) -
 }
 
 /// Runs a preferred leader election for `partitions`, whose first replica may have changed.
-pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>) -> Result<(), String> {
+pub(super) async fn elect_preferred_leaders(
+    cluster: &Cluster,
+    partitions: BTreeSet<TopicPartition>,
+) -> Result<(), String> {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for at in partitions {
         topics.entry(at.topic.to_string()).or_default().push(at.partition);
@@ -209,12 +213,12 @@ pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>
         topic_partitions: Some(topics.collect()),
         timeout_ms: TIMEOUT_MS,
     };
-    let answer = cluster.controller(&request).await.map_err(|error| error.to_string())?;
-    if answer.error_code != 0 {
-        return Err(meaning(answer.error_code).to_owned());
+    let response = cluster.controller(&request).await.map_err(|error| error.to_string())?;
+    if response.error_code != 0 {
+        return Err(default_error_message(response.error_code).to_owned());
     }
     let mut elected = 0;
-    for topic in answer.replica_election_results {
+    for topic in response.replica_election_results {
         for partition in topic.partition_result {
             match ErrorCode::from_i16(partition.error_code) {
                 Some(ErrorCode::None | ErrorCode::ElectionNotNeeded) => elected += 1,
@@ -223,7 +227,7 @@ pub(super) async fn lead(cluster: &Cluster, partitions: BTreeSet<TopicPartition>
                     "{}-{} keeps its leader for now: {}",
                     topic.topic,
                     partition.partition_id,
-                    partition.error_message.as_deref().unwrap_or(meaning(partition.error_code))
+                    partition.error_message.as_deref().unwrap_or(default_error_message(partition.error_code))
                 ),
             }
         }

@@ -5,20 +5,20 @@ use serde::Serialize;
 
 /// The output of `ottla health -o json`.
 #[derive(Serialize)]
-pub(super) struct HealthAnswer {
+pub(super) struct HealthJson {
     health: &'static str,
     complaints: Vec<String>,
 }
 
-impl HealthAnswer {
-    pub(super) fn of(health: Health, complaints: Vec<String>) -> HealthAnswer {
-        HealthAnswer { health: health.word(), complaints }
+impl HealthJson {
+    pub(super) fn of(health: Health, complaints: Vec<String>) -> HealthJson {
+        HealthJson { health: health.word(), complaints }
     }
 }
 
 /// The output of `ottla status -o json`.
 #[derive(Serialize)]
-pub(super) struct StatusAnswer<'a> {
+pub(super) struct StatusJson<'a> {
     cluster_id: &'a str,
     health: &'static str,
     complaints: Vec<String>,
@@ -77,8 +77,8 @@ struct Trouble<'a> {
     trouble: String,
 }
 
-impl<'a> StatusAnswer<'a> {
-    pub(super) fn of(view: &'a Survey, notices: &'a [String]) -> StatusAnswer<'a> {
+impl<'a> StatusJson<'a> {
+    pub(super) fn of(view: &'a Survey, notices: &'a [String]) -> StatusJson<'a> {
         let brokers = view.brokers.iter().map(|broker| Broker {
             id: broker.id,
             address: &broker.address,
@@ -101,10 +101,10 @@ impl<'a> StatusAnswer<'a> {
             partition: *partition,
             trouble: format!("{trouble:?}"),
         });
-        StatusAnswer {
+        StatusJson {
             cluster_id: &view.cluster_id,
             health: view.health().word(),
-            complaints: view.complaints().into_iter().map(|(_, what)| what).collect(),
+            complaints: view.complaints().into_iter().map(|(_, message)| message).collect(),
             notices,
             brokers: brokers.collect(),
             quorum: quorum(view),

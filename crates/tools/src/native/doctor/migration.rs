@@ -15,22 +15,22 @@ use ottla_quorum::{format, survey};
 use super::Findings;
 use crate::config_file;
 
-pub(super) fn look(file: &Path) -> Result<Findings, String> {
+pub(super) fn check(file: &Path) -> Result<Findings, String> {
     let shown = file.display().to_string();
     let mut findings = Findings::default();
     match config_file::read(file, &[])? {
         Ok(loaded) => {
-            the_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
+            check_config_file(&mut findings, &shown, &loaded.unserved, &loaded.warnings);
             directories(&mut findings, &loaded.config);
         }
-        Err(problems) => the_file(&mut findings, &shown, &problems.errors, &problems.warnings),
+        Err(problems) => check_config_file(&mut findings, &shown, &problems.errors, &problems.warnings),
     }
     Ok(findings)
 }
 
-fn the_file(findings: &mut Findings, shown: &str, errors: &[Problem], warnings: &[Problem]) {
-    errors.iter().for_each(|error| findings.stop(error));
-    warnings.iter().for_each(|warning| findings.know(warning));
+fn check_config_file(findings: &mut Findings, shown: &str, errors: &[Problem], warnings: &[Problem]) {
+    errors.iter().for_each(|error| findings.block(error));
+    warnings.iter().for_each(|warning| findings.warn(warning));
     if errors.is_empty() {
         findings.good(format_args!("{shown}: every key is supported or has no effect"));
     }
@@ -44,7 +44,7 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
             Ok(Some(properties)) if properties.node_id == Some(config.node_id) => {}
             Ok(Some(properties)) => {
                 let stored = properties.node_id.map_or_else(|| "none".to_owned(), |id| id.to_string());
-                findings.stop(format_args!(
+                findings.block(format_args!(
                     "{dir}: belongs to node {stored}, but the configuration is for node {}",
                     config.node_id
                 ));
@@ -52,12 +52,12 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
                 continue;
             }
             Ok(None) => {
-                findings.stop(format_args!("{dir}: not formatted, so there is nothing to migrate"));
+                findings.block(format_args!("{dir}: not formatted, so there is nothing to migrate"));
                 all = false;
                 continue;
             }
             Err(error) => {
-                findings.stop(format_args!("{dir}/meta.properties: {error}"));
+                findings.block(format_args!("{dir}/meta.properties: {error}"));
                 all = false;
                 continue;
             }
@@ -65,7 +65,7 @@ fn directories(findings: &mut Findings, config: &NodeConfig) {
         if path.join(".kafka_cleanshutdown").exists() {
             findings.good(format_args!("{dir}: stopped cleanly"));
         } else {
-            findings.know(format_args!(
+            findings.warn(format_args!(
                 "{dir}: the node is running or did not stop cleanly: stop it with kafka-server-stop.sh first; after a kill, either Kafka or Ottla recovers the directory"
             ));
         }
@@ -80,7 +80,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
     let dir = Path::new(&config.dirs.metadata);
     let offer = Offer::of(config.settings().boolean("unstable.feature.versions.enable"));
     let mut delta = Delta::new(Image::default());
-    let mut odd = None;
+    let mut replay_error = None;
     let mut record = |value: &bytes::Bytes| {
         let record = understood_by(offer, value)?;
         let transaction = matches!(
@@ -91,7 +91,7 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         );
         // An uncommitted record may fail to apply; startup truncates it.
         if !transaction && let Err(error) = delta.replay(&record) {
-            odd.get_or_insert_with(|| error.to_string());
+            replay_error.get_or_insert_with(|| error.to_string());
         }
         Ok(())
     };
@@ -103,13 +103,13 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         }
     };
     if let Err(error) = survey(&RealDisk, dir, &mut record, &mut level) {
-        return findings.stop(error);
+        return findings.block(error);
     }
-    if let Err(why) = first_records(dir, offer) {
-        return findings.stop(why);
+    if let Err(why) = check_bootstrap_metadata(dir, offer) {
+        return findings.block(why);
     }
-    if let Some(odd) = odd {
-        findings.know(format_args!("a metadata record is inconsistent with earlier records: {odd}"));
+    if let Some(replay_error) = replay_error {
+        findings.warn(format_args!("a metadata record is inconsistent with earlier records: {replay_error}"));
     }
     let image = delta.after();
     let version = image.features.metadata_version.map_or("not set yet", |version| version.name());
@@ -117,11 +117,11 @@ fn metadata(findings: &mut Findings, config: &NodeConfig) {
         "the metadata is supported: metadata.version {version}, {} topics",
         image.topics.len()
     ));
-    carried(findings, image, config.node_id);
+    check_topics(findings, image, config.node_id);
 }
 
 /// Checks the bootstrap metadata that formatting wrote for the first leader. Every startup reads it.
-fn first_records(dir: &Path, offer: Offer) -> Result<(), String> {
+fn check_bootstrap_metadata(dir: &Path, offer: Offer) -> Result<(), String> {
     let Some(values) = format::read_bootstrap(&RealDisk, dir).map_err(|error| error.to_string())? else {
         return Ok(());
     };
@@ -130,33 +130,33 @@ fn first_records(dir: &Path, offer: Offer) -> Result<(), String> {
 }
 
 /// Reports topics that Ottla cannot serve, or that are unavailable during the migration.
-fn carried(findings: &mut Findings, image: &Image, node: i32) {
+fn check_topics(findings: &mut Findings, image: &Image, node: i32) {
     let set =
         |topic: &str, key: &str| image.configs.get(&ConfigResource::topic(topic), key).map(str::to_owned);
-    let names = |wanted: &dyn Fn(&str) -> bool| {
+    let names = |predicate: &dyn Fn(&str) -> bool| {
         let all = image.topics.iter_by_name().map(|topic| topic.name.to_string());
-        all.filter(|name| !name.starts_with("__") && wanted(name)).collect::<Vec<_>>()
+        all.filter(|name| !name.starts_with("__") && predicate(name)).collect::<Vec<_>>()
     };
     let tiered = names(&|name| set(name, "remote.storage.enable").as_deref() == Some("true"));
     if !tiered.is_empty() {
-        findings.stop(format_args!("topics with tiered storage: {}", some(&tiered)));
+        findings.block(format_args!("topics with tiered storage: {}", abbreviate(&tiered)));
     }
-    let alone: Vec<String> = image
+    let unreplicated: Vec<String> = image
         .topics
         .iter_by_name()
         .filter(|topic| topic.partitions.iter().any(|(_, p)| p.replicas[..] == [node]))
         .map(|topic| topic.name.to_string())
         .collect();
-    if !alone.is_empty() {
-        findings.know(format_args!(
+    if !unreplicated.is_empty() {
+        findings.warn(format_args!(
             "topics whose only replica of a partition is on this node are unavailable during the migration: {}",
-            some(&alone)
+            abbreviate(&unreplicated)
         ));
     }
 }
 
 /// Joins the first five names and counts the rest.
-fn some(names: &[String]) -> String {
+fn abbreviate(names: &[String]) -> String {
     let more = if names.len() > 5 { format!(" and {} more", names.len() - 5) } else { String::new() };
     format!("{}{more}", names[..names.len().min(5)].join(", "))
 }
@@ -169,7 +169,7 @@ mod tests {
     use std::ffi::OsString;
     use std::path::PathBuf;
 
-    use super::super::Kind;
+    use super::super::Severity;
     use super::*;
 
     fn formatted(extra: &str) -> (tempfile::TempDir, PathBuf) {
@@ -228,13 +228,13 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_and_nothing_is_changed() {
+    fn reports_differences_and_changes_nothing() {
         let (_dir, file) = formatted("");
         append(&file, &topic("kept-small"));
         let before = std::fs::read_dir(file.with_file_name("data")).unwrap().count();
-        let findings = look(&file).unwrap();
+        let findings = check(&file).unwrap();
         let text = findings.lines(false).join("\n");
-        assert_eq!(findings.count(Kind::Stops), 0, "{text}");
+        assert_eq!(findings.count(Severity::Blocking), 0, "{text}");
         for word in ["only replica of a partition is on this node", "did not stop cleanly", "1 topics"] {
             assert!(text.contains(word), "{word}:\n{text}");
         }
@@ -242,11 +242,11 @@ mod tests {
     }
 
     #[test]
-    fn what_stops_a_node_is_named() {
+    fn reports_blocking_problems() {
         let (_dir, file) = formatted("");
         append(&file, &[vec![1, 99, 0, 0]]);
-        let findings = look(&file).unwrap();
-        assert_eq!(findings.count(Kind::Stops), 1);
+        let findings = check(&file).unwrap();
+        assert_eq!(findings.count(Severity::Blocking), 1);
         let text = findings.lines(false).join("\n");
         assert!(text.contains("error   ") && text.contains("offset 0") && text.contains("99"), "{text}");
         // A directory that a newer release formatted but never started.
@@ -255,12 +255,12 @@ mod tests {
         let level = MetadataRecord::from(level).encode_framed(0).unwrap().into();
         let disk: std::sync::Arc<dyn ottla_log::fs::Disk> = std::sync::Arc::new(RealDisk);
         format::write_bootstrap(&disk, &file.with_file_name("data"), &[level], 5).unwrap();
-        let text = look(&file).unwrap().lines(false).join("\n");
+        let text = check(&file).unwrap().lines(false).join("\n");
         assert!(text.contains("error   ") && text.contains("level 34 is not supported"), "{text}");
     }
 
     #[test]
-    fn keys_and_plug_ins_that_are_not_served_are_named_with_their_line() {
+    fn reports_unsupported_keys_and_plugins_with_their_line() {
         for (line, word) in [
             ("authorizer.class.name=com.example.Authorizer", "authorizer.class.name"),
             ("create.topic.policy.class.name=com.example.Policy", "plug-in classes"),
@@ -269,7 +269,7 @@ mod tests {
             ("num.network.threads=many", "num.network.threads"),
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));
-            let findings = look(&file).unwrap();
+            let findings = check(&file).unwrap();
             let stops = |text: &String| {
                 text.starts_with("error") && text.contains("server.properties:") && text.contains(word)
             };
@@ -283,11 +283,11 @@ mod tests {
             ("no.such.key=1", "unknown key"),
         ] {
             let (_dir, file) = formatted(&format!("{line}\n"));
-            let findings = look(&file).unwrap();
+            let findings = check(&file).unwrap();
             let known = |text: &String| text.starts_with("warning") && text.contains(word);
             assert!(findings.lines(false).iter().any(known), "{line}: {:?}", findings.lines(false));
             // The directory was not formatted.
-            assert_eq!(findings.count(Kind::Stops), 1, "{line}: {:?}", findings.lines(false));
+            assert_eq!(findings.count(Severity::Blocking), 1, "{line}: {:?}", findings.lines(false));
         }
     }
 }

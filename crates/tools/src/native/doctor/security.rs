@@ -18,11 +18,11 @@ use crate::config_file;
 
 const DAY: i64 = 24 * 60 * 60;
 /// Warn this many days before a certificate expires, to leave time for renewal.
-const SOON_DAYS: i64 = 30;
+const EXPIRY_WARNING_DAYS: i64 = 30;
 /// Shorter passwords can be brute-forced quickly.
-const LEAST: usize = 10;
+const MIN_PASSWORD_LENGTH: usize = 10;
 /// The most common passwords, including those from documentation examples.
-const COMMON: [&str; 12] = [
+const COMMON_PASSWORDS: [&str; 12] = [
     "admin",
     "changeit",
     "changeme",
@@ -37,15 +37,15 @@ const COMMON: [&str; 12] = [
     "12345",
 ];
 
-pub(super) fn look(file: &Path) -> Result<Findings, String> {
+pub(super) fn check(file: &Path) -> Result<Findings, String> {
     let mut findings = Findings::default();
     match config_file::read(file, &[])? {
         Ok(loaded) => {
-            loaded.unserved.iter().for_each(|problem| findings.stop(problem));
+            loaded.unserved.iter().for_each(|problem| findings.block(problem));
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
             all(&mut findings, &loaded.config, i64::try_from(now).unwrap_or(i64::MAX));
         }
-        Err(problems) => problems.errors.iter().for_each(|problem| findings.stop(problem)),
+        Err(problems) => problems.errors.iter().for_each(|problem| findings.block(problem)),
     }
     Ok(findings)
 }
@@ -54,11 +54,11 @@ fn all(findings: &mut Findings, config: &NodeConfig, now: i64) {
     let settings = config.settings();
     for listener in &config.listeners.bound {
         let before = findings.all.len();
-        doors(findings, settings, listener);
+        check_listener_security(findings, settings, listener);
         if listener.protocol.uses_tls() {
             let (error, warnings) = tls_check::of_listener(config, listener);
-            error.iter().for_each(|error| findings.stop(format_args!("{listener}: {error}")));
-            warnings.iter().for_each(|warning| findings.know(format_args!("{listener}: {warning}")));
+            error.iter().for_each(|error| findings.block(format_args!("{listener}: {error}")));
+            warnings.iter().for_each(|warning| findings.warn(format_args!("{listener}: {warning}")));
             certificates(findings, settings, listener, now, error.is_none());
         }
         if findings.all.len() == before {
@@ -66,11 +66,11 @@ fn all(findings: &mut Findings, config: &NodeConfig, now: i64) {
         }
     }
     if let Some((listener, error)) = tls_check::to_controllers(config) {
-        findings.stop(format_args!("{listener}: {error}"));
+        findings.block(format_args!("{listener}: {error}"));
     }
-    rights(findings, config);
-    guessable(findings, settings);
-    readable(findings, settings);
+    check_authorization(findings, config);
+    check_passwords(findings, settings);
+    check_file_permissions(findings, settings);
 }
 
 /// Returns whether `host` is a loopback address.
@@ -85,37 +85,37 @@ fn value(settings: &Settings, listener: &str, key: &str) -> String {
 }
 
 /// Reports a listener that lacks authentication, encryption or host name verification.
-fn doors(findings: &mut Findings, settings: &Settings, listener: &Listener) {
+fn check_listener_security(findings: &mut Findings, settings: &Settings, listener: &Listener) {
     let get = |key: &str| value(settings, &listener.name, key);
     let own = |key: &str| settings.raw(&format!("listener.name.{}.{key}", listener.name.to_lowercase()));
     let mechanisms = get("sasl.enabled.mechanisms");
     let has = |name: &str| mechanisms.split(',').any(|known| known == name);
     let is_local = is_local(listener.host.as_deref());
     match listener.protocol {
-        SecurityProtocol::Plaintext if !is_local => findings.know(format_args!(
+        SecurityProtocol::Plaintext if !is_local => findings.warn(format_args!(
             "{listener}: OPEN: no authentication and no encryption"
         )),
-        SecurityProtocol::Ssl if get("ssl.client.auth") != "required" => findings.know(format_args!(
+        SecurityProtocol::Ssl if get("ssl.client.auth") != "required" => findings.warn(format_args!(
             "{listener}: OPEN: clients without a certificate connect anonymously: set listener.name.{}.ssl.client.auth=required",
             listener.name.to_lowercase()
         )),
-        SecurityProtocol::SaslPlaintext if !is_local && has("PLAIN") => findings.know(format_args!(
+        SecurityProtocol::SaslPlaintext if !is_local && has("PLAIN") => findings.warn(format_args!(
             "{listener}: OPEN: passwords are sent in clear text: use SASL_SSL"
         )),
         SecurityProtocol::SaslPlaintext if !is_local => {
-            findings.know(format_args!("{listener}: OPEN: traffic is not encrypted: use SASL_SSL"));
+            findings.warn(format_args!("{listener}: OPEN: traffic is not encrypted: use SASL_SSL"));
         }
         _ => {}
     }
     const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
     let issuer = own(&format!("oauthbearer.{KEYS}")).map_or_else(|| get(KEYS), str::to_owned);
     if listener.protocol.uses_sasl() && has("OAUTHBEARER") && issuer.trim().is_empty() {
-        findings.know(format_args!(
+        findings.warn(format_args!(
             "{listener}: OPEN: unsigned OAUTHBEARER tokens let any client authenticate as any principal: set {KEYS}"
         ));
     }
     if listener.protocol.uses_tls() && get("ssl.endpoint.identification.algorithm").is_empty() {
-        findings.know(format_args!(
+        findings.warn(format_args!(
             "{listener}: OPEN: host name verification is disabled: nodes accept any certificate from a trusted CA"
         ));
     }
@@ -131,17 +131,18 @@ fn certificates(
     is_loaded: bool,
 ) {
     let get = |key: &str| tls_check::value(settings, &listener.name, key);
-    let mut judge = |whose: &str, end: i64| match (end - now).div_euclid(DAY) {
-        ..0 => {
-            findings.stop(format_args!("{listener}: EXPIRED: {whose} expired {} days ago", (now - end) / DAY))
+    let mut check_expiry = |subject: &str, end: i64| match (end - now).div_euclid(DAY) {
+        ..0 => findings
+            .block(format_args!("{listener}: EXPIRED: {subject} expired {} days ago", (now - end) / DAY)),
+        days @ 0..EXPIRY_WARNING_DAYS => {
+            findings.warn(format_args!("{listener}: {subject} expires in {days} days"))
         }
-        days @ 0..SOON_DAYS => findings.know(format_args!("{listener}: {whose} expires in {days} days")),
         _ => {}
     };
     match KeyStore::load(&get) {
         Ok(Some(store)) => {
             if let Some((_, end)) = store.valid() {
-                judge(&format!("its certificate ({})", store.name().unwrap_or_default()), end);
+                check_expiry(&format!("its certificate ({})", store.name().unwrap_or_default()), end);
             }
         }
         Ok(None) => {}
@@ -154,36 +155,38 @@ fn certificates(
         return;
     }
     match TrustStore::load(&get) {
-        Ok(store) => {
-            store.ends().iter().for_each(|(name, end)| judge(&format!("the CA certificate {name}"), *end))
-        }
-        Err(error) if is_loaded => findings.stop(format_args!("{listener}: {error}")),
+        Ok(store) => store
+            .ends()
+            .iter()
+            .for_each(|(name, end)| check_expiry(&format!("the CA certificate {name}"), *end)),
+        Err(error) if is_loaded => findings.block(format_args!("{listener}: {error}")),
         Err(_) => {}
     }
 }
 
 /// Reports missing or overly permissive authorization.
-fn rights(findings: &mut Findings, config: &NodeConfig) {
+fn check_authorization(findings: &mut Findings, config: &NodeConfig) {
     let settings = config.settings();
     let raw = |key: &str| settings.raw(key).unwrap_or_default().trim().to_owned();
     if raw("authorizer.class.name").is_empty() {
-        findings.know("authorizer.class.name: OPEN: no authorizer, so every client may do everything: set org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+        findings.warn("authorizer.class.name: OPEN: no authorizer, so every client may do everything: set org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     } else {
         if raw("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true") {
-            findings.know(
+            findings.warn(
                 "allow.everyone.if.no.acl.found: OPEN: every principal can access resources that have no ACL",
             );
         }
         if raw("super.users").split(';').any(|user| user.trim() == "User:ANONYMOUS") {
-            findings.know("super.users: OPEN: unauthenticated clients are super users (User:ANONYMOUS)");
+            findings.warn("super.users: OPEN: unauthenticated clients are super users (User:ANONYMOUS)");
         }
     }
-    let asks = config.listeners.brokers().any(|listener| listener.protocol != SecurityProtocol::Plaintext);
+    let requires_authentication =
+        config.listeners.brokers().any(|listener| listener.protocol != SecurityProtocol::Plaintext);
     if let OpsListener::At(at) = &config.ops_listener
         && !is_local(Some(&at.host))
-        && !asks
+        && !requires_authentication
     {
-        findings.know(format_args!(
+        findings.warn(format_args!(
             "ottla.ops.listener: OPEN: anyone who can reach {at} can read topics and records without authentication"
         ));
     }
@@ -193,12 +196,13 @@ fn rights(findings: &mut Findings, config: &NodeConfig) {
 fn is_guessable(user: &str, password: &str) -> bool {
     let plain = |text: &str| text.to_lowercase().chars().filter(|c| c.is_alphanumeric()).collect::<String>();
     let (user, password) = (plain(user), plain(password));
-    let rest = COMMON.iter().fold(password.replace(&*user, ""), |rest, word| rest.replace(word, ""));
+    let rest =
+        COMMON_PASSWORDS.iter().fold(password.replace(&*user, ""), |rest, word| rest.replace(word, ""));
     // Only the part that remains without the user name and common words has to be guessed.
-    password.len() < LEAST || rest.len() < LEAST / 2
+    password.len() < MIN_PASSWORD_LENGTH || rest.len() < MIN_PASSWORD_LENGTH / 2
 }
 
-fn guessable(findings: &mut Findings, settings: &Settings) {
+fn check_passwords(findings: &mut Findings, settings: &Settings) {
     for (key, setting) in settings.iter().filter(|(key, _)| key.ends_with("sasl.jaas.config")) {
         let Ok(entry) = Entry::parse(&setting.value) else { continue };
         let own = entry.option("username").zip(entry.option("password"));
@@ -206,19 +210,19 @@ fn guessable(findings: &mut Findings, settings: &Settings) {
         users.sort_unstable();
         users.dedup();
         for (user, _) in users.iter().filter(|(user, password)| is_guessable(user, password)) {
-            findings.know(format_args!("{key}: GUESSABLE: the password of {user}"));
+            findings.warn(format_args!("{key}: GUESSABLE: the password of {user}"));
         }
     }
     const SECRET: &str = "delegation.token.secret.key";
     if settings.raw(SECRET).is_some_and(|secret| is_guessable("", secret)) {
-        findings.know(format_args!(
+        findings.warn(format_args!(
             "{SECRET}: GUESSABLE: anyone who guesses it can forge delegation tokens for any user"
         ));
     }
 }
 
 /// Reports world-readable files that contain secrets.
-fn readable(findings: &mut Findings, settings: &Settings) {
+fn check_file_permissions(findings: &mut Findings, settings: &Settings) {
     let mut files: Vec<String> = Vec::new();
     for (key, setting) in settings.iter() {
         let is_secret = !setting.value.trim().is_empty()
@@ -240,17 +244,17 @@ fn readable(findings: &mut Findings, settings: &Settings) {
         let mode = std::fs::metadata(&file).map(|known| known.permissions().mode()).unwrap_or_default();
         if mode & 0o004 != 0 {
             findings
-                .know(format_args!("{file}: OPEN: contains secrets and is world-readable: chmod o= {file}"));
+                .warn(format_args!("{file}: OPEN: contains secrets and is world-readable: chmod o= {file}"));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Kind;
+    use super::super::Severity;
     use super::*;
 
-    fn told(lines: &str) -> (usize, String) {
+    fn audit(lines: &str) -> (usize, String) {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlog.dirs=/none\n\
              controller.listener.names=CONTROLLER\n{lines}\n"
@@ -259,13 +263,13 @@ mod tests {
             NodeConfig::load("server.properties", text.as_bytes(), &[]).expect("a valid file").config;
         let mut findings = Findings::default();
         all(&mut findings, &config, 5_000_000_000);
-        (findings.count(Kind::Stops), findings.lines(false).join("\n"))
+        (findings.count(Severity::Blocking), findings.lines(false).join("\n"))
     }
 
     #[test]
-    fn what_is_open_is_named() {
+    fn reports_unprotected_access() {
         let (_, text) =
-            told("listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093\nottla.ops.listener=0.0.0.0:8781");
+            audit("listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093\nottla.ops.listener=0.0.0.0:8781");
         assert!(
             text.contains("PLAINTEXT://:9092: OPEN") && text.contains("authorizer.class.name: OPEN"),
             "{text}"
@@ -274,9 +278,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expired_or_guessable_is_named_without_passwords() {
+    fn reports_expiry_and_weak_passwords_without_printing_them() {
         let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
-        let (stops, text) = told(&format!(
+        let (stops, text) = audit(&format!(
             "listeners=IN://:9092,CONTROLLER://localhost:9093\nlistener.security.protocol.map=IN:SASL_SSL,CONTROLLER:PLAINTEXT\n\
              inter.broker.listener.name=IN\nsasl.enabled.mechanisms=PLAIN,OAUTHBEARER\nsasl.mechanism.inter.broker.protocol=PLAIN\nssl.keystore.location={stores}/java.p12\n\
              ssl.keystore.password=store-secret\nsuper.users=User:ANONYMOUS\n\
@@ -292,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn guesses() {
+    fn detects_guessable_passwords() {
         for (user, password) in [
             ("alice", "alice"),
             ("alice", "Alice-Secret1"),
