@@ -114,7 +114,7 @@ fn check(p: &Parser, found: &Found, out: &mut Out) -> Result<(), Stop> {
 fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.ClientMetricsCommand");
-    Stop::report_error(format!("Error while executing client metrics command : {}", thrown.message))
+    Stop::said(format!("Error while executing client metrics command : {}", thrown.message))
         .and_err(&thrown.causes)
 }
 

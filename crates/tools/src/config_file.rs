@@ -1,8 +1,10 @@
 //! Loads a node's configuration file for a tool or the server, and explains its problems.
 
 use std::cell::Cell;
+use std::fmt;
+use std::io;
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_config::properties::Properties;
@@ -16,24 +18,70 @@ use crate::runtime::elsewhere::{self, Elsewhere};
 /// The keys that name directories.
 const DIRECTORIES: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
 
-/// Loads `path` and applies `overrides`. The error is ready to print on standard error.
-pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, String> {
-    read(path, overrides)?
-        .map_err(|problems| with_local_addresses(problems, &machine::addresses()).to_string())
+/// A failure to load a node's configuration file. Its `Display` output is ready for standard error.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum LoadError {
+    /// The file could not be read.
+    Read {
+        /// The path of the file.
+        path: PathBuf,
+        /// The I/O error.
+        error: io::Error,
+    },
+    /// The configuration is invalid.
+    Invalid(Problems),
 }
 
-/// Like [`load`], but returns the individual problems. The outer error means that the file could not be read.
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LoadError::Read { path, error } => {
+                write!(f, "{}: cannot read the configuration file: {error}", path.display())?;
+                if error.kind() == io::ErrorKind::NotFound {
+                    f.write_str(
+                        "\n    next: give the path of a .properties file, for example config/server.properties",
+                    )?;
+                }
+                Ok(())
+            }
+            LoadError::Invalid(problems) => write!(f, "{problems}"),
+        }
+    }
+}
+
+impl std::error::Error for LoadError {}
+
+/// Loads the configuration file at `path` and applies `overrides`.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read or the configuration is invalid.
+pub fn load_config(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, LoadError> {
+    try_read(path, overrides)?
+        .map_err(|problems| LoadError::Invalid(with_local_addresses(problems, &machine::addresses())))
+}
+
+/// Like [`load_config`], with the error as text.
+///
+/// # Errors
+///
+/// Fails if the file cannot be read or the configuration is invalid.
+#[deprecated(note = "use `load_config`, which returns a typed error")]
+pub fn load(path: &Path, overrides: &[(String, String)]) -> Result<Loaded, String> {
+    load_config(path, overrides).map_err(|error| error.to_string())
+}
+
+/// Like [`load_config`], for commands that report an invalid configuration themselves. The outer error is the
+/// message for a file that cannot be read.
 pub(crate) fn read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, String> {
+    try_read(path, overrides).map_err(|error| error.to_string())
+}
+
+fn try_read(path: &Path, overrides: &[(String, String)]) -> Result<Result<Loaded, Problems>, LoadError> {
     elsewhere::use_jvm_trust_store();
     let shown = path.display().to_string();
-    let bytes = std::fs::read(path).map_err(|error| {
-        let next = if error.kind() == std::io::ErrorKind::NotFound {
-            "\n    next: give the path of a .properties file, for example config/server.properties"
-        } else {
-            ""
-        };
-        format!("{shown}: cannot read the configuration file: {error}{next}")
-    })?;
+    let bytes = std::fs::read(path).map_err(|error| LoadError::Read { path: path.to_owned(), error })?;
     let jaas_error = Cell::new(None);
     let jaas = |settings: &Settings| {
         elsewhere::jaas_settings(settings).map_err(|error| jaas_error.set(Some(error))).unwrap_or_default()
@@ -159,7 +207,7 @@ mod tests {
              listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs={dirs}\n"
         );
         std::fs::write(&file, text).expect("a file");
-        let used = || load(&file, &[]).expect("a good file");
+        let used = || load_config(&file, &[]).expect("a good file");
         assert_eq!(used().config.dirs.data, [written.display().to_string(), other.display().to_string()]);
         std::fs::create_dir(&kafka).expect("a directory");
         std::fs::write(kafka.join("meta.properties"), "").expect("a file");

@@ -78,8 +78,7 @@ fn groups(args: &[String], out: &mut Out) -> Result<(), Stop> {
 fn report_error(thrown: &Thrown) -> Stop {
     let line = format!("{}: {}", thrown.class, thrown.message);
     runtime::log("ERROR", &line, "org.apache.kafka.tools.GroupsCommand");
-    Stop::report_error(format!("Error while executing groups command : {}", thrown.message))
-        .and_err(&thrown.causes)
+    Stop::said(format!("Error while executing groups command : {}", thrown.message)).and_err(&thrown.causes)
 }
 
 fn known_type(text: &str) -> Option<&'static str> {

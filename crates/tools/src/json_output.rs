@@ -4,8 +4,7 @@ use serde::Serialize;
 
 /// Serializes a value as one line of JSON, without a trailing newline.
 pub(crate) fn json(value: &impl Serialize) -> String {
-    let text = serde_json::to_string(value)
-        .expect("answer-1: output types have only string keys and always serialize");
+    let text = serde_json::to_string(value).expect("output types have only string keys and always serialize");
     // JSON allows DEL and the C1 controls unescaped, but a terminal may obey them.
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

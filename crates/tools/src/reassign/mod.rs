@@ -67,7 +67,7 @@ impl From<std::io::Error> for Failure {
 
 /// Kafka's TerseException: the message alone, on standard output.
 fn terse(message: impl std::fmt::Display) -> Failure {
-    Failure::Stop(Stop::status_lines(message))
+    Failure::Stop(Stop::said(message))
 }
 
 fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
@@ -76,7 +76,7 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::status_lines(format!("Error: {}", misuse.message()))
+            Stop::said(format!("Error: {}", misuse.message()))
         } else {
             Stop::error(misuse.message()).and_err(misuse.more())
         }
@@ -91,9 +91,7 @@ fn reassign(args: &[String], out: &mut Out) -> Result<(), Stop> {
         act(&cluster, &found, out).await
     });
     done.map_err(|failure| match failure {
-        Failure::Thrown(thrown) => {
-            Stop::status_lines(format!("Error: {}", thrown.message)).and_err(thrown.causes)
-        }
+        Failure::Thrown(thrown) => Stop::said(format!("Error: {}", thrown.message)).and_err(thrown.causes),
         Failure::Stop(stop) => stop,
     })
 }

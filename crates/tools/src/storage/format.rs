@@ -215,13 +215,13 @@ fn check_same(plan: &FormatPlan, dir: &Path, found: &MetaProperties) -> Result<(
 
 /// Runs `kafka-storage format`.
 pub(super) fn run(options: &arguments::Format) -> Result<ExitCode, String> {
-    let loaded = config_file::load(&options.config, &[])?;
+    let loaded = config_file::load_config(&options.config, &[]).map_err(|error| error.to_string())?;
     let config = &loaded.config;
     check_cluster_id(&options.cluster_id, &options.config)?;
     let users = options.add_scram.iter().map(|text| scram::record(text)).collect::<Result<Vec<_>, _>>()?;
     let voters = voters(config, options)?;
     for dir in config.dirs.all() {
-        meant(dir).map_err(|why| format!("{}: {why}", options.config.display()))?;
+        check_directory_name(dir).map_err(|why| format!("{}: {why}", options.config.display()))?;
     }
     let mut bootstrap = bootstrap(options, &voters, config)?;
     if !users.is_empty() && !bootstrap.version().has_scram() {
@@ -262,17 +262,39 @@ pub(super) fn run(options: &arguments::Format) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether a directory that is to be made can have been meant; what is there already is.
+/// The name of a directory to be created looks like a mistake, such as an unexpanded `~` or variable.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirectoryNameError {
+    /// The name as it was given.
+    pub dir: String,
+    /// The reason why the name looks wrong.
+    pub reason: String,
+}
+
+impl std::fmt::Display for DirectoryNameError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let DirectoryNameError { dir, reason } = self;
+        write!(
+            f,
+            "refusing to create the directory '{dir}': {reason}; nothing was written\n    \
+             next: correct the path or, if this name is intended, run: mkdir -p '{}'",
+            dir.replace('\'', r"'\''")
+        )
+    }
+}
+
+impl std::error::Error for DirectoryNameError {}
+
+/// Checks that the name of a directory to be created is plausible. An existing path always passes.
 ///
 /// # Errors
-/// Why it cannot, and what to do.
-pub fn meant(dir: &str) -> Result<(), String> {
+///
+/// Fails if the name looks like a mistake, for example if it has quotes, a variable or a URL scheme.
+pub fn check_directory_name(dir: &str) -> Result<(), DirectoryNameError> {
     match unmeant_directory(dir).filter(|_| !Path::new(dir).exists()) {
         None => Ok(()),
-        Some(why) => Err(format!(
-            "the directory '{dir}' is not made: {why}; nothing was written\n    next: write the path as it is; or, if this is its name: mkdir -p '{}'",
-            dir.replace('\'', r"'\''")
-        )),
+        Some(reason) => Err(DirectoryNameError { dir: dir.to_owned(), reason }),
     }
 }
 
@@ -393,16 +415,16 @@ fn check_kraft_version(level: i16, voters: &Voters) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::meant;
+    use super::check_directory_name;
 
     #[test]
     fn suspicious_directory_name_is_rejected() {
         let temp = tempfile::tempdir().unwrap();
         let quoted = format!("{}/\"data\"", temp.path().display());
-        assert_eq!(meant(&quoted[..quoted.len() - 1]), Ok(()), "quotes within");
-        let message = meant(&quoted).unwrap_err();
+        assert_eq!(check_directory_name(&quoted[..quoted.len() - 1]), Ok(()), "quotes within");
+        let message = check_directory_name(&quoted).unwrap_err().to_string();
         assert!(message.contains("quotes") && message.contains("mkdir -p"), "{message}");
         std::fs::create_dir(&quoted).unwrap();
-        assert_eq!(meant(&quoted), Ok(()), "it is there");
+        assert_eq!(check_directory_name(&quoted), Ok(()), "it is there");
     }
 }

@@ -11,7 +11,7 @@ use super::arguments;
 use crate::config_file;
 
 pub(super) fn run(options: &arguments::ConfigFlag) -> Result<ExitCode, String> {
-    let loaded = config_file::load(&options.config, &[])?;
+    let loaded = config_file::load_config(&options.config, &[]).map_err(|error| error.to_string())?;
     let dirs = loaded.config.dirs.all();
     let mut found: Vec<&str> = Vec::new();
     let mut problems = Vec::new();

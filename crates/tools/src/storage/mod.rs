@@ -12,7 +12,9 @@ use std::process::ExitCode;
 use ottla_records::uuid_text;
 
 pub(crate) use arguments::about_mapped_release;
-pub use format::{FormatError, FormatPlan, Formatted, Voters, format, meant};
+pub use format::{
+    DirectoryNameError, FormatError, FormatPlan, Formatted, Voters, check_directory_name, format,
+};
 pub use locks::DirectoryLocks;
 
 use crate::runtime;
@@ -40,6 +42,16 @@ pub fn run(args: &[OsString]) -> ExitCode {
         eprintln!("{message}");
         ExitCode::from(1)
     })
+}
+
+/// Like [`check_directory_name`], with the error as text.
+///
+/// # Errors
+///
+/// Fails if the name looks like a mistake.
+#[deprecated(note = "use `check_directory_name`, which returns a typed error")]
+pub fn meant(dir: &str) -> Result<(), String> {
+    check_directory_name(dir).map_err(|error| error.to_string())
 }
 
 /// Deprecated name of [`DirectoryLocks`].

@@ -33,7 +33,7 @@ fn topics(args: &[String], out: &mut Out) -> Result<(), Stop> {
         // Kafka's tool converts numbers only after it has started, so it reports an invalid one like a
         // runtime error.
         if misuse.is_conversion() {
-            Stop::report_error(format!("Error while executing topic command : {}", misuse.message()))
+            Stop::said(format!("Error while executing topic command : {}", misuse.message()))
         } else {
             misuse.into()
         }
@@ -77,8 +77,7 @@ fn report_error(thrown: &Thrown) -> Stop {
         &format!("{}: {}", thrown.class, thrown.message),
         "org.apache.kafka.tools.TopicCommand",
     );
-    Stop::report_error(format!("Error while executing topic command : {}", thrown.message))
-        .and_err(&thrown.causes)
+    Stop::said(format!("Error while executing topic command : {}", thrown.message)).and_err(&thrown.causes)
 }
 
 async fn act(cluster: &Cluster, found: &Found, out: &mut Out) -> Result<(), Failure> {

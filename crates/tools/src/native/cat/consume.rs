@@ -141,7 +141,7 @@ async fn work(arguments: &Arguments) -> Result<(), String> {
     let mut settings = arguments.settings.clone();
     if let Some(group) = &arguments.group {
         settings.push(format!("group.id={group}"));
-        let reset = if arguments.position.contains(&Position::StopReason) { "latest" } else { "earliest" };
+        let reset = if arguments.position.contains(&Position::End) { "latest" } else { "earliest" };
         settings.push(format!("auto.offset.reset={reset}"));
     }
     let (cluster, properties) = connect(&arguments.bootstrap, &settings, Role::Consumer).await?;
@@ -308,7 +308,7 @@ async fn starts_of(
     };
     let start = |tp: &TopicPartition| match begin {
         None | Some(Position::Beginning) => Start::Earliest,
-        Some(Position::StopReason) => Start::Latest,
+        Some(Position::End) => Start::Latest,
         Some(Position::Stored) => Start::Committed,
         Some(Position::Offset(offset)) => Start::Offset(*offset),
         Some(Position::From(time) | Position::Until(time)) => Start::Timestamp(*time),

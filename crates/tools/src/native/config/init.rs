@@ -46,8 +46,12 @@ pub(super) fn run(arguments: &Init) -> Result<ExitCode, String> {
         })?,
         None => uuid_text::encode(&uuid_text::random()),
     };
-    storage::meant(&arguments.dir.to_string_lossy())?;
-    arguments.data_dir.as_deref().map_or(Ok(()), storage::meant)?;
+    storage::check_directory_name(&arguments.dir.to_string_lossy()).map_err(|error| error.to_string())?;
+    arguments
+        .data_dir
+        .as_deref()
+        .map_or(Ok(()), storage::check_directory_name)
+        .map_err(|error| error.to_string())?;
     let nodes = plan(arguments)?;
     std::fs::create_dir_all(&arguments.dir)
         .map_err(|error| format!("{}: {error}", arguments.dir.display()))?;

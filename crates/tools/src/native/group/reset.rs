@@ -125,20 +125,21 @@ async fn offsets(
     partitions: &[TopicPartition],
     committed: &BTreeMap<TopicPartition, (i64, Option<i32>)>,
 ) -> Result<BTreeMap<TopicPartition, i64>, String> {
-    let ask = |spec| async move { server::offsets(cluster, partitions, spec).await.map_err(error_text) };
+    let list_offsets =
+        |spec| async move { server::offsets(cluster, partitions, spec).await.map_err(error_text) };
     let wanted: BTreeMap<TopicPartition, i64> = match to {
-        ResetTarget::Earliest => return ask(OffsetSpec::Earliest).await,
-        ResetTarget::Latest => return ask(OffsetSpec::Latest).await,
+        ResetTarget::Earliest => return list_offsets(OffsetSpec::Earliest).await,
+        ResetTarget::Latest => return list_offsets(OffsetSpec::Latest).await,
         ResetTarget::Time(timestamp) => {
-            let mut found = ask(OffsetSpec::Timestamp(timestamp)).await?;
-            let ends = ask(OffsetSpec::Latest).await?;
+            let mut found = list_offsets(OffsetSpec::Timestamp(timestamp)).await?;
+            let ends = list_offsets(OffsetSpec::Latest).await?;
             for (at, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
                 *offset = ends.get(at).copied().unwrap_or_default();
             }
             return Ok(found);
         }
         ResetTarget::Current => {
-            let ends = ask(OffsetSpec::Latest).await?;
+            let ends = list_offsets(OffsetSpec::Latest).await?;
             let current = |at: &TopicPartition| committed.get(at).map(|(offset, _)| *offset);
             let or_end = |at: &TopicPartition| current(at).or_else(|| ends.get(at).copied());
             partitions.iter().filter_map(|at| Some((at.clone(), or_end(at)?))).collect()
@@ -146,7 +147,7 @@ async fn offsets(
         ResetTarget::Offset(offset) => partitions.iter().map(|at| (at.clone(), offset)).collect(),
         ResetTarget::By(by) => plan::shifted(partitions, committed, by).map_err(error_text)?,
     };
-    let (starts, ends) = (ask(OffsetSpec::Earliest).await?, ask(OffsetSpec::Latest).await?);
+    let (starts, ends) = (list_offsets(OffsetSpec::Earliest).await?, list_offsets(OffsetSpec::Latest).await?);
     let (offsets, warnings) = plan::within(&wanted, &starts, &ends);
     for warning in warnings {
         eprintln!("{warning}");

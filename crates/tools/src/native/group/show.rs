@@ -171,8 +171,8 @@ fn heading(group: &Group) -> String {
     )
 }
 
-fn count(n: usize, what: &str) -> String {
-    if n == 1 { format!("1 {what}") } else { format!("{n} {what}s") }
+fn count(n: usize, noun: &str) -> String {
+    if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
 }
 
 pub(super) fn members(groups: &[Members], form: OutputFormat) -> String {
@@ -233,8 +233,8 @@ pub(super) fn resets(
         return json_output::resets(group, moves, done) + "\n";
     }
     let mut out = String::new();
-    let what = if done { "moved" } else { "would move" };
-    let _ = writeln!(out, "{what} {} in {}", plain(group), count(moves.len(), "partition"));
+    let verb = if done { "moved" } else { "would move" };
+    let _ = writeln!(out, "{verb} {} in {}", plain(group), count(moves.len(), "partition"));
     let rows: Vec<Vec<String>> = moves
         .iter()
         .map(|(at, from, to)| {

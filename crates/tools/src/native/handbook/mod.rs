@@ -147,7 +147,9 @@ pub(super) fn man(args: &[OsString]) -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }),
-        (None, Some(dir)) => storage::meant(&dir.to_string_lossy()).and_then(|()| write_all(dir)),
+        (None, Some(dir)) => storage::check_directory_name(&dir.to_string_lossy())
+            .map_err(|error| error.to_string())
+            .and_then(|()| write_all(dir)),
         (None, None) => {
             for name in names() {
                 println!("{name}");

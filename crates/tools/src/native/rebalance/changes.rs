@@ -273,6 +273,6 @@ mod tests {
         let plan = changes(&[&[1], &[1], &[1]], &[&[4], &[4], &[2]], Vec::new());
         let left = plan.partitions();
         let first = plan.fitting(&left, &plan.brokers);
-        assert_eq!(first, BTreeSet::from([0, 2]), "18 GB free, of which 5 stay so");
+        assert_eq!(first, BTreeSet::from([0, 2]), "18 GB are free, of which 5 are reserved");
     }
 }
