@@ -1,4 +1,4 @@
-//! What a change of the metadata means for the partitions of a broker, in the words of the machines that lead and follow.
+//! Derives a broker's partition roles (leader, follower, deleted) from a metadata delta.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use ottla_metadata::image::{LeaderRecovery, Partition};
 use ottla_replication::leader::{Assignment, Recovery};
 use uuid::Uuid;
 
-/// A partition's registration as its leader needs it.
+/// Converts a partition's registration into the form that its leader needs.
 #[must_use]
 pub fn assignment(partition: &Partition) -> Assignment {
     Assignment {
@@ -25,59 +25,60 @@ pub fn assignment(partition: &Partition) -> Assignment {
     }
 }
 
-/// A process that is a broker.
+/// The identity of the local broker process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalBroker {
     /// The broker's id.
     pub id: i32,
-    /// Tells this process from those before it.
+    /// The incarnation id, which distinguishes this process from earlier ones.
     pub incarnation_id: Uuid,
-    /// It is about to stop.
+    /// Whether the broker is in controlled shutdown.
     pub is_leaving: bool,
 }
 
-/// What a broker is to one of its partitions from a change of the metadata on.
+/// A broker's role for one partition after a metadata change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LocalRole {
-    /// It leads it.
+    /// The broker is the leader.
     Leads {
-        /// With whom.
+        /// The replicas, the ISR and the epochs.
         assignment: Assignment,
-        /// In another epoch than before. Another broker may have led it meanwhile: what the partition coordinates, and what share
-        /// groups have read of it, is read anew.
+        /// Whether the leader epoch changed. Another broker may have led in between, so coordinator and
+        /// share-partition state must be reloaded.
         is_new: bool,
     },
-    /// It follows another broker.
+    /// The broker is a follower.
     Follows {
-        /// That broker.
+        /// The leader's broker id.
         leader: i32,
-        /// The epoch in which that leads.
+        /// The leader epoch.
         leader_epoch: i32,
     },
-    /// Nobody leads it.
+    /// The partition has no leader.
     Rests {
-        /// The epoch in which nobody does.
+        /// The leader epoch.
         leader_epoch: i32,
     },
-    /// Its log is opened, and that is all.
+    /// The broker opens the log but does not lead, although the metadata names it as the leader.
     ///
-    /// Metadata that is older than the process says what its predecessor led, with records that may since be lost. Who takes that for
-    /// its own says of its log that it ends in an epoch whose records it lacks. Registering ends that epoch: what this process leads
-    /// comes as a change.
+    /// Metadata from before this process registered describes its previous incarnation, whose last records
+    /// may be lost. Leading in that epoch would claim records that the log lacks. Registration ends the
+    /// epoch, and real leadership arrives as a later change.
     Holds,
 }
 
-/// What a change of the metadata means for the partitions of a broker.
+/// The changes to a broker's partitions in one metadata delta (Kafka's `LocalReplicaChanges`).
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct LocalRoles {
-    /// Replicas to stop and delete: topic, its id, index, whether the whole topic is gone.
+    /// Replicas to stop and delete: topic name, topic id, partition index, and whether the whole topic was
+    /// deleted.
     pub deletes: Vec<(Arc<str>, Uuid, i32, bool)>,
-    /// Partitions that are there, first those that the metadata has it lead.
+    /// The changed partitions with their new roles, leaders first.
     pub partitions: Vec<(LocalPartition, LocalRole)>,
 }
 
 impl LocalBroker {
-    /// What a change means for it.
+    /// Returns this broker's role changes in `delta`.
     #[must_use]
     pub fn roles(&self, delta: &Delta) -> LocalRoles {
         let known = delta.after().broker(self.id);
@@ -100,8 +101,9 @@ impl LocalBroker {
         LocalRoles { deletes: local.deletes, partitions: partitions.collect() }
     }
 
-    /// Whether a partition lies here alone, and nobody leads it only because this process is about to stop. It is served until the
-    /// connections close: whoever is sent away finds no other leader.
+    /// Returns whether this broker has the only replica and lost the leadership only through its controlled
+    /// shutdown. Such a partition is served until the connections close, because clients have no other leader
+    /// to go to.
     fn leads_to_the_end(&self, partition: &Partition) -> bool {
         self.is_leaving && !partition.has_leader() && partition.replicas[..] == [self.id]
     }
@@ -116,7 +118,7 @@ mod tests {
 
     const TOPIC: Uuid = Uuid::from_u128(7);
 
-    /// What broker 1 is to the partitions of a new topic, when the metadata know its process 9.
+    /// Returns broker 1's roles for a new topic when its registered incarnation id is 9.
     fn roles(incarnation_id: u128, is_leaving: bool) -> Vec<(i32, LocalRole)> {
         let mut delta = Delta::default();
         let broker =

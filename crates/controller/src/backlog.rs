@@ -1,11 +1,11 @@
-//! What is decoded and not applied yet: a bounded number of bytes. A node that starts with a long log would otherwise hold
-//! all of its records at once.
+//! Backpressure on metadata that is decoded but not yet applied. Without it, a node that starts with a long
+//! log would hold all its records in memory.
 
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-/// Counts the bytes. Shared by the listener, which decodes, and those who apply.
+/// A byte budget shared by the listener, which decodes batches, and the components that apply them.
 pub struct Backlog {
     most: usize,
     state: Mutex<State>,
@@ -15,11 +15,11 @@ pub struct Backlog {
 #[derive(Debug, Default)]
 struct State {
     bytes: usize,
-    /// Whether the listener was sent away and has not come back.
+    /// Whether the listener is paused because the budget is used up.
     is_held: bool,
 }
 
-/// The place of one batch in the backlog: free again once everybody has let go of it.
+/// One batch's share of the [`Backlog`], released on drop.
 #[derive(Debug)]
 pub struct Room {
     backlog: Arc<Backlog>,
@@ -43,31 +43,31 @@ impl std::fmt::Debug for Backlog {
 }
 
 impl Backlog {
-    /// A backlog of so many bytes of the log at most.
+    /// Creates a backlog limited to `most` bytes of log.
     pub fn new(most: usize) -> Backlog {
         Backlog { most, state: Mutex::default(), wake: OnceLock::new() }
     }
 
-    /// Calls `wake` when there is room again for a listener that was sent away: half of the backlog is applied then. To
-    /// be said once, by who makes the quorum.
+    /// Sets the callback that resumes a paused listener once the backlog has drained to half its limit. Only
+    /// the first call has an effect.
     pub fn on_room(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
     }
 
-    /// Takes a batch in, whether there is room or not.
+    /// Adds a batch, even if that exceeds the limit.
     pub(crate) fn take(self: &Arc<Self>, bytes: usize) -> Room {
         self.state.lock().bytes += bytes;
         Room { backlog: self.clone(), bytes }
     }
 
-    /// Whether the listener may go on.
+    /// Returns whether the listener may continue, and marks it as paused if not.
     pub(crate) fn has_room(&self) -> bool {
         let mut state = self.state.lock();
         state.is_held = state.bytes >= self.most;
         !state.is_held
     }
 
-    /// Whether more is to come that is committed already: who applies had better wait for it.
+    /// Returns whether the listener is paused, which means that more committed batches are about to follow.
     pub(crate) fn is_held(&self) -> bool {
         self.state.lock().is_held
     }

@@ -1,8 +1,8 @@
-//! What the active controller does by the clock.
+//! The active controller's periodic tasks (Kafka's `PeriodicTaskControlManager`).
 
 use ottla_metadata::{Controller, Decision};
 
-/// How often the chores are done, in milliseconds; nothing for never.
+/// The intervals of the periodic tasks, in milliseconds. `None` disables a task.
 #[derive(Debug, Clone, Copy)]
 pub struct Periods {
     /// `metadata.max.idle.interval.ms`
@@ -15,13 +15,13 @@ pub struct Periods {
 
 #[derive(Debug, Clone, Copy)]
 enum Chore {
-    /// Keeps the high watermark moving.
+    /// Appends a NoOpRecord to keep the high watermark moving.
     NoOp,
-    /// Looks for brokers that were not heard of.
+    /// Fences brokers whose session has expired.
     FenceStale,
-    /// Gives partitions back to their preferred leaders.
+    /// Runs preferred leader elections.
     Balance,
-    /// Elects leaders that may miss records, where topics allow it.
+    /// Runs unclean leader elections for the topics that allow them.
     ElectUnclean,
 }
 
@@ -32,7 +32,7 @@ struct Round {
     due_ms: i64,
 }
 
-/// The chores of one controller, and when each is due. Standby there are none.
+/// The periodic tasks and their deadlines. None is due on a standby controller.
 #[derive(Debug)]
 pub(crate) struct Chores(Vec<Round>);
 
@@ -50,7 +50,7 @@ impl Chores {
         Chores(rounds.collect())
     }
 
-    /// Each is due one period from now.
+    /// Schedules each task one interval from now.
     pub(crate) fn begin(&mut self, now_ms: i64) {
         self.0.iter_mut().for_each(|round| round.due_ms = now_ms + round.every_ms);
     }
@@ -59,7 +59,7 @@ impl Chores {
         self.0.iter_mut().for_each(|round| round.due_ms = i64::MAX);
     }
 
-    /// When the next is due.
+    /// Returns the earliest deadline.
     pub(crate) fn next_timeout(&self) -> i64 {
         self.0.iter().map(|round| round.due_ms).min().unwrap_or(i64::MAX)
     }
@@ -68,7 +68,7 @@ impl Chores {
         self.0.len()
     }
 
-    /// Does one of them if it is due.
+    /// Runs the task at index `at` if it is due. Returns its records, if it produced any.
     pub(crate) fn decide(
         &mut self,
         at: usize,
@@ -82,7 +82,7 @@ impl Chores {
             Chore::Balance => controller.balance_leaders(),
             Chore::ElectUnclean => controller.view().elect_unclean_leaders(),
         };
-        // Some do a bounded piece at a time and say that there is more.
+        // Some tasks do a bounded amount of work and return `true` to be run again immediately.
         round.due_ms = if decision.reply { now_ms } else { now_ms + round.every_ms };
         (!decision.records.is_empty()).then(|| decision.map(drop))
     }

@@ -1,26 +1,27 @@
-//! What a controller wants done.
+//! The controller's output.
 
 use bytes::Bytes;
 
-/// To be carried out in order, by who drives a [`crate::QuorumController`].
+/// An action that the caller of [`crate::QuorumController`] must carry out, in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect<A> {
-    /// Propose these values to the quorum as one batch, in this epoch only. Should it not be appended, or its fate not be
-    /// known, say so with [`crate::QuorumController::refused`].
+    /// Propose these values to the quorum as one batch, in this epoch only. If the append fails or its
+    /// outcome is unknown, call [`crate::QuorumController::refused`].
     Append {
         /// The epoch that this node leads.
         epoch: i32,
         /// The records.
         values: Vec<Bytes>,
     },
-    /// An answer may leave.
+    /// Send a response.
     Answer {
-        /// The answer, as it came with the decision.
+        /// The reply that was passed in with the decision.
         answer: A,
-        /// The offset at which it is true, or why it is not.
+        /// The committed offset at which the response holds, or the reason why it does not.
         outcome: Result<i64, NotCommitted>,
     },
-    /// This node is the active controller of an epoch, its first records committed; or it is none any more.
+    /// This node has become the active controller of this epoch and its activation records are committed; or,
+    /// with `None`, it is no longer active.
     Active(Option<i32>),
     /// Step down, if this node still leads this epoch.
     Resign {
@@ -29,11 +30,12 @@ pub enum Effect<A> {
     },
 }
 
-/// Why a decision came to nothing, or may have.
+/// The reason why a decision was not committed, or may not have been.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotCommitted {
-    /// This node lost the lead before the records were committed: a later leader may or may not have them.
-    #[error("the controller lost its lead before the records were committed")]
+    /// This node lost the leadership before the records were committed. A later leader may or may not have
+    /// them.
+    #[error("the controller lost its leadership before the records were committed")]
     NotController,
     /// The records do not fit into a batch; nothing was appended.
     #[error("the records do not fit into a batch")]

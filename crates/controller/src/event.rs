@@ -1,4 +1,4 @@
-//! What the quorum tells the controller and the loader.
+//! Events from the quorum to the controller and the metadata loader.
 
 use std::sync::Arc;
 
@@ -8,16 +8,16 @@ use ottla_quorum::Leadership;
 
 use crate::Room;
 
-/// Something that happened in the quorum. Cheap to clone: each that listens gets its own.
+/// An event from the quorum. Cheap to clone, so each subscriber gets its own copy.
 #[derive(Debug, Clone)]
 pub enum QuorumEvent {
     /// The next batch is committed.
     Committed(Arc<MetadataBatch>),
-    /// Forget everything and start from this image.
+    /// Replace all state with this image.
     Snapshot(Image),
-    /// The leader or the epoch is another.
+    /// The leader or the epoch changed.
     Leadership(Leadership),
-    /// This node cannot go on, and why: what it was given cannot be understood, or the quorum failed.
+    /// A fatal error: a committed record cannot be decoded, or the quorum failed.
     Failed(String),
 }
 
@@ -34,8 +34,8 @@ pub struct MetadataBatch {
     pub timestamp_ms: i64,
     /// Bytes in the log.
     pub size: usize,
-    /// Empty for raft's own batches.
+    /// The records. Empty for Raft control batches.
     pub records: Vec<MetadataRecord>,
-    /// Its place in the backlog, free once everybody has let go of the batch.
+    /// The batch's share of the backlog, released when the batch is dropped.
     pub(crate) _room: Room,
 }

@@ -1,22 +1,22 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Overview
 //!
 //! ```text
 //! request -> QuorumController (decides) -> Effect::Append -> quorum (appends, commits)
 //!                                                              |
-//!            answers <- QuorumController <- QuorumEvent <- QuorumListener
+//!          responses <- QuorumController <- QuorumEvent <- QuorumListener
 //!            image   <- MetadataLoader   <-'
 //! ```
 //!
-//! Nothing here has a thread, a clock or a runtime: events and the time come in, [`Effect`]s and images come out. A
-//! server runs the parts on threads of their own; a simulator calls them one after the other.
+//! This crate has no threads, clock or runtime: events and the time go in, [`Effect`]s and images come out.
+//! The server runs the parts on separate threads; the simulator calls them in turn.
 //!
-//! * [`QuorumListener`]: what is committed, decoded.
-//! * [`QuorumController`]: requests become records, and are answered when these are committed.
-//! * [`MetadataLoader`]: the image that a node works by, and when a snapshot of it is due.
-//! * [`Backlog`]: how much may be decoded before it is applied.
-//! * [`LocalBroker`]: what an image's change means for the partitions of a broker.
+//! * [`QuorumListener`] decodes committed batches.
+//! * [`QuorumController`] turns requests into records and responds once they are committed.
+//! * [`MetadataLoader`] builds the node's metadata image and decides when a snapshot is due.
+//! * [`Backlog`] limits how much is decoded ahead of being applied.
+//! * [`LocalBroker`] derives a broker's partition roles from a metadata delta.
 
 mod assignment;
 mod backlog;

@@ -1,4 +1,5 @@
-//! The quorum's listener: what is committed is decoded on the quorum's thread and handed on as [`QuorumEvent`]s.
+//! The Raft listener: decodes committed batches on the quorum's thread and passes them on as
+//! [`QuorumEvent`]s.
 
 use std::sync::Arc;
 
@@ -12,11 +13,11 @@ use tracing::error;
 
 use crate::{Backlog, MetadataBatch, QuorumEvent};
 
-/// Decodes what a quorum tells.
+/// A [`Listener`] that decodes metadata records.
 pub struct QuorumListener {
     tell: Box<dyn FnMut(QuorumEvent) + Send>,
     backlog: Arc<Backlog>,
-    /// Set once something could not be understood: what comes after it has no meaning.
+    /// Set after a decoding error. Later batches are dropped, because they depend on the lost one.
     broken: bool,
 }
 
@@ -27,7 +28,8 @@ impl std::fmt::Debug for QuorumListener {
 }
 
 impl QuorumListener {
-    /// A listener that gives every event to `tell`, in order, on the quorum's thread: it must be quick.
+    /// Creates a listener that passes every event to `tell`, in order. It runs on the quorum's thread and
+    /// must not block.
     pub fn new(backlog: Arc<Backlog>, tell: impl FnMut(QuorumEvent) + Send + 'static) -> QuorumListener {
         QuorumListener { tell: Box::new(tell), backlog, broken: false }
     }
@@ -38,7 +40,7 @@ impl QuorumListener {
     }
 }
 
-/// Takes the records of a batch out of their frames; fails with the index of the one that is not understood.
+/// Decodes the framed metadata records of a batch. An error includes the index of the failing record.
 pub fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, (usize, DecodeError)> {
     let decode = |(index, value): (usize, &Bytes)| {
         MetadataRecord::decode_framed(value).map(|(record, _)| record).map_err(|error| (index, error))
@@ -58,8 +60,8 @@ impl Listener for QuorumListener {
         let refuse = |detail: &dyn std::fmt::Display| {
             let id = ottla_raft::SnapshotId { end_offset, epoch };
             let path = ottla_quorum::snapshots::file_name(id).into();
-            error!("snapshot {}: {detail}", ottla_quorum::snapshots::file_name(id));
-            SnapshotError::Malformed { path, position: 0, why: "a record in it is not understood" }
+            error!("failed to load metadata snapshot {}: {detail}", ottla_quorum::snapshots::file_name(id));
+            SnapshotError::Malformed { path, position: 0, why: "it contains an invalid metadata record" }
         };
         while let Some(batch) = snapshot.next_batch()? {
             for value in &batch.values {
@@ -85,7 +87,7 @@ impl Listener for QuorumListener {
             Err((index, error)) => {
                 let offset = batch.base_offset + index as i64;
                 return self
-                    .give_up(format!("the metadata record at offset {offset} is not understood: {error}"));
+                    .give_up(format!("failed to decode the metadata record at offset {offset}: {error}"));
             }
         };
         (self.tell)(QuorumEvent::Committed(Arc::new(MetadataBatch {

@@ -1,4 +1,4 @@
-//! The loader: what is committed becomes the image that a node works by.
+//! Builds the node's metadata image from committed records (Kafka's `MetadataLoader`).
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use ottla_metadata::{Delta, Image, Loader};
 use crate::snapshots::SinceSnapshot;
 use crate::{Backlog, QuorumEvent, SnapshotRules};
 
-/// Turns the quorum's events into images, and says when one of them is to be written as a snapshot.
+/// Turns the quorum's events into images and decides when a snapshot is due.
 #[derive(Debug)]
 pub struct MetadataLoader {
     loader: Loader,
-    /// What was published last.
+    /// The last published image.
     image: Image,
-    /// Whether that is all there is.
+    /// Whether everything loaded so far has been published.
     is_published: bool,
     since: SinceSnapshot,
     backlog: Arc<Backlog>,
-    /// Set once a record could not be replayed: the image stays where it is.
+    /// Set after a replay error. The image no longer changes.
     broken: bool,
 }
 
 impl MetadataLoader {
-    /// A loader that has read nothing. `backlog` is the listener's.
+    /// Creates an empty loader. `backlog` must be the listener's.
     pub fn new(backlog: Arc<Backlog>, rules: SnapshotRules, now_ms: i64) -> MetadataLoader {
         MetadataLoader {
             loader: Loader::default(),
@@ -35,21 +35,21 @@ impl MetadataLoader {
         }
     }
 
-    /// The image that was published last.
+    /// Returns the last published image.
     pub fn image(&self) -> &Image {
         &self.image
     }
 
-    /// Offset of the last record seen; -1 for none.
+    /// Returns the offset of the last record seen, or -1.
     pub fn last_offset(&self) -> i64 {
         self.loader.last_offset()
     }
 
-    /// Takes in an event. A snapshot's image is given at once, with what was complete before it; for the others ask
-    /// [`Self::publish`].
+    /// Handles an event. For a snapshot, it returns the pending deltas followed by the snapshot's. For other
+    /// events it returns nothing; call [`Self::publish`].
     ///
     /// # Errors
-    /// A committed record cannot be replayed. Nothing that follows changes the image: the node must not go on.
+    /// A committed record cannot be replayed. The image no longer changes, so the node must stop.
     pub fn handle(&mut self, event: &QuorumEvent, now_ms: i64) -> Result<Vec<Delta>, LoadError> {
         match event {
             _ if self.broken => {}
@@ -78,8 +78,9 @@ impl MetadataLoader {
         Ok(Vec::new())
     }
 
-    /// Every complete change since the last call, in order. Ask when there are no more events for the moment: each time
-    /// costs a walk over what has changed. While more is on its way that is committed already, there is nothing.
+    /// Returns the complete deltas since the last call, in order. Each call walks the changes, so call it
+    /// only when no more events are queued. Returns nothing while the listener is paused with more committed
+    /// batches to deliver.
     pub fn publish(&mut self) -> Vec<Delta> {
         if self.broken || self.backlog.is_held() {
             return Vec::new();
@@ -92,12 +93,12 @@ impl MetadataLoader {
         deltas
     }
 
-    /// Why a snapshot of the image is to be written now, if it is.
+    /// Returns the reason for writing a snapshot now, if one is due.
     pub fn snapshot_due(&self, now_ms: i64) -> Option<String> {
         self.since.due(now_ms).filter(|_| self.is_published)
     }
 
-    /// A snapshot is being written: the next one is due after another while.
+    /// Records that a snapshot has started, which resets the byte and time counters.
     pub fn snapshot_begun(&mut self, now_ms: i64) {
         self.since.restart(now_ms);
     }

@@ -1,9 +1,10 @@
-//! The controller: requests become records, and are answered when these are committed.
+//! The controller (Kafka's `QuorumController`): turns requests into records and responds once they are
+//! committed.
 //!
-//! Records get their offsets from a count kept here, which is what the log will give them: nobody else appends
-//! data batches, and raft's own batches are added to the count when they are committed. Should one of those slip in
-//! between decision and append, the count is behind by its records for a moment. That is harmless: what is pending
-//! is matched with what is committed by its order, and offsets of decisions still only go up.
+//! The controller predicts each record's offset with its own counter. Only it appends data batches, and it
+//! adds Raft's control batches to the counter when they commit. If one of those lands between a decision and
+//! its append, the counter lags briefly. That is harmless: pending batches are matched to committed ones by
+//! order, and decision offsets still only increase.
 
 use std::collections::VecDeque;
 
@@ -19,19 +20,19 @@ use tracing::{error, info, warn};
 use crate::chores::Chores;
 use crate::{Effect, MetadataBatch, NotCommitted, Periods, QuorumEvent};
 
-/// What a batch and a record of it take besides the values, at most.
+/// Upper bounds on the framing overhead of a batch and of a record.
 const BATCH_OVERHEAD: usize = 61;
 const RECORD_OVERHEAD: usize = 32;
 
-/// What a decision can use.
+/// The context for deciding one request on the active controller.
 pub struct Turn<'a> {
-    /// Decides.
+    /// The metadata state machine.
     pub controller: &'a mut Controller,
-    /// Where ids and placements come from.
+    /// The random source for ids and replica placement.
     pub random: &'a mut Seeded,
-    /// Where the decision's records will go.
+    /// The offset that the decision's first record will get.
     pub next_offset: i64,
-    /// The controller's clock, in milliseconds: it only goes forward.
+    /// Monotonic time in milliseconds.
     pub now_ms: i64,
     /// The epoch that this node leads.
     pub epoch: i32,
@@ -42,14 +43,18 @@ struct Appended<A> {
     /// The offset of its last record as the controller counted it.
     last_offset: i64,
     records: usize,
-    /// Whether these are the last of the records that a controller begins with.
+    /// Whether this is the last batch of the activation records.
     activates: bool,
-    /// Answers that leave once it is committed.
+    /// The responses to send when the batch is committed.
     answers: Vec<A>,
 }
 
-/// The controller of one node, active or standby. `A` is what it gives back with [`Effect::Answer`]: an answer and where
-/// it goes.
+/// The controller of one node, active or standby. `A` is the caller's response and its destination, returned
+/// in [`Effect::Answer`].
+///
+/// For each request, call [`Self::turn`], make the decision and pass it to [`Self::append`]. Pass quorum
+/// events to [`Self::handle`], and call [`Self::handle_timeout`] at [`Self::next_timeout`]. After each of
+/// these, drain [`Self::poll_effect`]. No method blocks. It panics if a committed record cannot be replayed.
 pub struct QuorumController<A> {
     controller: Controller,
     bootstrap: Bootstrap,
@@ -65,7 +70,7 @@ pub struct QuorumController<A> {
 }
 
 impl<A> QuorumController<A> {
-    /// A standby controller that has read nothing. `bootstrap` is what a new cluster begins with.
+    /// Creates a standby controller with no state. `bootstrap` holds the initial metadata of a new cluster.
     pub fn new(
         controller: Controller,
         bootstrap: Bootstrap,
@@ -86,27 +91,27 @@ impl<A> QuorumController<A> {
         }
     }
 
-    /// What it decides on, to look at.
+    /// Returns the metadata state machine.
     pub fn controller(&self) -> &Controller {
         &self.controller
     }
 
-    /// Whether it decides.
+    /// Returns whether this is the active controller.
     pub fn is_active(&self) -> bool {
         self.controller.is_active()
     }
 
-    /// Where its next record will go, as far as it knows.
+    /// Returns the expected offset of the next record.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
     }
 
-    /// The next thing to be done. Ask until there is nothing more after each call that changes anything.
+    /// Returns the next effect. Drain the effects after every mutating call.
     pub fn poll_effect(&mut self) -> Option<Effect<A>> {
         self.effects.pop_front()
     }
 
-    /// The quorum told something.
+    /// Handles an event from the quorum.
     pub fn handle(&mut self, event: &QuorumEvent, now_ms: i64) {
         match event {
             QuorumEvent::Committed(batch) => self.committed(batch),
@@ -115,12 +120,12 @@ impl<A> QuorumController<A> {
                 self.controller.load_snapshot(image.clone());
             }
             QuorumEvent::Leadership(leadership) => self.leadership(*leadership, now_ms),
-            // Whoever runs the node ends it.
+            // The host shuts the node down.
             QuorumEvent::Failed(_) => {}
         }
     }
 
-    /// To decide on something; give what comes of it to [`Self::append`]. Nothing while standby.
+    /// Returns the context for a decision, or `None` on a standby. Pass the decision to [`Self::append`].
     pub fn turn(&mut self, now_ms: i64) -> Option<Turn<'_>> {
         (self.controller.is_active() || mutant::is("standby-answers")).then_some(Turn {
             controller: &mut self.controller,
@@ -131,7 +136,8 @@ impl<A> QuorumController<A> {
         })
     }
 
-    /// Appends what was decided in this [`Self::turn`]. The reply comes back when it is certain.
+    /// Appends the decision made in the last [`Self::turn`]. Its reply comes back in [`Effect::Answer`] once
+    /// it is committed or has failed.
     pub fn append(&mut self, decision: Decision<A>) {
         let Decision { records, atomic, reply } = decision;
         if !records.is_empty()
@@ -144,7 +150,7 @@ impl<A> QuorumController<A> {
             false => mutant::is("answered-before-commit"),
         };
         match self.waiting.back_mut().filter(|_| !is_early) {
-            // An answer without records may tell of what is not committed yet: then it waits for that, too.
+            // A read-only response may reflect uncommitted records, so it waits for them too.
             Some(last) => last.answers.push(reply),
             None => self.effects.push_back(Effect::Answer { answer: reply, outcome: Ok(self.committed) }),
         }
@@ -155,7 +161,9 @@ impl<A> QuorumController<A> {
         if let Some(size) =
             encoded.iter().map(|values| batch_size(values)).find(|&size| size > MAX_BATCH_BYTES)
         {
-            error!("a decision of {size} bytes does not fit into a metadata batch of {MAX_BATCH_BYTES}");
+            error!(
+                "failed to append metadata records: {size} bytes exceed the maximum batch size of {MAX_BATCH_BYTES}"
+            );
             return Err(NotCommitted::TooLarge);
         }
         self.controller.append(self.next_offset, records, atomic);
@@ -179,7 +187,8 @@ impl<A> QuorumController<A> {
                 return;
             }
             if let Err(error) = self.controller.replay_committed(batch.base_offset, &batch.records) {
-                // The loader finds the same and ends the node; this controller must not lead on a wrong image.
+                // The loader hits the same error and stops the node. This controller must not become active
+                // with a wrong image.
                 panic!("CONTROLLER-2 committed metadata cannot be replayed: {error}");
             }
             return;
@@ -202,7 +211,8 @@ impl<A> QuorumController<A> {
     fn leadership(&mut self, leadership: Leadership, now_ms: i64) {
         let Leadership { leader, epoch, active } = leadership;
         if self.controller.is_active() && !mutant::is("lost-lead-unnoticed") {
-            self.deactivate(&format!("the quorum is in epoch {epoch} with leader {leader:?}"));
+            let leader = leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
+            self.deactivate(&format!("the quorum is in epoch {epoch} with leader {leader}"));
         }
         if active {
             self.activate(epoch, now_ms);
@@ -222,7 +232,7 @@ impl<A> QuorumController<A> {
         if first.records.is_empty() {
             return self.effects.push_back(Effect::Active(Some(epoch)));
         }
-        info!("[QuorumController id={}] appending {} first records", self.id(), first.records.len());
+        info!("[QuorumController id={}] appending {} activation records", self.id(), first.records.len());
         if self.propose(&first.records, first.atomic).is_ok() {
             let last = self.waiting.back_mut().expect("CONTROLLER-1 a decision with records was appended");
             last.activates = true;
@@ -243,13 +253,13 @@ impl<A> QuorumController<A> {
         self.effects.extend(answers.map(|answer| Effect::Answer { answer, outcome }));
     }
 
-    /// Records of an epoch were not appended, or their fate is not known, and why. What this controller decided is not what
-    /// the log holds: it goes back to what is committed, and the quorum finds a leader anew.
+    /// Reports that an append in `epoch` failed or has an unknown outcome. The controller's state may no
+    /// longer match the log, so it reverts to the committed state and resigns, which starts a new election.
     pub fn refused(&mut self, epoch: i32, why: &dyn std::fmt::Display) {
         if !self.controller.is_active() || epoch != self.epoch || mutant::is("lost-lead-unnoticed") {
             return;
         }
-        self.deactivate(&format!("records were not appended: {why}"));
+        self.deactivate(&format!("failed to append records: {why}"));
         self.effects.push_back(Effect::Resign { epoch });
     }
 
@@ -258,17 +268,17 @@ impl<A> QuorumController<A> {
         self.chores.next_timeout()
     }
 
-    /// Does what is due by the clock.
+    /// Runs the periodic tasks that are due.
     pub fn handle_timeout(&mut self, now_ms: i64) {
         for at in 0..self.chores.count() {
             if let Some(decision) = self.chores.decide(at, &mut self.controller, now_ms) {
-                // Nobody waits for it, and one that does not fit is decided again.
+                // No request waits for it, and the task runs again if its batch was too large.
                 let _ = self.propose(&decision.records, decision.atomic);
             }
         }
     }
 
-    /// The node stops: whoever waits is told.
+    /// Stops the controller and fails all pending responses.
     pub fn stop(&mut self) {
         self.effects.push_back(Effect::Active(None));
         self.fail_waiting(NotCommitted::Stopped);

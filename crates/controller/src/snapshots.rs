@@ -1,4 +1,4 @@
-//! When a snapshot of the image is due, and how it is written.
+//! Metadata snapshots: when one is due and how it is written (Kafka's `SnapshotGenerator`).
 
 use bytes::Bytes;
 use ottla_metadata::{Image, snapshot};
@@ -6,16 +6,16 @@ use ottla_quorum::SnapshotWriter;
 use ottla_quorum::snapshots::SnapshotError;
 use ottla_raft::SnapshotId;
 
-/// When a snapshot is written.
+/// The thresholds that trigger a snapshot.
 #[derive(Debug, Clone, Copy)]
 pub struct SnapshotRules {
     /// `metadata.log.max.record.bytes.between.snapshots`
     pub after_bytes: u64,
-    /// `metadata.log.max.snapshot.interval.ms`; nothing for never by time.
+    /// `metadata.log.max.snapshot.interval.ms`. `None` disables time-based snapshots.
     pub after_ms: Option<i64>,
 }
 
-/// What has happened since the last snapshot.
+/// The bytes replayed and the time passed since the last snapshot.
 #[derive(Debug)]
 pub(crate) struct SinceSnapshot {
     rules: SnapshotRules,
@@ -36,7 +36,7 @@ impl SinceSnapshot {
         self.bytes += bytes as u64;
     }
 
-    /// Why it is time for one.
+    /// Returns the reason why a snapshot is due, if it is.
     pub(crate) fn due(&self, now_ms: i64) -> Option<String> {
         if self.bytes >= self.rules.after_bytes {
             return Some(format!("we have replayed at least {} bytes", self.rules.after_bytes));
@@ -46,8 +46,7 @@ impl SinceSnapshot {
     }
 }
 
-/// The id of an image's snapshot; nothing for one that no snapshot can be made of: it has read nothing, or stands in the
-/// middle of a batch.
+/// Returns the snapshot id for an image, or `None` if the image is empty or does not end at a batch boundary.
 pub fn snapshot_id(image: &Image) -> Option<SnapshotId> {
     let at = image.provenance;
     (at.offset >= 0 && at.batch_aligned).then_some(SnapshotId { end_offset: at.offset + 1, epoch: at.epoch })
@@ -56,15 +55,15 @@ pub fn snapshot_id(image: &Image) -> Option<SnapshotId> {
 /// A snapshot could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// The file.
+    /// Writing the file failed.
     #[error(transparent)]
     File(#[from] SnapshotError),
-    /// The image.
-    #[error("a record cannot be written: {0}")]
+    /// Encoding a record of the image failed.
+    #[error("failed to encode a metadata record: {0}")]
     Encode(#[from] ottla_protocol::wire::EncodeError),
 }
 
-/// Writes an image's records into its snapshot. The writer is still to be finished.
+/// Writes an image's records to a snapshot. The caller must then finish the writer.
 pub fn write_snapshot(image: &Image, writer: &mut SnapshotWriter) -> Result<(), WriteError> {
     for (record, version) in snapshot::records(image) {
         writer.append(Bytes::from(record.encode_framed(version)?))?;

@@ -1,5 +1,4 @@
-//! Between raft's idea of a batch and Kafka's bytes: batches a leader appends, runs a follower fetched,
-//! control records both ways.
+//! Conversion between Raft's batches and control records and Kafka's record format.
 
 use bytes::Bytes;
 use ottla_raft::{BatchMeta, Body, Control, Endpoints, HostPort, ReplicaKey, VersionRange, Voter, VoterSet};
@@ -8,16 +7,16 @@ use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use ottla_records::{Batch, BatchBuilder, BatchError, NewRecord, RecordError};
 use uuid::Uuid;
 
-/// Why bytes are not a run of metadata batches.
+/// The reason why bytes are not valid metadata batches.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum MetadataError {
-    /// A batch that is cut off, corrupt or contradicts itself.
+    /// A truncated, corrupt or inconsistent batch.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// A record inside a batch.
+    /// An invalid record.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// A control record.
+    /// An invalid control record.
     #[error(transparent)]
     Control(#[from] ControlError),
     /// Metadata batches are never compressed.
@@ -34,7 +33,7 @@ pub enum MetadataError {
     },
 }
 
-/// The bytes of a batch that a leader appends: uncompressed, CreateTime, no producer, one timestamp.
+/// Encodes a batch that the leader appends: uncompressed, CreateTime, no producer id, one timestamp.
 pub(crate) fn build(base_offset: Offset, epoch: LeaderEpoch, body: &Body, now: TimestampMs) -> Vec<u8> {
     match body {
         Body::Control(records) => {
@@ -45,7 +44,7 @@ pub(crate) fn build(base_offset: Offset, epoch: LeaderEpoch, body: &Body, now: T
     }
 }
 
-/// A data batch: null keys, the values, no headers.
+/// Encodes a data batch with null keys and no headers.
 pub(crate) fn build_data(
     base_offset: Offset,
     epoch: LeaderEpoch,
@@ -59,7 +58,7 @@ pub(crate) fn build_data(
     builder.build()
 }
 
-/// Raft's control record as Kafka's.
+/// Converts a Raft control record to Kafka's format.
 pub(crate) fn to_record(record: &Control) -> ControlRecord {
     match record {
         Control::LeaderChange { leader, voters, granting } => {
@@ -101,7 +100,7 @@ pub(crate) fn voters_record(voters: &VoterSet) -> ControlRecord {
     ControlRecord::KRaftVoters(control::Voters { version: 0, voters: voters.collect() })
 }
 
-/// Kafka's control record as raft's; `None` for those that mean nothing to raft.
+/// Converts a Kafka control record for Raft, or returns `None` if Raft does not use it.
 pub(crate) fn from_record(record: ControlRecord) -> Option<Control> {
     match record {
         ControlRecord::LeaderChange(change) => Some(Control::LeaderChange {
@@ -124,7 +123,7 @@ pub(crate) fn from_record(record: ControlRecord) -> Option<Control> {
     }
 }
 
-/// One verified batch, its records taken apart. Values are slices of the run they came in.
+/// A verified, decoded batch. The values are slices of the input buffer.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Decoded {
     pub(crate) base_offset: Offset,
@@ -138,7 +137,7 @@ pub(crate) struct Decoded {
     pub(crate) values: Vec<Bytes>,
 }
 
-/// Takes the first batch off `run`: structure and CRC are checked, nothing is copied.
+/// Decodes the first batch of `run` without copying, and checks its structure and CRC.
 pub(crate) fn decode_first(run: &Bytes) -> Result<Decoded, MetadataError> {
     let batch = Batch::parse(run)?;
     batch.verify()?;
@@ -165,7 +164,7 @@ pub(crate) fn decode_first(run: &Bytes) -> Result<Decoded, MetadataError> {
     Ok(decoded)
 }
 
-/// All batches of a run. A batch that is cut off at the end, as a fetch's size limit leaves it, is dropped.
+/// Decodes all batches of `run`. Drops an incomplete last batch, which a fetch's size limit can leave.
 pub(crate) fn decode_run(mut run: Bytes) -> Result<Vec<Decoded>, MetadataError> {
     let mut all = Vec::new();
     while !run.is_empty() {
@@ -181,7 +180,7 @@ pub(crate) fn decode_run(mut run: Bytes) -> Result<Vec<Decoded>, MetadataError> 
     Ok(all)
 }
 
-/// What raft wants to know of a fetched run.
+/// Returns the batch metadata that Raft needs for fetched records.
 pub(crate) fn describe_run(run: &Bytes) -> Result<Vec<BatchMeta>, MetadataError> {
     let describe = |decoded: Decoded| BatchMeta {
         base_offset: decoded.base_offset,
@@ -229,7 +228,7 @@ mod tests {
         // A fetch may end inside a batch.
         let cut = run.slice(..run.len() - 1);
         assert_eq!(describe_run(&cut).expect("sound").len(), 1);
-        // A flipped bit is not taken for a cut.
+        // A flipped bit is not mistaken for truncation.
         let mut bad = run.to_vec();
         *bad.last_mut().expect("not empty") ^= 1;
         assert!(matches!(

@@ -1,4 +1,5 @@
-//! The quorum's thread: gives an [`Engine`] its turns, and sleeps until something arrives or is due.
+//! The quorum's thread (Kafka's `KafkaRaftClientDriver`): polls an [`Engine`], and sleeps until a command
+//! arrives or a timer is due.
 
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -8,7 +9,7 @@ use crate::handle::Handle;
 use crate::listener::{Listener, Transport};
 use crate::replica::{QuorumError, ReplicaConfig, Time};
 
-/// What the thread is started with.
+/// The configuration of a [`Driver`].
 #[derive(Clone, Debug)]
 pub struct DriverConfig {
     /// The replica.
@@ -18,7 +19,7 @@ pub struct DriverConfig {
 }
 
 impl DriverConfig {
-    /// A replica on a thread called `quorum`.
+    /// Creates a configuration with the thread name `quorum`.
     pub fn new(replica: ReplicaConfig) -> Self {
         Self { replica, thread_name: "quorum".to_owned() }
     }
@@ -31,9 +32,9 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Opens the replica on the caller's thread, so that what is wrong with the directory is known here,
-    /// then runs it on its own. `listener` gets its first calls before this returns. `transport` is made
-    /// from the handle, through which answers come back.
+    /// Opens the replica on the calling thread, so that directory errors are returned here, and then starts
+    /// the quorum's thread. `listener` gets its first calls before this returns. `transport` is built from
+    /// the handle through which it delivers responses.
     pub fn start<L: Listener, T: Transport>(
         config: DriverConfig,
         listener: L,
@@ -54,7 +55,7 @@ impl Driver {
         }
     }
 
-    /// Has the thread ended?
+    /// Returns whether the thread has ended.
     pub fn is_finished(&self) -> bool {
         self.thread.is_finished()
     }

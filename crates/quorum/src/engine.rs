@@ -1,4 +1,4 @@
-//! The quorum without a thread and without a clock: whoever holds it gives it turns.
+//! The quorum's event loop, without a thread or a clock: the caller polls it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +11,16 @@ use crate::listener::{Listener, Status, Transport};
 use crate::replica::{QuorumError, Replica, ReplicaConfig, Time};
 use crate::snapshots::Partials;
 
-/// Commands taken before the disk is touched again; together they cost one fsync.
+/// The most commands handled per iteration. They share one fsync.
 const COMMANDS_PER_TURN: usize = 1024;
-/// Kafka looks for surplus snapshots and segments once a minute.
+/// The interval for deleting old snapshots and segments, as in Kafka.
 const CLEAN_EVERY_MS: i64 = 60_000;
 
-/// A replica with its inbox. [`crate::Driver`] runs one on a thread of its own; a simulation runs many on one.
+/// A replica with its command queue. [`crate::Driver`] runs one on its own thread; a simulation runs many on
+/// one thread.
 ///
-/// A turn has three steps: [`Self::take`] what has arrived, look at the clock, [`Self::turn`]. In this order: a leader that reads by
-/// its lease must not judge a question by a time before it was asked.
+/// Each iteration must [`Self::take`] the commands, then read the clock, then call [`Self::turn`]. The order
+/// matters: a leader must not check a read against its lease with a time from before the read was requested.
 pub struct Engine<L, T> {
     replica: Replica<L, T>,
     inbox: Receiver<Command>,
@@ -28,19 +29,19 @@ pub struct Engine<L, T> {
     clean_at: i64,
 }
 
-/// What has arrived and is handled in one turn.
+/// The commands for one iteration.
 pub struct Arrived(Vec<Command>);
 
 impl Arrived {
-    /// Nothing: a turn is then only for what is due.
+    /// Returns whether there are no commands, in which case an iteration only handles timers.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 impl<L: Listener, T: Transport> Engine<L, T> {
-    /// Opens the replica. `listener` gets its first calls before this returns. `transport` is made from the handle,
-    /// through which answers come back.
+    /// Opens the replica. `listener` gets its first calls before this returns. `transport` is built from the
+    /// handle through which it delivers responses.
     pub fn open(
         config: ReplicaConfig,
         listener: L,
@@ -63,7 +64,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             is_voter: false,
             strangers: std::collections::BTreeSet::new(),
         }));
-        // A snapshot can be made later as well: on a full disk it fails, and nobody waits.
+        // A snapshot can be retried later, so on a full disk it fails instead of blocking.
         let disk = config.log_dir.impatient().disk().clone();
         let partials = Partials::default();
         let handle = Handle { commands, status: status.clone(), directory, partials: partials.clone(), disk };
@@ -75,17 +76,17 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         Ok((Engine { replica, inbox, status, leaving: Vec::new(), clean_at }, handle))
     }
 
-    /// When the next turn is due even if nothing arrives, on the monotonic clock.
+    /// Returns the monotonic time at which the next iteration is due even without commands.
     pub fn due(&self) -> i64 {
         self.replica.node().next_timeout().min(self.clean_at)
     }
 
-    /// Everything that has arrived, as far as it fits into a turn.
+    /// Takes the queued commands, up to the limit per iteration.
     pub fn take(&self) -> Arrived {
         Arrived(self.inbox.try_iter().take(COMMANDS_PER_TURN).collect())
     }
 
-    /// [`Self::take`], as soon as there is something, or after so long.
+    /// Like [`Self::take`], but blocks for up to `longest` until there is a command.
     pub fn wait(&self, longest: Duration) -> Arrived {
         match self.inbox.recv_timeout(longest) {
             Ok(first) => {
@@ -94,7 +95,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
                 Arrived(arrived)
             }
             Err(RecvTimeoutError::Timeout) => Arrived(Vec::new()),
-            // Nobody can ask for anything any more, but the node still votes and replicates.
+            // All handles are gone, but the node still votes and replicates.
             Err(RecvTimeoutError::Disconnected) => {
                 std::thread::sleep(longest);
                 Arrived(Vec::new())
@@ -102,7 +103,8 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         }
     }
 
-    /// Handles what was taken before `now`, and what is due; writes, sends and answers what follows from it.
+    /// Runs one iteration: handles the commands, which must have been taken before `now`, and the due timers,
+    /// then writes, sends and responds.
     pub fn turn(&mut self, now: Time, arrived: Arrived) -> Result<(), QuorumError> {
         for command in arrived.0 {
             self.handle(now, command);
@@ -115,31 +117,32 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             self.clean_at = now.monotonic + CLEAN_EVERY_MS;
             self.replica.clean(now)?;
         }
-        // Who is answered must not find an older state than the answer is about.
+        // Publish first, so that a caller with a response never sees an older status.
         self.publish();
         self.replica.answer_proposals();
         Ok(())
     }
 
-    /// Has it stopped, as it was told to?
+    /// Returns whether a requested shutdown has completed.
     pub fn is_over(&self) -> bool {
         self.replica.stopped().is_some()
     }
 
-    /// Closes the log after the last turn, or gives up on it if that failed.
+    /// Closes the log after the last iteration. If that iteration failed, reports the failure to the listener
+    /// instead.
     pub fn end(self, now: Time, last: Result<(), QuorumError>) -> Result<(), QuorumError> {
         match last {
             Ok(()) => {
                 let graceful = self.replica.stopped().unwrap_or(false);
                 let closed = self.replica.close(now);
                 for done in &self.leaving {
-                    // Who asked may have stopped waiting.
+                    // The caller may have stopped waiting.
                     let _ = done.send(graceful);
                 }
                 closed
             }
             Err(error) => {
-                tracing::error!(%error, "the metadata quorum stops");
+                tracing::error!(%error, "stopping the metadata quorum after a fatal error");
                 self.replica.fail(&error);
                 Err(error)
             }
@@ -165,7 +168,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             Command::SnapshotHeader { id, done } => done(self.replica.snapshot_header(id)),
             Command::SnapshotFinished { id, size } => self.replica.snapshot_finished(id, size),
             Command::Resign { epoch } => self.replica.resign(now, epoch),
-            // Every turn does.
+            // Only wakes the loop; every iteration resumes delivery.
             Command::GoOn => {}
             Command::Hold(until) => until(),
             Command::UpgradeKraftVersion { epoch, to, validate_only, answer } => {
@@ -180,7 +183,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
 
     fn publish(&self) {
         let status = self.replica.status();
-        // Most turns change nothing that others look at.
+        // Most iterations leave the status unchanged.
         if *self.status.read() != status {
             *self.status.write() = status;
         }

@@ -1,11 +1,11 @@
-//! The few things this crate does to files besides the log's own segments, over the log's file system seam.
+//! File operations other than on log segments, through the log crate's [`Disk`] trait.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
 
 use ottla_log::fs::{Disk, DiskFile, OpenMode};
 
-/// The whole file; `None` if it is not there.
+/// Reads a whole file, or returns `None` if it does not exist.
 pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -18,7 +18,7 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> 
     Ok(Some(bytes))
 }
 
-/// Puts `bytes` in the file's place so that after a crash it holds the old or the new content, whole.
+/// Replaces a file atomically and durably: after a crash it has either the old or the new content.
 pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
@@ -32,7 +32,7 @@ pub(crate) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<
     rename(disk, temporary, path)
 }
 
-/// Kafka's finished snapshots are read-only; so are ours, where there are permissions.
+/// Makes a finished snapshot read-only, as Kafka does, if the file system has permissions.
 pub(crate) fn make_read_only(file: &dyn DiskFile) -> io::Result<()> {
     let Some(file) = file.as_std() else { return Ok(()) };
     let mut permissions = file.metadata()?.permissions();
@@ -46,7 +46,7 @@ pub(crate) fn rename(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> 
     disk.sync_dir(to.parent().unwrap_or(Path::new(".")))
 }
 
-/// Makes the directory if it is not there.
+/// Creates the directory durably if it does not exist.
 pub(crate) fn ensure_directory(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.create_dir(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),

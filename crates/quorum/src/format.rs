@@ -1,4 +1,4 @@
-//! What `kafka-storage format` puts into directories for the quorum, and what a first start reads of it.
+//! The quorum's files that `kafka-storage format` writes and the first start reads.
 //!
 //! | file | where | holds |
 //! |---|---|---|
@@ -20,7 +20,7 @@ use crate::METADATA_DIRECTORY;
 use crate::files;
 use crate::snapshots::{self, SnapshotError, SnapshotReader};
 
-/// Name of the file with the first records.
+/// The name of the file with the bootstrap metadata records.
 pub const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
 
 /// Writes `bootstrap.checkpoint` into a log directory: header, one data batch with `records` (framed
@@ -49,8 +49,8 @@ pub fn write_first_voters(
     snapshots::write_dynamic_bootstrap(disk.clone(), &directory, kraft_version, voters, now)
 }
 
-/// The records a first leader has to write: of the 0-0 checkpoint if it carries any, else of
-/// `bootstrap.checkpoint`; `None` if there are neither, where Kafka falls back to the newest
+/// Reads the bootstrap records that the first leader must write: from the 0-0 checkpoint if it has any,
+/// otherwise from `bootstrap.checkpoint`. Returns `None` if neither has them; Kafka then uses the latest
 /// `metadata.version` it knows.
 pub fn read_bootstrap(
     disk: &dyn Disk,
@@ -64,7 +64,8 @@ pub fn read_bootstrap(
     }
 }
 
-/// The voters that formatting named; `None` in a static quorum, or before a dynamic one was joined.
+/// Reads the initial voters that formatting wrote. Returns `None` for a static quorum, or for a node
+/// formatted to join a dynamic one.
 pub fn read_first_voters(
     disk: &dyn Disk,
     metadata_log_directory: &Path,

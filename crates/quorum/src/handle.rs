@@ -1,4 +1,4 @@
-//! What the rest of the node holds of the quorum: cheap to clone, never blocks for long.
+//! The handle through which other threads use the quorum.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use parking_lot::RwLock;
 use crate::listener::{ReplyTo, Status};
 use crate::snapshots::{Partials, SnapshotError, SnapshotHeader, SnapshotWriter};
 
-/// The answer to an inbound raft request, records and snapshot bytes filled in. Times in a DescribeQuorum
-/// answer are wall-clock milliseconds.
+/// The response to an inbound Raft request, with its records or snapshot bytes filled in. Times in a
+/// DescribeQuorum response are wall-clock milliseconds.
 pub type Reply = Response;
 
 /// The quorum's thread is gone.
@@ -22,22 +22,23 @@ pub type Reply = Response;
 #[error("the metadata quorum has stopped")]
 pub struct Stopped;
 
-/// A proposal did not become part of the metadata, or not for sure.
+/// The reason why a proposal was not committed, or may not have been.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Not appended: this node does not lead (that epoch).
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// Appended, but the lead was lost before it was committed: a later leader may or may not have it.
-    #[error("the lead of epoch {epoch} was lost before the records were committed")]
+    /// Appended, but the leadership was lost before the commit. A later leader may or may not have the
+    /// records.
+    #[error("the leadership of epoch {epoch} was lost before the records were committed")]
     LeadershipLost {
         /// The epoch that ended.
         epoch: LeaderEpoch,
     },
-    /// Not appended: one decision is one batch, and batches have a limit.
+    /// Not appended: a proposal must fit in one batch.
     #[error("a batch of {size} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// Its bytes.
+        /// The batch's size in bytes.
         size: usize,
         /// The limit.
         limit: usize,
@@ -53,10 +54,10 @@ pub enum ProposeError {
 /// A snapshot cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum BeginSnapshotError {
-    /// Not committed, no longer in the log, of another epoch, or not between two batches.
+    /// The offset is not committed, no longer in the log, in another epoch, or not at a batch boundary.
     #[error("no snapshot can be made at offset {} of epoch {}", .0.end_offset, .0.epoch)]
     NotThere(SnapshotId),
-    /// There is one under this name already.
+    /// A snapshot with this id already exists.
     #[error("a snapshot at offset {} of epoch {} exists", .0.end_offset, .0.epoch)]
     Exists(SnapshotId),
     /// The file cannot be written.
@@ -67,13 +68,14 @@ pub enum BeginSnapshotError {
     Stopped(#[from] Stopped),
 }
 
-/// Small proposals that gather outside the quorum while it is busy, and become one batch when it has time for them.
+/// A source of small proposals that accumulate while the quorum is busy and are then appended as one batch.
 pub trait Gather: Send + 'static {
-    /// What has gathered by now: at most 8 MiB. Nothing is appended if it is nothing.
+    /// Takes the accumulated values, at most 8 MiB. Nothing is appended if there are none.
     fn take(&mut self) -> Vec<Bytes>;
-    /// They are in the log, one offset each; [`crate::Listener::commit`] follows if they are committed.
+    /// Reports that the values were appended, one offset each. [`crate::Listener::commit`] follows if they
+    /// are committed.
     fn appended(&mut self, at: Proposed);
-    /// Their fate, as of [`Handle::propose`]. The listener has seen them by then if it is `Ok`.
+    /// Reports the outcome, as [`Handle::propose`] does. On `Ok`, the listener has already seen the values.
     fn settled(self: Box<Self>, outcome: Result<Proposed, ProposeError>);
 }
 
@@ -81,7 +83,7 @@ pub(crate) type HeaderDone = Box<dyn FnOnce(Result<SnapshotHeader, BeginSnapshot
 pub(crate) type ReadDone = Box<dyn FnOnce(Result<Offset, NotLeader>) + Send>;
 pub(crate) type Done = Box<dyn FnOnce(Result<Proposed, ProposeError>) + Send>;
 
-/// What comes in to the quorum's thread.
+/// A command for the quorum's thread.
 pub(crate) enum Command {
     Propose {
         epoch: Option<LeaderEpoch>,
@@ -125,7 +127,7 @@ pub(crate) enum Command {
     Resign {
         epoch: LeaderEpoch,
     },
-    /// The listener has room again.
+    /// Resumes delivery to the listener.
     GoOn,
     Hold(Box<dyn FnOnce() + Send>),
     UpgradeKraftVersion {
@@ -140,7 +142,11 @@ pub(crate) enum Command {
     },
 }
 
-/// A hold on a running quorum.
+/// A handle to a running quorum. It is cheap to clone and usable from any thread.
+///
+/// Methods with a callback return immediately; the callback runs on the quorum's thread and must not block.
+/// `propose_and_wait`, `request_and_wait`, `begin_snapshot`, `upgrade_kraft_version` and `shutdown` wait for
+/// that thread, so calling them from a callback or a [`crate::Listener`] deadlocks.
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) commands: Sender<Command>,
@@ -157,10 +163,11 @@ impl std::fmt::Debug for Handle {
 }
 
 impl Handle {
-    /// Appends the values as one batch, all or nothing. `done` is called on the quorum's thread: with the
-    /// offsets once the batch is committed and the [`crate::Listener`] has seen it, or with what went
-    /// wrong. Proposals are appended in the order of the calls; many of them share one fsync. With an
-    /// `epoch` the batch is refused unless this node leads exactly that epoch.
+    /// Appends the values atomically as one batch. `done` is called with the offsets once the batch is
+    /// committed and the [`crate::Listener`] has seen it, or with the error.
+    ///
+    /// Proposals are appended in call order, and concurrent ones share an fsync. If `epoch` is given, the
+    /// batch is rejected unless this node leads exactly that epoch.
     pub fn propose(
         &self,
         epoch: Option<LeaderEpoch>,
@@ -170,7 +177,7 @@ impl Handle {
         self.send(Command::Propose { epoch, values, done: Box::new(done) });
     }
 
-    /// [`Self::propose`], waiting for the outcome. Not for the quorum's own thread.
+    /// Like [`Self::propose`], but blocks until the outcome is known. Do not call it on the quorum's thread.
     pub fn propose_and_wait(
         &self,
         epoch: Option<LeaderEpoch>,
@@ -181,14 +188,14 @@ impl Handle {
         outcome.recv().unwrap_or(Err(ProposeError::Stopped(Stopped)))
     }
 
-    /// Proposes what `gather` has when the quorum gets to it: a thousand small proposals that came while the disk was
-    /// busy are then one batch, one write and one fsync.
+    /// Proposes whatever `gather` holds when the quorum gets to it. Many small proposals that arrive while
+    /// the disk is busy then share one batch, one write and one fsync.
     pub fn propose_gathered(&self, gather: impl Gather) {
         self.send(Command::Gather(Box::new(gather)));
     }
 
-    /// Asks for a linearizable read; see [`ottla_raft::Node::read_index`]. `done` is called on the quorum's thread, with
-    /// the offset up to which the state machine must have applied the log; not at all when the quorum stops first.
+    /// Requests a linearizable read; see [`ottla_raft::Node::read_index`]. `done` gets the offset up to which
+    /// the state machine must have applied the log. It is never called if the quorum stops first.
     pub fn read_index(&self, done: impl FnOnce(Result<Offset, NotLeader>) + Send + 'static) {
         self.send(Command::ReadIndex { done: Box::new(done) });
     }
@@ -200,20 +207,20 @@ impl Handle {
         self.send(Command::Request { listener: listener.to_owned(), request, reply: Box::new(reply) });
     }
 
-    /// [`Self::request`], waiting for the answer.
+    /// Like [`Self::request`], but blocks until the response arrives.
     pub fn request_and_wait(&self, listener: &str, request: Request) -> Result<Reply, Stopped> {
         let (sender, answer) = bounded(1);
         self.request(listener, request, move |reply| _ = sender.send(reply));
         answer.recv().map_err(|_| Stopped)
     }
 
-    /// The answer to a request that went out by the [`crate::Transport`]; `None` if there was none.
+    /// Delivers the response to a request that the [`crate::Transport`] sent, or `None` if it failed.
     pub fn response(&self, correlation: u64, response: Option<Response>) {
         self.send(Command::Response { correlation, response });
     }
 
-    /// Promises a leader to elect nobody else for so long; see [`ottla_raft::Node::promise`]. `done` is called on the
-    /// quorum's thread with whether it was promised; not at all when the quorum stops first.
+    /// Grants a leader a read lease; see [`ottla_raft::Node::promise`]. `done` gets whether it was granted.
+    /// It is never called if the quorum stops first.
     pub fn promise(
         &self,
         leader: i32,
@@ -224,7 +231,8 @@ impl Handle {
         self.send(Command::Promise { leader, epoch, for_ms, done: Box::new(done) });
     }
 
-    /// The voter that answers `correlation` has made such a promise. To be told before [`Self::response`].
+    /// Reports the read lease that came with the response to `correlation`. Call it before
+    /// [`Self::response`].
     pub fn promised(&self, correlation: u64, for_ms: i64) {
         self.send(Command::Promised { correlation, for_ms });
     }
@@ -234,7 +242,7 @@ impl Handle {
         self.send(Command::PeerRefused { peer });
     }
 
-    /// How the replica is doing, as of its last step.
+    /// Returns the replica's status as of its last iteration.
     pub fn status(&self) -> Status {
         self.status.read().clone()
     }
@@ -252,8 +260,8 @@ impl Handle {
         self.write_snapshot(id, wait(&header)??, last_contained_timestamp, now)
     }
 
-    /// The first half of [`Self::begin_snapshot`], for who does not wait: `done` is called on the quorum's thread, and not
-    /// at all when the quorum stops first. [`Self::write_snapshot`] is the other half.
+    /// The non-blocking first half of [`Self::begin_snapshot`]; [`Self::write_snapshot`] is the second.
+    /// `done` is never called if the quorum stops first.
     pub fn snapshot_header(
         &self,
         id: SnapshotId,
@@ -274,7 +282,8 @@ impl Handle {
         Ok(SnapshotWriter::create(self.disk.clone(), &self.directory, &self.partials, id, &header, now)?)
     }
 
-    /// Completes a snapshot and makes it known. Older ones, and the log before it, go by the retention.
+    /// Finishes and registers a snapshot, and returns its size. Retention later deletes older snapshots and
+    /// the log before it.
     pub fn finish_snapshot(&self, writer: SnapshotWriter) -> Result<u64, SnapshotError> {
         let id = writer.id();
         let size = writer.finish()?;
@@ -287,12 +296,12 @@ impl Handle {
         self.send(Command::Resign { epoch });
     }
 
-    /// The listener has room again, after [`crate::Listener::has_room`] said that it has none.
+    /// Resumes delivery to the listener after [`crate::Listener::has_room`] returned `false`.
     pub fn go_on(&self) {
         self.send(Command::GoOn);
     }
 
-    /// The quorum's thread runs `until` and does nothing else meanwhile: to the others it is a node that stands still. For tests.
+    /// Blocks the quorum's thread while `until` runs, so that the node appears paused. For tests.
     pub fn hold(&self, until: impl FnOnce() + Send + 'static) {
         self.send(Command::Hold(Box::new(until)));
     }

@@ -1,12 +1,15 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Overview
 //!
-//! `__cluster_metadata-0` is an ordinary Kafka partition directory plus `quorum-state` and snapshots. A
-//! [`Replica`] feeds the machine and carries out its effects in order; it is the only place where
-//! "persist before send" is true. A [`Driver`] runs it on a thread of its own, and everybody else holds a
-//! [`Handle`]: to propose records, to pass on raft requests and answers, to ask how things are. What is
-//! committed goes to a [`Listener`], on that thread, in order, each batch once per start.
+//! `__cluster_metadata-0` is an ordinary Kafka partition directory with `quorum-state` and snapshots added.
+//!
+//! * A [`Replica`] feeds the Raft state machine and carries out its effects in order, which guarantees that
+//!   state is persisted before any message that depends on it is sent.
+//! * A [`Driver`] runs the replica on its own thread.
+//! * Other threads use a [`Handle`] to propose records, pass on Raft requests and responses, and read the
+//!   status.
+//! * A [`Listener`] receives the committed batches on the quorum's thread, in order, once each per start.
 
 mod batches;
 mod driver;

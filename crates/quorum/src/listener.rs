@@ -1,4 +1,4 @@
-//! What the quorum tells others, and what it needs from them.
+//! The interfaces to the state machine and the network, and the data that they receive.
 
 use std::collections::BTreeSet;
 
@@ -27,22 +27,22 @@ pub struct Committed {
     pub values: Vec<Bytes>,
 }
 
-/// Who leads, as the state machine has to know it.
+/// The current leadership, as reported to the state machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
     /// The leader, if known.
     pub leader: Option<i32>,
     /// Its epoch.
     pub epoch: LeaderEpoch,
-    /// This node leads, and has been given every record that was committed before its own epoch: it may
-    /// act. Told only then.
+    /// Whether this node is the leader and may act. It is set only after the listener has received every
+    /// record committed before this epoch.
     pub active: bool,
 }
 
-/// The state machine. Called on the quorum's thread, so it must be quick: nothing is replicated or
-/// answered meanwhile.
+/// The replicated state machine (Kafka's `RaftClient.Listener`). It is called on the quorum's thread and must
+/// not block, because replication stalls in the meantime.
 pub trait Listener: Send + 'static {
-    /// Forget everything and start from this snapshot: read its batches to the end.
+    /// Replaces all state with this snapshot. Must read its batches to the end.
     fn load_snapshot(
         &mut self,
         end_offset: Offset,
@@ -50,33 +50,36 @@ pub trait Listener: Send + 'static {
         snapshot: &mut SnapshotReader,
     ) -> Result<(), SnapshotError>;
 
-    /// Whether more may be read from the log for it. Asked before each read; what this node appended as leader is
-    /// given in any case. After a `false` nothing comes until [`crate::Handle::go_on`] says that there is room, or
-    /// something else happens: a state machine that is slower than the disk need not hold all there is.
+    /// Returns whether the listener can take more batches from the log, so that a slow state machine need not
+    /// buffer them all.
+    ///
+    /// It is called before each read; batches that this node appended as the leader are delivered regardless.
+    /// After `false`, delivery resumes on [`crate::Handle::go_on`] or any other event.
     fn has_room(&mut self) -> bool {
         true
     }
 
-    /// The next committed batch. Offsets follow on each other without gaps.
+    /// Receives the next committed batch. Offsets are contiguous.
     fn commit(&mut self, batch: Committed);
 
-    /// The leader or the epoch is another. Losing the lead is told at once, gaining it once caught up.
+    /// Reports a new leader or epoch. Losing the leadership is reported immediately, and gaining it once the
+    /// listener has caught up.
     fn leadership(&mut self, leadership: Leadership);
 
-    /// The quorum cannot go on on this node; nothing follows.
+    /// Reports a fatal error of the quorum. No calls follow.
     fn failed(&mut self, error: &QuorumError) {
         let _ = error;
     }
 }
 
-/// The way out to other nodes. Must not block.
+/// The outbound network interface. It must not block.
 pub trait Transport: Send + 'static {
-    /// Sends a request. Its answer, or `None` when there will be none, goes to
-    /// [`crate::Handle::response`] with the same correlation id.
+    /// Sends a request. Pass its response, or `None` on failure, to [`crate::Handle::response`] with the same
+    /// correlation id.
     fn send(&mut self, to: Destination, correlation: u64, request: Request);
 }
 
-/// How a replica is doing; see [`crate::Handle::status`].
+/// A replica's status; see [`crate::Handle::status`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Status {
     /// Raft's name for the node's role.
@@ -99,11 +102,11 @@ pub struct Status {
     pub voters: VoterSet,
     /// Finalized `kraft.version`.
     pub kraft_version: i16,
-    /// Is this node a voter?
+    /// Whether this node is a voter.
     pub is_voter: bool,
-    /// Peers (voters by their ids, bootstrap servers by negative numbers) that said they belong to another cluster.
+    /// The peers that responded with INCONSISTENT_CLUSTER_ID. Bootstrap servers have negative ids.
     pub strangers: BTreeSet<i32>,
 }
 
-/// Where the answer to an inbound request goes.
+/// The callback for the response to an inbound request.
 pub(crate) type ReplyTo = Box<dyn FnOnce(Reply) + Send>;

@@ -38,7 +38,7 @@ pub(crate) struct MetadataLog {
 }
 
 impl MetadataLog {
-    /// Opens the log, or makes it. Unless the directory was left cleanly, everything in it is checked.
+    /// Opens or creates the log. After an unclean shutdown, every batch is verified.
     pub(crate) fn open(
         dir: &LogDir,
         limits: LogLimits,
@@ -67,8 +67,8 @@ impl MetadataLog {
                 log
             }
         };
-        // The machine takes what is found for durable. A process that was killed, while the system went on, may
-        // have left more than it synced: records, names in the directory, the directory's own name.
+        // The state machine treats the whole log as durable, but a killed process may have left unsynced
+        // records and directory entries in the page cache.
         log.flush(now)?;
         for directory in [dir.path(), log.path()] {
             dir.disk().sync_dir(directory).map_err(|source| {
@@ -77,7 +77,7 @@ impl MetadataLog {
             })?;
         }
         match log.topic_id() {
-            // Formatting makes the directory of a dynamic quorum, and nothing but a snapshot in it.
+            // Formatting a dynamic quorum creates the directory with only a snapshot in it.
             None => log.set_topic_id(METADATA_TOPIC_ID)?,
             Some(METADATA_TOPIC_ID) => {}
             Some(found) => return Err(QuorumError::WrongTopic { found }),
@@ -117,7 +117,7 @@ impl MetadataLog {
         self.check_whole(appended, batch.len())
     }
 
-    /// Appends batches that were fetched. They were looked through already: the log must take all of them.
+    /// Appends fetched batches. They were already validated, so the log must accept all of them.
     pub(crate) fn append_fetched(
         &mut self,
         now: TimestampMs,
@@ -128,7 +128,7 @@ impl MetadataLog {
         self.check_whole(appended, run.len())
     }
 
-    /// A log that took less than it was given, and a machine that believes otherwise, must not go on.
+    /// Fails after a partial append, because the state machine's view would no longer match the log.
     fn check_whole(&self, appended: Replicated, given: usize) -> Result<(), QuorumError> {
         match appended.bytes == given {
             true => Ok(()),
@@ -146,20 +146,20 @@ impl MetadataLog {
         Ok(())
     }
 
-    /// Throws everything away; the log goes on, empty, at `offset`.
+    /// Truncates the whole log and restarts it at `offset`.
     pub(crate) fn restart_at(&mut self, offset: Offset, now: TimestampMs) -> Result<(), QuorumError> {
         self.log.truncate_fully(offset, now)?;
         self.log.set_high_watermark(offset);
         Ok(())
     }
 
-    /// What lies before `offset` is in a snapshot and may go.
+    /// Raises the log start offset. A snapshot must cover everything before `offset`.
     pub(crate) fn raise_start(&mut self, offset: Offset) -> Result<(), QuorumError> {
         self.log.delete_records_before(offset)?;
         Ok(())
     }
 
-    /// Deletes segments below the log start, and the files whose time has come.
+    /// Deletes the segments below the log start offset, and the files whose delete delay has passed.
     pub(crate) fn sweep(&mut self, now: TimestampMs) -> Result<(), QuorumError> {
         self.log.apply_retention(now)?;
         self.log.dir().remove_doomed(now)?;
@@ -170,7 +170,8 @@ impl MetadataLog {
         self.log.set_high_watermark(to);
     }
 
-    /// Batches from the one on that holds `from`: at least one whole batch, then as many bytes as asked for.
+    /// Reads up to `max_bytes`, starting with the batch that contains `from`. Returns at least one complete
+    /// batch.
     pub(crate) fn read(&self, from: Offset, max_bytes: usize) -> Result<Bytes, QuorumError> {
         let fetched = self.log.read(from, max_bytes, true, ReadUpTo::LogEnd)?;
         let bytes = fetched.slice.to_vec().map_err(|source| ottla_log::Error::Io {
@@ -181,7 +182,7 @@ impl MetadataLog {
         Ok(bytes.into())
     }
 
-    /// Says in which file, and where in it, the first batch from `from` on lies that cannot be read.
+    /// Builds an error with the file and position of the first corrupt batch at or after `from`.
     fn damage(&self, from: Offset, source: MetadataError) -> QuorumError {
         let fetched = match self.log.read(from, SCAN_BYTES, true, ReadUpTo::LogEnd) {
             Ok(fetched) => fetched,
@@ -189,7 +190,7 @@ impl MetadataLog {
         };
         let bytes = fetched.slice.to_vec().unwrap_or_default();
         let wrong = BatchIter::verified(&bytes).find_map(Result::err);
-        // Where every batch is sound as one, it is the records of one that are not.
+        // If every batch verifies, the damage is in the records of one of them.
         let position = fetched.slice.position() + wrong.map_or(0, |error| error.position as u64);
         let base = self.log.segments().map(|(base, _)| base).take_while(|base| *base <= from).last();
         let file = self.log.path().join(format!("{:020}.log", base.unwrap_or_default()));
@@ -204,8 +205,8 @@ impl MetadataLog {
     }
 }
 
-/// Everything the machine wants to know at start: bounds, epochs, snapshots, and the control records of the
-/// newest snapshot and of the log after it, to its end.
+/// Reads the state that Raft needs at startup: offsets, epochs, snapshots, and the control records of the
+/// latest snapshot and of the log after it.
 pub(crate) fn restore(
     log: &MetadataLog,
     snapshots: &SnapshotStore,
@@ -214,7 +215,7 @@ pub(crate) fn restore(
     let (mut voters, mut kraft_versions) = (History::default(), History::default());
     let mut next = log.start();
     if let Some(id) = snapshots.latest() {
-        // The checkpoint of formatting stands before offset 0; all others after what they contain.
+        // The bootstrap checkpoint comes before offset 0; any other snapshot is at its last offset.
         let at = if id == SnapshotId::BOOTSTRAP { -1 } else { id.end_offset - 1 };
         let content = snapshots.open(id)?.verify()?;
         if let Some(set) = content.voters {

@@ -14,23 +14,23 @@ use crate::files;
 /// Name of the file in the metadata log's directory.
 pub const FILE_NAME: &str = "quorum-state";
 
-/// Why the file is not understood.
+/// The reason why the file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StateFileError {
     /// Reading, writing, syncing or renaming failed.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         source: std::io::Error,
     },
-    /// Not what Kafka writes.
+    /// The content is not in Kafka's format.
     #[error("{path}: {why}")]
     Malformed {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
 }
@@ -43,11 +43,11 @@ pub fn read(disk: &dyn Disk, directory: &Path) -> Result<Option<Election>, State
         Ok(None) => return Ok(None),
         Err(source) => return Err(StateFileError::Io { path, source }),
     };
-    // Kafka treats what follows the first line as not there.
+    // Like Kafka, ignore everything after the first line.
     let line = text.lines().next().unwrap_or_default();
-    match parse(line) {
+    match parse_line(line) {
         Ok(election) => Ok(Some(election)),
-        Err(why) => Err(StateFileError::Malformed { path, why }),
+        Err(error) => Err(StateFileError::Malformed { path, why: error.to_string() }),
     }
 }
 
@@ -86,19 +86,46 @@ fn format(election: &Election) -> String {
     }
 }
 
-/// Reads the file's one line. What is wrong comes back in words.
+/// The reason why a line is not a valid `quorum-state`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParseError {
+    /// The line is not JSON.
+    #[error("not JSON: {0}")]
+    NotJson(String),
+    /// The file has a `data_version` that this release does not support.
+    #[error("data_version {0} is not known")]
+    UnsupportedVersion(i32),
+    /// A field is missing or has an invalid value.
+    #[error("{0}")]
+    InvalidField(String),
+}
+
+/// Parses the file's single line, with the error as text.
+#[deprecated(note = "use `parse_line`, which returns a typed error")]
 pub fn parse(line: &str) -> Result<Election, String> {
-    let value: Value = serde_json::from_str(line).map_err(|error| format!("not JSON: {error}"))?;
-    let number = |key: &str| -> Result<i32, String> {
-        let field = value.get(key).ok_or_else(|| format!("no field {key}"))?;
-        let number = field.as_i64().ok_or_else(|| format!("{key} is not a number"))?;
-        i32::try_from(number).map_err(|_| format!("{key} is out of range: {number}"))
-    };
-    let kraft_version = match number("data_version")? {
-        0 => 0,
-        1 => 1,
-        other => return Err(format!("data_version {other} is not known")),
-    };
+    parse_line(line).map_err(|error| error.to_string())
+}
+
+/// Parses the file's single line.
+pub fn parse_line(line: &str) -> Result<Election, ParseError> {
+    let value: Value = serde_json::from_str(line).map_err(|error| ParseError::NotJson(error.to_string()))?;
+    match int_field(&value, "data_version").map_err(ParseError::InvalidField)? {
+        0 => parse_fields(&value, 0),
+        1 => parse_fields(&value, 1),
+        other => return Err(ParseError::UnsupportedVersion(other)),
+    }
+    .map_err(ParseError::InvalidField)
+}
+
+fn int_field(value: &Value, key: &str) -> Result<i32, String> {
+    let field = value.get(key).ok_or_else(|| format!("no field {key}"))?;
+    let number = field.as_i64().ok_or_else(|| format!("{key} is not a number"))?;
+    i32::try_from(number).map_err(|_| format!("{key} is out of range: {number}"))
+}
+
+fn parse_fields(value: &Value, kraft_version: i16) -> Result<Election, String> {
+    let number = |key: &str| int_field(value, key);
     let epoch = number("leaderEpoch")?;
     if epoch < 0 {
         return Err(format!("leaderEpoch is negative: {epoch}"));
@@ -131,11 +158,11 @@ mod tests {
         let fixed = Election { epoch: 1, leader: Some(1), voted: None, voters: vec![1], kraft_version: 0 };
         let line = r#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#;
         assert_eq!(format(&fixed), line);
-        assert_eq!(parse(line), Ok(fixed));
+        assert_eq!(parse_line(line), Ok(fixed));
         let dynamic = Election { epoch: 1, leader: Some(1), voted: None, voters: vec![], kraft_version: 1 };
         let line = r#"{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#;
         assert_eq!(format(&dynamic), line);
-        assert_eq!(parse(line), Ok(dynamic));
+        assert_eq!(parse_line(line), Ok(dynamic));
     }
 
     #[test]
@@ -154,7 +181,7 @@ mod tests {
         for line in
             ["", "{}", "[1]", r#"{"data_version":7}"#, r#"{"data_version":1,"leaderEpoch":-3,"leaderId":1}"#]
         {
-            assert!(parse(line).is_err(), "{line}");
+            assert!(parse_line(line).is_err(), "{line}");
         }
     }
 }

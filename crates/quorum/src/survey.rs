@@ -1,4 +1,4 @@
-//! A look over a metadata log that nobody has opened yet: what its records say, before a single file is changed.
+//! A read-only scan of a metadata log, to check its records before the log is opened and any file changes.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,10 @@ use crate::batches::{self, Decoded, MetadataError};
 use crate::snapshots::{self, SnapshotError, SnapshotReader, Stage};
 use crate::{MAX_BATCH_BYTES, METADATA_DIRECTORY};
 
-/// Bytes of a segment that are read at once.
+/// The size of one read from a segment.
 const READ_BYTES: usize = 2 * 1024 * 1024;
 
-/// Why a look was not finished.
+/// The reason why a scan failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SurveyError {
     /// A file cannot be read.
@@ -21,30 +21,31 @@ pub enum SurveyError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The cause.
         source: std::io::Error,
     },
     /// A snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// A record that whoever looks does not take.
+    /// A callback rejected a record.
     #[error("{}, {place}: {why}", path.display())]
     Refused {
         /// The file.
         path: PathBuf,
         /// `offset N`, or `record N` of a snapshot.
         place: String,
-        /// Why not.
+        /// The callback's reason.
         why: String,
     },
 }
 
-/// Gives every record that a start would replay to `record`: those of the newest snapshot and of the log behind it,
-/// committed or not; and the level of `kraft.version` wherever it is set to `kraft_version`.
-/// Changes nothing and stops quietly where the log is damaged: recovery knows what to say of that.
+/// Calls `record` for every record that a start would replay: those of the latest snapshot and of the log
+/// after it, committed or not. Calls `kraft_version` for every `kraft.version` record.
+///
+/// Changes nothing. Stops without an error where the log is damaged, because recovery reports that.
 ///
 /// # Errors
-/// What `record` or `kraft_version` refuses, with its place; files that cannot be read.
+/// A callback's error with the record's position, or a file that cannot be read.
 pub fn survey(
     disk: &dyn Disk,
     metadata_log_directory: &Path,
@@ -72,7 +73,7 @@ pub fn survey(
         names().filter_map(|name| Some((base_offset(name)?, name))).collect();
     segments.sort_unstable();
     for (at, (_, name)) in segments.iter().enumerate() {
-        // It ends where the next one begins.
+        // A segment ends where the next one begins.
         if segments.get(at + 1).is_none_or(|(next, _)| *next > from) {
             segment(disk, &directory.join(name), from, record, kraft_version)?;
         }
@@ -131,7 +132,7 @@ fn segment(
                         SurveyError::Refused { path: path.to_owned(), place: format!("offset {offset}"), why }
                     })?;
                 }
-                // The rest of it is in the file, or it is where the log ends.
+                // The batch continues in the next read, or the log ends here.
                 Err(MetadataError::Batch(error)) if error.is_torn() => break,
                 Err(_) => return Ok(()),
             }

@@ -10,7 +10,7 @@ mod digest;
 
 use digest::{digest, digest_of_files};
 
-/// Of which crate, the package, its files, and what its messages derive besides.
+/// For each package: the crate, the protobuf package, its files, and an extra derive for its messages.
 const PACKAGES: [(&str, &str, &[&str], Option<&str>); 2] = [
     ("raft-grpc", "ottla.raft.v1", &["state_machine.proto", "peer.proto"], None),
     ("ops", "ottla.ops.v1", &["cluster.proto"], Some("#[derive(serde::Serialize)]")),

@@ -1,5 +1,5 @@
-//! A million proposals at once, at the leader and then at another member, all with default settings: each is applied or refused
-//! as busy, and nobody is elected meanwhile.
+//! Sends a million concurrent proposals to the leader, and then to a follower, with default settings. Each
+//! must be applied or rejected as busy, and no election may occur.
 //!
 //! `flood [PROPOSALS]`, in an optimised build.
 
@@ -55,7 +55,7 @@ async fn main() -> Done {
         let begun = Instant::now();
         let applied = flood(&nodes[at], proposals).await?;
         println!(
-            "at {name}: {applied} applied, {} refused as busy, in {:.1?}",
+            "at {name}: {applied} applied, {} rejected as busy, in {:.1?}",
             proposals - applied,
             begun.elapsed()
         );
@@ -73,7 +73,7 @@ async fn main() -> Done {
     Ok(())
 }
 
-/// All wait until the last is ready. Returns how many were applied.
+/// Starts all proposals at the same moment. Returns how many were applied.
 async fn flood(node: &Node<Count>, proposals: u64) -> Done<u64> {
     let (go, may_go) = watch::channel(false);
     let mut tasks = JoinSet::new();

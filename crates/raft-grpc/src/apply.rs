@@ -1,4 +1,5 @@
-//! The state machine's thread: applies what is committed, answers proposers, makes snapshots and loads them.
+//! The state machine's thread: applies committed commands, responds to proposers, and writes and restores
+//! snapshots.
 
 use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,37 +22,37 @@ use tokio::sync::watch;
 use crate::proposals::{Proposals, stopped};
 use crate::{Error, StateMachine};
 
-/// The log is not read further ahead of the state machine than this.
+/// The most committed bytes that are read ahead of the state machine.
 const READ_AHEAD_BYTES: usize = 8 * 1024 * 1024;
-/// A snapshot is a file of records; each holds so much of what the state machine writes.
+/// The size of the records into which a snapshot's bytes are split.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// What the quorum has for the state machine.
+/// An event from the quorum to the state machine.
 pub(crate) enum Event {
     Restore(i64, SnapshotReader),
     Commit(Committed),
 }
 
-/// How far the state machine is.
+/// The state machine's position in the log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Applied {
     /// Everything before this offset is applied.
     pub(crate) end: i64,
-    /// Nothing more will be.
+    /// Whether the state machine has stopped.
     pub(crate) is_over: bool,
 }
 
-/// What the quorum's thread and the state machine's have in common.
+/// The state shared by the quorum's thread and the state machine's thread.
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) applied: watch::Sender<Applied>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) proposals: Arc<Proposals>,
-    /// There once the quorum is open.
+    /// Set once the quorum is open.
     pub(crate) quorum: OnceLock<Handle>,
     /// Bytes that are committed and not applied.
     backlog: AtomicUsize,
-    /// The quorum was told that there is no room.
+    /// Whether the quorum has paused delivery because the backlog is full.
     is_full: AtomicBool,
     pub(crate) commands: AtomicU64,
     pub(crate) panics: AtomicU64,
@@ -78,20 +79,20 @@ impl Progress {
         self.backlog.load(Ordering::SeqCst) < READ_AHEAD_BYTES
     }
 
-    /// This member's part in the cluster is over; nobody is left waiting for a leader.
+    /// Stops accepting commands and wakes the callers that wait for a leader.
     pub(crate) fn end(&self, why: Error) {
         self.proposals.close(why);
         self.leadership.send_modify(|known| *known = Leadership { leader: None, active: false, ..*known });
     }
 
-    /// Nothing more is applied; nobody is left waiting for that.
+    /// Marks the state machine as stopped and wakes the callers that wait for it.
     pub(crate) fn finish(&self) {
         self.applied.send_modify(|applied| applied.is_over = true);
         self.proposals.abandon();
     }
 }
 
-/// The quorum's end: hands on what is committed, and says how far behind the state machine is.
+/// The quorum's listener: queues committed batches for the state machine and applies backpressure.
 pub(crate) struct Feed {
     events: Sender<Event>,
     progress: Arc<Progress>,
@@ -104,7 +105,7 @@ impl Listener for Feed {
         _: i32,
         snapshot: &mut SnapshotReader,
     ) -> Result<(), SnapshotError> {
-        // Whoever listens there has ended if this does not arrive, and has said why.
+        // If the send fails, the state machine's thread has stopped and already reported why.
         let _ = self.events.send(Event::Restore(end, snapshot.clone()));
         Ok(())
     }
@@ -114,7 +115,7 @@ impl Listener for Feed {
             return true;
         }
         self.progress.is_full.store(true, Ordering::SeqCst);
-        // It may have caught up before it could see that.
+        // Check again: the state machine may have caught up before it saw the flag.
         self.progress.has_room()
     }
 
@@ -138,7 +139,7 @@ impl Drop for Feed {
     }
 }
 
-/// The quorum's end and the state machine's.
+/// Creates the two ends of the channel from the quorum to the state machine.
 pub(crate) fn connect<M: StateMachine>(
     machine: Arc<RwLock<M>>,
     progress: Arc<Progress>,
@@ -149,14 +150,14 @@ pub(crate) fn connect<M: StateMachine>(
     (feed, Applier { machine, progress, inbox, since_snapshot: 0, snapshot_after_bytes })
 }
 
-/// A snapshot that is due. The quorum was asked for its header; nothing is applied until it comes.
+/// A snapshot that waits for its header from the quorum. Nothing is applied in the meantime.
 pub(crate) struct Due {
     id: SnapshotId,
     last_timestamp: i64,
     pub(crate) header: Receiver<Result<SnapshotHeader, BeginSnapshotError>>,
 }
 
-/// Applies one thing after the other.
+/// Applies the quorum's events in order.
 pub(crate) struct Applier<M> {
     machine: Arc<RwLock<M>>,
     progress: Arc<Progress>,
@@ -172,12 +173,12 @@ impl<M: StateMachine> Applier<M> {
             while let Ok(event) = self.inbox.recv() {
                 match self.handle(event) {
                     Ok(None) => {}
-                    // Without a header the quorum has stopped.
+                    // If no header arrives, the quorum has stopped.
                     Ok(Some(due)) => _ = due.header.recv().map(|header| self.make_snapshot(&due, header)),
                     Err(error) => {
                         self.progress.end(error);
                         if let Some(quorum) = self.progress.quorum.get() {
-                            // Stopped already is as good.
+                            // The quorum may have stopped already.
                             let _ = quorum.shutdown(0);
                         }
                         break;
@@ -189,15 +190,15 @@ impl<M: StateMachine> Applier<M> {
         Builder::new().name("state-machine".to_owned()).spawn(run)
     }
 
-    /// Applies a batch, or begins with a snapshot. Fails when this member does not know any more what it should hold.
+    /// Applies a batch or restores a snapshot. Fails if the restore does, which leaves the state unknown.
     pub(crate) fn handle(&mut self, event: Event) -> Result<Option<Due>, Error> {
         match event {
             Event::Commit(batch) => Ok(self.apply(&batch)),
             Event::Restore(end, snapshot) => match self.restore(end, snapshot) {
                 Ok(()) => Ok(None),
                 Err(why) => {
-                    tracing::error!(%why, "the state machine cannot be restored: this member stops");
-                    Err(Error::Stopped(format!("the state machine cannot be restored: {why}")))
+                    tracing::error!(%why, "failed to restore the state machine from a snapshot; stopping this member");
+                    Err(Error::Stopped(format!("failed to restore the state machine from a snapshot: {why}")))
                 }
             },
         }
@@ -218,7 +219,7 @@ impl<M: StateMachine> Applier<M> {
         self.progress.commands.fetch_add(batch.values.len() as u64, Ordering::Relaxed);
         self.progress.applied.send_modify(|applied| applied.end = batch.last_offset + 1);
         for (to, answer) in answers {
-            // Who asked may have stopped waiting.
+            // The caller may have stopped waiting.
             let _ = to.send(answer);
         }
         self.progress.backlog.fetch_sub(batch.size, Ordering::SeqCst);
@@ -232,7 +233,7 @@ impl<M: StateMachine> Applier<M> {
         if self.since_snapshot < self.snapshot_after_bytes {
             return None;
         }
-        // Until the quorum is open there is nobody to ask.
+        // A snapshot needs the quorum to be open.
         let quorum = self.progress.quorum.get()?;
         self.since_snapshot = 0;
         let (sender, header) = channel();
@@ -241,11 +242,13 @@ impl<M: StateMachine> Applier<M> {
         Some(Due { id, last_timestamp: batch.timestamp, header })
     }
 
-    /// Makes the snapshot that is due, under the quorum's header.
+    /// Writes the pending snapshot with the header from the quorum.
     pub(crate) fn make_snapshot(&self, due: &Due, header: Result<SnapshotHeader, BeginSnapshotError>) {
         match header.map_err(|error| error.to_string()).and_then(|header| self.snapshot(due, header)) {
             Ok(()) => _ = self.progress.snapshots.fetch_add(1, Ordering::Relaxed),
-            Err(why) => tracing::warn!(%why, "no snapshot was made; the log is kept until the next one"),
+            Err(why) => {
+                tracing::warn!(%why, "failed to write a snapshot; keeping the log until the next attempt")
+            }
         }
     }
 
@@ -271,7 +274,7 @@ impl<M: StateMachine> Applier<M> {
         let mut machine = self.machine.write();
         match catch_unwind(AssertUnwindSafe(|| machine.restore(&mut content))) {
             Ok(restored) => restored.map_err(|error| error.to_string())?,
-            Err(panic) => return Err(format!("it panicked: {}", text_of(&*panic))),
+            Err(panic) => return Err(format!("the state machine panicked: {}", text_of(&*panic))),
         }
         drop(machine);
         self.since_snapshot = 0;
@@ -285,7 +288,7 @@ fn text_of(panic: &(dyn std::any::Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message").to_owned()
 }
 
-/// What the state machine writes, as records of a snapshot.
+/// A writer that splits the state machine's output into snapshot records.
 struct Pieces {
     file: SnapshotWriter,
     piece: BytesMut,
@@ -315,7 +318,7 @@ impl Write for Pieces {
     }
 }
 
-/// The records of a snapshot, as what was written.
+/// A reader that joins a snapshot's records into the original byte stream.
 struct Content {
     file: SnapshotReader,
     batch: std::vec::IntoIter<Bytes>,

@@ -1,4 +1,4 @@
-//! A program elsewhere that changes and asks the state machine.
+//! The gRPC client for programs outside the cluster.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,33 +13,37 @@ use crate::messages::state_machine_client::StateMachineClient;
 use crate::messages::{ProposeRequest, QueryRequest, StatusRequest, StatusResponse};
 use crate::{Error, Tls, network, settings};
 
-/// For a connection, and between two signs of life.
+/// The connect timeout and the keepalive interval.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Before the members are asked once more, when none of them knew a leader.
+/// The backoff after a round in which no member knew a leader.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Speaks to whichever member answers. Has to be used on a tokio runtime.
+/// A client of a cluster that fails over between its members.
+///
+/// Create and use it on a tokio runtime. Calls can run concurrently. Each call tries the members in turn
+/// until one can handle it or the [retry timeout](Self::patience) has passed. A proposal is retried only if
+/// it was definitely not applied.
 #[derive(Debug)]
 pub struct Client {
     members: Vec<StateMachineClient<Channel>>,
-    /// The one that answered last.
+    /// The index of the member to try first.
     at: AtomicUsize,
     patience: Duration,
 }
 
 impl Client {
-    /// A client of these members, `host:port` each. Connections are made when they are needed.
+    /// Creates a client for these `host:port` addresses. It connects on first use.
     ///
     /// # Errors
-    /// No members, or an address that is none.
+    /// [`Error::Settings`] if the list is empty or an address is invalid.
     pub fn new<A: AsRef<str>>(members: impl IntoIterator<Item = A>) -> Result<Client, Error> {
         Client::connect(members, None)
     }
 
-    /// A client with a certificate.
+    /// Creates a client that uses mutual TLS (mTLS).
     ///
     /// # Errors
-    /// No members, an address that is none, a certificate or key that cannot be used.
+    /// [`Error::Settings`] if the list is empty, or an address, certificate or key is invalid.
     pub fn with_tls<A: AsRef<str>>(members: impl IntoIterator<Item = A>, tls: &Tls) -> Result<Client, Error> {
         Client::connect(members, Some(tls))
     }
@@ -57,22 +61,23 @@ impl Client {
         };
         let members = members.into_iter().map(connect).collect::<Result<Vec<_>, Error>>()?;
         if members.is_empty() {
-            return Err(Error::Settings("a client needs the address of a member".to_owned()));
+            return Err(Error::Settings("a client needs the address of at least one member".to_owned()));
         }
         Ok(Client { members, at: AtomicUsize::new(0), patience: Duration::from_secs(5) })
     }
 
-    /// How long a call looks for a member that can do it: 5 s.
+    /// Sets how long a call keeps retrying on other members. The default is 5 s.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Client {
         self.patience = patience;
         self
     }
 
-    /// Has a command applied; see [`crate::Node::propose`].
+    /// Proposes a command and returns its result; see [`crate::Node::propose`].
     ///
     /// # Errors
-    /// [`Error::Unknown`] if it may or may not have been applied; all others but [`Error::Panicked`] mean that it is not.
+    /// After [`Error::Unknown`] the command may or may not have been applied, and after [`Error::Panicked`]
+    /// it was. After any other error it was not.
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
         let command = command.into();
         let mut search = Search::new(self);
@@ -85,7 +90,7 @@ impl Client {
         }
     }
 
-    /// Asks the state machine; see [`crate::StateMachine::query`]. Linearizable, as [`crate::Node::read`] is.
+    /// Runs [`crate::StateMachine::query`]. The read is linearizable, like [`crate::Node::read`].
     ///
     /// # Errors
     /// [`Error::NoLeader`], [`Error::NoQueries`].
@@ -100,7 +105,7 @@ impl Client {
         }
     }
 
-    /// How a member that knows a leader sees the cluster.
+    /// Returns the cluster's status from a member that knows the leader.
     ///
     /// # Errors
     /// [`Error::NoLeader`]
@@ -116,7 +121,7 @@ impl Client {
     }
 }
 
-/// One call, at one member after the other.
+/// The retry state of one call.
 struct Search<'a> {
     client: &'a Client,
     until: Instant,
@@ -133,7 +138,7 @@ impl Search<'_> {
         self.client.members[at].clone()
     }
 
-    /// Turns to the next member if nothing was done here, or if it does no harm twice.
+    /// Moves on to the next member if the call had no effect or is idempotent.
     async fn go_on(&mut self, status: Status, is_harmless: bool) -> Result<(), Error> {
         let error = match Error::from_status(&status) {
             Some(error) => error,

@@ -1,4 +1,4 @@
-//! The directory of a member: taken into use by one process, and only for the member whose it is.
+//! A member's data directory: locking it and checking that it belongs to this member.
 
 use std::path::Path;
 
@@ -7,20 +7,20 @@ use uuid::Uuid;
 
 use crate::{Error, Settings};
 
-/// A directory in use.
+/// A locked data directory and its directory id.
 pub(crate) struct Opened {
     pub(crate) log_dir: LogDir,
     pub(crate) id: Uuid,
 }
 
-/// Makes the directory if it is not there, locks it, and looks whose it is.
+/// Creates the directory if needed, locks it and checks its `meta.properties`.
 pub(crate) fn open(settings: &Settings) -> Result<Opened, Error> {
     let path = &settings.directory;
     let failed = |error: &dyn std::fmt::Display| Error::Directory(format!("{}: {error}", path.display()));
     make(settings, path).map_err(|error| failed(&error))?;
     if let Some(name) = foreign_file(settings, path).map_err(|error| failed(&error))? {
         return Err(failed(&format_args!(
-            "it holds '{name}' and is no member's; give the member an empty directory"
+            "it contains '{name}' and is not a member's data directory; give the member an empty directory"
         )));
     }
     let options = DirOptions { disk: settings.disk.clone(), ..DirOptions::default() };
@@ -37,14 +37,14 @@ pub(crate) fn open(settings: &Settings) -> Result<Opened, Error> {
     Ok(Opened { log_dir, id })
 }
 
-/// Something that lies in a directory which no member has taken into use.
+/// Returns the name of an unrelated file in a directory that has no `meta.properties`.
 fn foreign_file(settings: &Settings, path: &Path) -> std::io::Result<Option<String>> {
     let entries = settings.disk.list(path)?;
     let names = entries.iter().map(|entry| entry.name.to_string_lossy().into_owned());
     if names.clone().any(|name| name == "meta.properties") {
         return Ok(None);
     }
-    // The second is left by a first start that was cut short.
+    // An interrupted first start leaves `meta.properties.tmp` behind.
     Ok(names
         .filter(|name| {
             !name.starts_with('.') && !["lost+found", "meta.properties.tmp"].contains(&name.as_str())
@@ -64,7 +64,7 @@ fn identity(settings: &Settings, found: &MetaProperties) -> Result<Uuid, String>
     found.directory_id.ok_or_else(|| "its meta.properties has no directory.id".to_owned())
 }
 
-/// The directory with those above it.
+/// Creates the directory and its parents.
 fn make(settings: &Settings, path: &Path) -> std::io::Result<()> {
     if path.as_os_str().is_empty() || settings.disk.stat(path)?.is_some() {
         return Ok(());

@@ -1,62 +1,63 @@
-//! What can go wrong, and whether a command may have been applied all the same.
+//! The error type and its mapping to gRPC statuses.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-/// The metadata that says in one word what a status code does not.
+/// The gRPC metadata key that names the error more precisely than the status code.
 const WORD: &str = "ottla-error";
-/// And the text that some errors carry.
+/// The gRPC metadata key for the text that some errors carry.
 const DETAIL: &str = "ottla-error-detail-bin";
 
-/// Why a call did not do what it was asked to.
+/// The error of a call. Only [`Error::Unknown`] leaves open whether a command was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// Not applied: so many commands wait already that this member takes no more. Try again a little later.
-    #[error("too many commands wait already; try again a little later")]
+    /// Not applied: this member's queue of pending commands is full. Retry after a short backoff.
+    #[error("too many pending commands; retry after a short backoff")]
     Busy,
-    /// Not applied.
+    /// Not applied: the command exceeds the size limit.
     #[error("a command of {size} bytes is larger than the limit of {limit}")]
     TooLarge {
-        /// Its bytes.
+        /// The command's size in bytes.
         size: usize,
         /// [`crate::Settings::max_command_bytes`]
         limit: usize,
     },
-    /// Not applied: there was no leader, or no way to it, for as long as [`crate::Settings::patience`].
+    /// Not applied: no leader was reachable within [`crate::Settings::patience`].
     #[error("no leader could be reached: a majority of the members must be up and see each other")]
     NoLeader,
-    /// Perhaps applied: the leader, or the way to it, was lost before the fate of the command, or of the removal of a member, was known.
-    #[error("the leader was lost before it could say whether the command was applied")]
+    /// Outcome unknown: the leader or the connection to it was lost before the command or the member removal
+    /// was confirmed.
+    #[error("the leader was lost before it confirmed the command, which may or may not have been applied")]
     Unknown,
-    /// The state machine panicked at this command, as it does on every member.
-    #[error("the state machine panicked at this command: {0}")]
+    /// The state machine panicked while applying this command, as it does on every member.
+    #[error("the state machine panicked while applying this command: {0}")]
     Panicked(String),
-    /// The state machine answers no queries; see [`crate::StateMachine::query`].
-    #[error("the state machine answers no queries")]
+    /// The state machine does not implement [`crate::StateMachine::query`], or that returned `None`.
+    #[error("the state machine does not support queries")]
     NoQueries,
-    /// This member has stopped, by itself or because it was asked to. What it had acknowledged is on a majority of the
-    /// disks.
+    /// This member has stopped, on request or after a failure. Everything it acknowledged is durable on a
+    /// majority.
     #[error("this member has stopped: {0}")]
     Stopped(String),
-    /// A change of the members was refused.
-    #[error("the members were not changed: {0}")]
+    /// A membership change was rejected.
+    #[error("failed to change the membership: {0}")]
     Members(String),
-    /// A member was not taken out: without it, those that answer would be no majority, and nothing could be committed until others
-    /// are back. [`crate::Node::force_remove`] does it all the same.
+    /// A member was not removed, because the reachable remaining members would not form a majority and could
+    /// commit nothing. [`crate::Node::force_remove`] skips this check.
     #[error("{}", no_majority(*.id, *.left, .silent))]
     NoMajority {
-        /// The member that stays.
+        /// The member that was to be removed.
         id: i32,
-        /// How many there would be without it.
+        /// The number of members that would remain.
         left: usize,
-        /// Those of them that do not answer.
+        /// The remaining members that are unreachable.
         silent: Vec<i32>,
     },
-    /// The member cannot start as it is set up.
+    /// The settings are invalid, or the member cannot start with them.
     #[error("{0}")]
     Settings(String),
-    /// The directory cannot be used, or is another cluster's or member's.
+    /// The data directory is unusable, or belongs to another cluster or member.
     #[error("{0}")]
     Directory(String),
 }
@@ -77,11 +78,11 @@ impl Error {
         }
     }
 
-    /// The error that another member answered with; `None` if it did not get to answer.
+    /// Decodes the error that another member returned, or returns `None` for a transport failure.
     pub(crate) fn from_status(status: &Status) -> Option<Error> {
         let word = status.metadata().get(WORD)?.to_str().ok()?;
         let (word, numbers) = word.split_once(' ').unwrap_or((word, ""));
-        // A member of an earlier release says it in the message alone.
+        // Members of earlier releases send the detail only in the status message.
         let detail = || match status.metadata().get_bin(DETAIL).map(MetadataValue::to_bytes) {
             Some(Ok(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
             _ => status.message().to_owned(),
@@ -134,12 +135,12 @@ fn no_majority(id: i32, left: usize, silent: &[i32]) -> String {
     let needed = left / 2 + 1;
     let silent = silent.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
     format!(
-        "member {id} was not removed: {needed} of the {left} members left would have to answer, and these do not: {silent}. Start \
-         them again, or remove them first"
+        "member {id} was not removed: {needed} of the {left} remaining members must be reachable, and these are not: {silent}. \
+         Restart them, or remove them first"
     )
 }
 
-/// Did this call fail before it left, because nobody listens there?
+/// Returns whether the connection was refused, which means that the request was never sent.
 pub(crate) fn was_refused(status: &Status) -> bool {
     let mut cause = std::error::Error::source(status);
     while let Some(error) = cause {
@@ -173,7 +174,7 @@ mod tests {
             assert_eq!(Error::from_status(&Status::from(error.clone())), Some(error));
         }
         assert_eq!(Error::from_status(&Status::unavailable("broken pipe")), None);
-        // A member of an earlier release has the text in the message alone.
+        // Members of earlier releases send the text only in the status message.
         let mut earlier = Status::failed_precondition("no member 9");
         earlier.metadata_mut().insert(WORD, MetadataValue::from_static("members"));
         assert_eq!(Error::from_status(&earlier), Some(Error::Members("no member 9".into())));

@@ -1,8 +1,9 @@
-//! The first start of a cluster: one member begins it, once it knows that there is none yet.
+//! Cluster bootstrap: one member creates the cluster once it knows that none exists.
 //!
-//! That is the member with the lowest number in the list that all of them have. It waits until each of the others has said
-//! that it holds nothing, and writes down who they all are. If one of them knows of the cluster, this member has lost its
-//! disk, and joins like any other newcomer: with another directory, so that the votes of the old one are not cast twice.
+//! That is the member with the lowest id in the shared member list. It waits until every other member reports
+//! an empty log, and then writes the initial voter set. If any of them already knows the cluster, this member
+//! has lost its disk. It then joins as a new member with a new directory id, so that it cannot vote twice in
+//! one epoch.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,17 +17,17 @@ use uuid::Uuid;
 use crate::peers::Peers;
 use crate::{Error, LISTENER};
 
-/// Between two rounds of questions.
+/// The interval between two rounds of Identify requests.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Levels of Raft's own format: 1 has voters that come and go.
+/// The supported `kraft.version` levels. Level 1 allows voter changes.
 pub(crate) const VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 
 fn failed(directory: &Path, error: impl std::fmt::Display) -> Error {
     Error::Directory(format!("{}: {error}", directory.display()))
 }
 
-/// Has this directory never been part of a cluster?
+/// Returns whether this directory has never been part of a cluster.
 pub(crate) fn is_new(directory: &LogDir) -> Result<bool, Error> {
     let (disk, path) = (&**directory.disk(), directory.path());
     let voters = format::read_first_voters(disk, path).map_err(|error| failed(path, error))?;
@@ -41,7 +42,7 @@ pub(crate) fn found(directory: &LogDir, voters: VoterSet, now_ms: i64) -> Result
         .map_err(|error| failed(directory.path(), error))
 }
 
-/// A founding member.
+/// Builds the voter entry of an initial member.
 pub(crate) fn voter(id: i32, directory: Uuid, at: &HostPort) -> Voter {
     Voter {
         key: ReplicaKey::new(id, directory),
@@ -50,7 +51,8 @@ pub(crate) fn voter(id: i32, directory: Uuid, at: &HostPort) -> Voter {
     }
 }
 
-/// Asks the other members until it is known whether there is a cluster: the voters of a new one, or `None` if there is.
+/// Polls the other members until it is known whether a cluster exists. Returns the voters for a new cluster,
+/// or `None` if one exists.
 pub(crate) async fn agree(peers: Arc<Peers>, own: Voter, members: &[(i32, HostPort)]) -> Option<VoterSet> {
     let others: Vec<&(i32, HostPort)> = members.iter().filter(|(id, _)| *id != own.key.id).collect();
     loop {

@@ -1,4 +1,5 @@
-//! What this member may have promised to a leader before it was started: it takes part again only when that is over.
+//! Persists the read lease duration, so that a restarted member can wait until any lease it granted has
+//! expired.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::Path;
@@ -9,14 +10,14 @@ use ottla_log::fs::{Disk, OpenMode};
 
 use crate::Error;
 
-/// Holds the longest promise that was made from this directory, in milliseconds. Not there where none was ever made.
+/// The file with the lease duration in milliseconds. It is absent if leases were never enabled.
 const FILE: &str = "read-lease";
 
 fn failed(path: &Path, error: impl std::fmt::Display) -> Error {
     Error::Directory(format!("{}: {error}", path.display()))
 }
 
-/// How long a promise may still bind this member.
+/// Returns how long a lease granted before the restart may still be in effect.
 pub(crate) fn outstanding(log_dir: &LogDir) -> Result<Duration, Error> {
     let path = log_dir.path().join(FILE);
     let file = match log_dir.disk().open(&path, OpenMode::Read) {
@@ -26,10 +27,11 @@ pub(crate) fn outstanding(log_dir: &LogDir) -> Result<Duration, Error> {
     let mut text = [0; 20];
     let read = file.read_at(&mut text, 0).map_err(|error| failed(&path, error))?;
     let ms = std::str::from_utf8(&text[..read]).ok().and_then(|text| text.trim_end().parse().ok());
-    ms.map(Duration::from_millis).ok_or_else(|| failed(&path, "holds no number of milliseconds"))
+    ms.map(Duration::from_millis)
+        .ok_or_else(|| failed(&path, "the file does not contain a number of milliseconds"))
 }
 
-/// Puts down how long promises are from now on. What was promised before must be over.
+/// Persists the new lease duration. Any earlier lease must have expired.
 pub(crate) fn remember(log_dir: &LogDir, lease: Duration) -> Result<(), Error> {
     if outstanding(log_dir)? == lease {
         return Ok(());

@@ -1,14 +1,15 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Internals
 //!
 //! ```text
-//! Node::propose ─> proposals (bounded) ─> ottla-quorum: one batch, one write, one fsync ─> committed ─> apply ─> answer
-//!        └─ elsewhere: `member` finds the leader ─> `peers` ── gRPC ──> `server` ─> there as here
+//! Node::propose ─> proposals (bounded) ─> ottla-quorum: one batch, one write, one fsync ─> committed ─> apply ─> result
+//!        └─ on a follower: `member` finds the leader ─> `peers` ── gRPC ──> `server` ─> the same path on the leader
 //! ```
 //!
-//! The machine of Raft, its log, its votes and its snapshots are `ottla-raft`, `ottla-log` and `ottla-quorum`, as Ottla's own
-//! controllers run them. Here is what carries its messages, and what joins it with a state machine.
+//! The Raft state machine, log, votes and snapshots come from `ottla-raft`, `ottla-log` and `ottla-quorum`,
+//! which Ottla's own controllers run too. This crate adds the gRPC transport and drives the application's
+//! state machine.
 
 mod apply;
 mod client;
@@ -43,5 +44,5 @@ pub use settings::{Settings, Tls};
 /// The descriptors of the crate's `.proto` files, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!("messages/descriptors.bin");
 
-/// What Raft calls the only way to a member.
+/// The name of a member's only listener.
 const LISTENER: &str = "RAFT";

@@ -1,4 +1,4 @@
-//! What a member does for whoever asks, on this machine or another: finds the leader, and asks there.
+//! Handling of local and remote calls: finds the leader and runs the call there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,13 +18,13 @@ use crate::peers::Peers;
 use crate::proposals::{ProposalResult, stopped};
 use crate::{Error, LISTENER};
 
-/// Between two looks for a leader, unless news of one comes first.
+/// The interval for retrying the leader lookup if no leader change arrives first.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
-/// Answers questions that came as bytes.
+/// A type-erased call of the state machine's `query`.
 pub(crate) type Query = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
-/// A running member, whatever its state machine is.
+/// A running member, independent of the state machine's type.
 pub(crate) struct Member {
     pub(crate) cluster_id: String,
     pub(crate) id: i32,
@@ -37,18 +37,18 @@ pub(crate) struct Member {
     pub(crate) query: Query,
     pub(crate) reads: AtomicU64,
     pub(crate) forwarded: AtomicU64,
-    /// One change of the members at a time: what was found out for it holds until it is made.
+    /// Serializes membership changes, so that the majority check still holds when the change is made.
     pub(crate) changing: Mutex<()>,
 }
 
-/// Where the leader is.
+/// The leader's location.
 enum Leader {
     Here,
     At(HostPort),
 }
 
 impl Member {
-    /// The quorum, once it runs; the first start of a cluster waits for all its members.
+    /// Returns the quorum once it is open. At a cluster's first start, that waits for all members.
     fn quorum(&self) -> Result<&Handle, Error> {
         match self.progress.quorum.get() {
             Some(quorum) => self.check_open().map(|()| quorum),
@@ -88,7 +88,7 @@ impl Member {
         Search { member: self, until: Instant::now() + self.patience, news, has_asked: false }
     }
 
-    /// Has a command applied, whoever leads.
+    /// Proposes a command, forwarding it to the leader if necessary.
     pub(crate) async fn propose(&self, command: Bytes) -> ProposalResult {
         self.check_size(&command)?;
         let mut search = self.search();
@@ -106,7 +106,7 @@ impl Member {
         }
     }
 
-    /// Has a command applied if this member leads.
+    /// Proposes a command if this member is the leader.
     pub(crate) async fn propose_here(&self, command: Bytes) -> ProposalResult {
         self.check_size(&command)?;
         let answered = self.progress.proposals.add(self.quorum()?, command);
@@ -118,7 +118,7 @@ impl Member {
         self.applied(self.read_index_here().await?).await
     }
 
-    /// Waits until the state machine knows everything that was committed before this call.
+    /// Waits until the state machine has applied everything that was committed before this call.
     pub(crate) async fn catch_up(&self) -> Result<(), Error> {
         let mut search = self.search();
         loop {
@@ -152,14 +152,14 @@ impl Member {
         }
     }
 
-    /// One of Raft's requests, from this member or another.
+    /// Passes a Raft request from this or another member to the local quorum.
     pub(crate) async fn exchange_here(&self, request: Request) -> Result<Response, Error> {
         let (sender, answer) = oneshot::channel();
         self.quorum()?.request(LISTENER, request, move |reply| _ = sender.send(reply));
         answer.await.map_err(|_| self.check_open().err().unwrap_or_else(stopped))
     }
 
-    /// Promises a leader to elect nobody else for a while, if this member makes such promises: for how many milliseconds.
+    /// Grants `leader` a read lease if leases are enabled. Returns its duration in milliseconds, or 0.
     pub(crate) async fn promise(&self, leader: i32, epoch: i32) -> i64 {
         let for_ms = i64::try_from(self.read_lease.as_millis()).unwrap_or_default();
         let Some(quorum) = self.quorum().ok().filter(|_| for_ms > 0) else { return 0 };
@@ -168,7 +168,7 @@ impl Member {
         if promised.await == Ok(true) { for_ms } else { 0 }
     }
 
-    /// Takes a member out of the cluster, whoever leads; with `force` even where the others may do nothing for a while then.
+    /// Removes a member through the leader. `force` skips the check that a majority remains reachable.
     pub(crate) async fn remove(&self, id: i32, force: bool) -> Result<(), Error> {
         if self.status().is_some_and(|status| !status.voters.is_empty() && status.voters.get(id).is_none()) {
             return Err(Error::Members(format!("there is no member {id}")));
@@ -183,7 +183,7 @@ impl Member {
             match removed {
                 // Another member leads.
                 Err(Error::NoLeader) => {}
-                // Who is out already can be taken out once more.
+                // Removal is idempotent, so retry.
                 Err(Error::Unknown) => may_be_out = true,
                 Err(_) if may_be_out => return Err(Error::Unknown),
                 removed => return removed,
@@ -199,7 +199,8 @@ impl Member {
             return Err(Error::NoLeader);
         }
         let Some(voter) = voters.get(id).map(|voter| voter.key) else {
-            // Taken out already, by a call whose answer was lost: it holds if the others still follow.
+            // An earlier call whose response was lost removed it. Confirm that this member is still the
+            // leader.
             return self.read_index_here().await.map(drop);
         };
         if !force {
@@ -212,12 +213,14 @@ impl Member {
             Response::RemoveVoter(ChangeResponse { error: Fault::VoterNotFound, message }) => {
                 Err(Error::Members(message.unwrap_or_else(|| format!("there is no member {id}"))))
             }
-            // A change that is in the log, and not committed in time or by this leader, is answered like one that was refused.
+            // An appended but uncommitted change gets the same errors as a rejected one, so the outcome is
+            // unknown.
             _ => Err(Error::Unknown),
         }
     }
 
-    /// Are those who answer a majority once this member is gone? A newcomer needs no such question: it answers when it is let in.
+    /// Checks that the reachable members still form a majority without member `id`. Adding a member needs no
+    /// such check, because it is reachable when it is added.
     async fn check_majority_without(&self, id: i32, voters: &VoterSet) -> Result<(), Error> {
         let mut asked = JoinSet::new();
         for voter in voters.iter().filter(|voter| ![id, self.id].contains(&voter.key.id)).cloned() {
@@ -227,7 +230,7 @@ impl Member {
                     Some(at) => peers.identify(at).await.ok(),
                     None => None,
                 };
-                // With another directory it is another member, and has none of the votes of this one.
+                // A member with a different directory id is not the same voter.
                 let directory = answer.and_then(|answer| Uuid::from_slice(&answer.directory_id).ok());
                 (directory.is_none() || directory != voter.key.directory).then_some(voter.key.id)
             });
@@ -242,7 +245,7 @@ impl Member {
     }
 }
 
-/// The leader, and the next one, until patience ends.
+/// The retry state of a leader lookup, bounded by the member's timeout.
 struct Search<'a> {
     member: &'a Member,
     until: Instant,
@@ -251,7 +254,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Whoever leads now. Asked again, it waits a little, or for news: the one before did not do.
+    /// Returns the current leader. On a retry, it first waits for a short backoff or a leader change.
     async fn next(&mut self) -> Result<Leader, Error> {
         loop {
             if std::mem::replace(&mut self.has_asked, true) {

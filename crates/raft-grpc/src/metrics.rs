@@ -1,4 +1,4 @@
-//! Figures of a member, read when somebody asks.
+//! A member's metrics, collected on demand.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -6,52 +6,52 @@ use std::sync::atomic::Ordering;
 use crate::LISTENER;
 use crate::member::Member;
 
-/// How a member is doing, and what it has done since it was started.
+/// A snapshot of a member's status and of its counters since it started, from [`crate::Node::metrics`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// This member.
+    /// This member's id.
     pub id: i32,
-    /// `Leader`, `Follower`, or one of the states in between.
+    /// The Raft role, such as `Leader` or `Follower`; or `Starting` or `Stopped`.
     pub role: String,
     /// The leader, if one is known.
     pub leader: Option<i32>,
-    /// Grows with each election.
+    /// The leader epoch (Raft's term). It increases with each election.
     pub epoch: i32,
-    /// Whether this member votes: a newcomer does once it has caught up.
+    /// Whether this member is a voter. A new member becomes one once it has caught up.
     pub votes: bool,
-    /// Those who vote, with their addresses.
+    /// The voters and their addresses.
     pub members: BTreeMap<i32, String>,
-    /// Where the log starts; what is before is in a snapshot.
+    /// The log start offset. Earlier commands are in a snapshot.
     pub log_start: i64,
-    /// Where it ends.
+    /// The log end offset.
     pub log_end: i64,
-    /// Everything before this offset is on a majority of the disks.
+    /// The commit offset: everything before it is durable on a majority.
     pub committed: i64,
-    /// Everything before this offset is in the state machine.
+    /// The offset before which everything has been applied.
     pub applied: i64,
-    /// Where the newest snapshot ends.
+    /// The end offset of the latest snapshot.
     pub snapshot: i64,
-    /// Commands that were proposed here and are not answered yet.
+    /// Commands in this member's queue that have no result yet.
     pub commands_waiting: usize,
-    /// Commands that were taken into the queue here.
+    /// Commands accepted into this member's queue.
     pub commands_taken: u64,
-    /// Commands that were refused because the queue was full, or this member had stopped.
+    /// Commands rejected because the queue was full or this member had stopped.
     pub commands_refused: u64,
-    /// Commands that were handed to another member.
+    /// Commands forwarded to the leader.
     pub commands_forwarded: u64,
-    /// Batches that commands were written in: each is one write, and at most one fsync.
+    /// Batches of commands written. Each takes one write and at most one fsync.
     pub batches: u64,
-    /// Commands that were applied, whoever proposed them.
+    /// Commands applied, from any proposer.
     pub commands_applied: u64,
-    /// Commands at which the state machine panicked.
+    /// Commands that made the state machine panic.
     pub panics: u64,
-    /// Linearizable reads that this member was asked for as the leader.
+    /// Linearizable reads that this member handled as the leader.
     pub reads: u64,
-    /// Snapshots that were made here.
+    /// Snapshots that this member wrote.
     pub snapshots: u64,
-    /// What went wrong last at an address, until something goes well there: a member that is down, of another cluster, or
-    /// none of ours at all.
+    /// The last error for each peer address, cleared by the next success. Typical causes are a member that is
+    /// down, one of another cluster, or an unrelated service on that port.
     pub troubles: BTreeMap<String, String>,
 }
 

@@ -1,4 +1,4 @@
-//! The ways to other members: TCP, or whatever a simulation puts in its place.
+//! Connections to other members: TCP, or a simulated network.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -15,12 +15,12 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::Tls;
 
-/// What may be on its way: batches do not wait for a word from the other end.
+/// The HTTP/2 flow control window, large enough that a batch need not wait for an acknowledgement.
 pub(crate) const WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
 type Call = dyn Fn(http::Request<Body>) -> BoxFuture<http::Response<Body>, StdError> + Send + Sync;
 
-/// A way to one member. Many calls go over it at once.
+/// A connection to one member, shared by concurrent calls.
 #[derive(Clone)]
 pub(crate) struct Way(Arc<Call>);
 
@@ -53,21 +53,22 @@ impl Service<http::Request<Body>> for Way {
     }
 }
 
-/// Where members are reached.
+/// A source of connections to members.
 #[tonic::async_trait]
 pub(crate) trait Network: fmt::Debug + Send + Sync {
-    /// A way of its own to this address; nothing is sent yet. Called on the runtime: a connection is a task there.
+    /// Creates a new, lazy connection to this address. Must be called on the runtime, where the connection
+    /// runs as a task.
     fn way(&self, at: &HostPort) -> Result<Way, Status>;
 
-    /// Does nobody listen there any more?
+    /// Returns whether the address refuses connections.
     async fn refuses(&self, at: &HostPort) -> bool;
 }
 
-/// Connections of HTTP/2, made when they are needed.
+/// HTTP/2 connections over TCP, opened on first use.
 #[derive(Debug)]
 pub(crate) struct Tcp {
     pub(crate) tls: Option<ClientTlsConfig>,
-    /// For a connection, and between two signs of life.
+    /// The connect timeout and the keepalive interval.
     pub(crate) timeout: Duration,
 }
 
@@ -91,14 +92,14 @@ impl Network for Tcp {
     }
 }
 
-/// What a client presents, and whom it believes.
+/// Builds the client's TLS configuration: its certificate and the trusted CA.
 pub(crate) fn client_tls(tls: &Tls) -> ClientTlsConfig {
     ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(&tls.authority))
         .identity(Identity::from_pem(&tls.certificate, &tls.key))
 }
 
-/// How a member at this address is reached; nothing is sent yet.
+/// Builds the gRPC endpoint for an address, without connecting.
 pub(crate) fn endpoint(
     at: &HostPort,
     tls: Option<&ClientTlsConfig>,
@@ -110,7 +111,7 @@ pub(crate) fn endpoint(
         .tcp_nodelay(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(2 * WINDOW_BYTES)
-        // A host that is gone without a word is noticed while something waits for it.
+        // Keepalives detect a silent host while a call is waiting for it.
         .http2_keep_alive_interval(timeout)
         .keep_alive_timeout(timeout);
     match tls {

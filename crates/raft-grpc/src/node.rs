@@ -1,4 +1,4 @@
-//! A member of a cluster: started with its state machine, then asked to change it and to read it.
+//! The public handle of a cluster member, and its startup and shutdown.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -22,17 +22,27 @@ use crate::peers::Wire;
 use crate::proposals::stopped;
 use crate::{Error, Settings, StateMachine, directory, founding, server};
 
-/// Two threads carry messages, whatever the program does with its own.
+/// The number of network threads, independent of the application's runtime.
 const THREADS: usize = 2;
-/// How long a leader that stops looks for a successor.
+/// How long a stopping leader waits for a successor.
 const HANDOVER: Duration = Duration::from_millis(500);
 
-/// A member of a cluster. Clones are the same one; it stops at [`Self::stop`], or when the last clone is dropped.
+/// A running member of a cluster. Clones share the same member.
+///
+/// * **Threads.** A member runs its own threads for Raft, the state machine and the network. Its async
+///   methods can be awaited on any executor and called concurrently.
+/// * **Durability.** A command that returned `Ok` has been fsynced on a majority and applied on the leader.
+///   Other members may apply it a little later; [`Self::read`] waits for that.
+/// * **Cancellation.** Dropping the future of [`Self::propose`] does not withdraw the command.
+/// * **Shutdown.** [`Self::stop`] hands over the leadership first. Dropping the last clone stops the member
+///   without waiting for a successor, and blocks until its threads have ended.
+/// * **Failure.** After a disk error the member stops, and calls return [`Error::Stopped`].
 pub struct Node<M> {
     member: Arc<Member>,
     machine: Arc<RwLock<M>>,
     running: Arc<Running>,
-    /// Room for commands on their way to a leader: each is a task of the threads that carry Raft's messages too.
+    /// Limits the commands being forwarded to the leader. Each is a task on the threads that also carry
+    /// Raft's messages.
     forwards: Arc<Semaphore>,
 }
 
@@ -54,12 +64,15 @@ impl<M> std::fmt::Debug for Node<M> {
 }
 
 impl<M: StateMachine> Node<M> {
-    /// Starts a member. `machine` is the state before the first command; what the directory holds is applied to it.
+    /// Starts a member. `machine` is the initial state, to which the directory's snapshot and log are
+    /// applied.
     ///
-    /// It returns when the directory is open and the address is listened on. Calls wait for a leader by themselves.
+    /// Blocks until the directory is open and the address is bound, and until any read lease from before a
+    /// restart has expired. It does not wait for a leader; later calls do.
     ///
     /// # Errors
-    /// Settings that cannot work, a directory in use or of another member, an address in use.
+    /// [`Error::Settings`] for invalid settings or an address in use. [`Error::Directory`] if the directory
+    /// is locked, unusable or belongs to another member.
     pub fn start(mut settings: Settings, machine: M) -> Result<Node<M>, Error> {
         let members = settings.check()?;
         let directory = directory::open(&settings)?;
@@ -91,12 +104,12 @@ impl<M: StateMachine> Node<M> {
         Ok(Node { member, machine, running, forwards })
     }
 
-    /// Has a command applied on every member, and returns what [`StateMachine::apply`] said to it. By then it is on the disks
-    /// of a majority. Any member may be asked: it finds the leader.
+    /// Replicates a command and returns the result of [`StateMachine::apply`], once the command is durable on
+    /// a majority. It can be called on any member; a follower forwards it to the leader.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if the leader was lost meanwhile, and the command may or may not be applied; all others but
-    /// [`Error::Panicked`] mean that it is not.
+    /// After [`Error::Unknown`] the command may or may not have been applied, and after [`Error::Panicked`]
+    /// it was. After any other error it was not, and it is safe to retry.
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
         let command = command.into();
         if self.member.leads() {
@@ -114,7 +127,8 @@ impl<M: StateMachine> Node<M> {
         .await
     }
 
-    /// Reads the state. Linearizable: it knows every command that was answered, by any member, before this call.
+    /// Runs `look` on the state. The read is linearizable: it sees every command that any member acknowledged
+    /// before this call. No command is applied while `look` runs.
     ///
     /// # Errors
     /// [`Error::NoLeader`], [`Error::Stopped`].
@@ -130,49 +144,52 @@ impl<M: StateMachine> Node<M> {
         Ok(look(&self.machine.read()))
     }
 
-    /// Reads the state as this member has it now, which may be behind.
+    /// Runs `look` on this member's current state, which may be stale.
     pub fn read_local<R>(&self, look: impl FnOnce(&M) -> R) -> R {
         look(&self.machine.read())
     }
 
-    /// Takes a member out of the cluster, whether it still lives or not. One that lives goes on without a vote, and joins again
-    /// when it is started again.
+    /// Removes a live or dead member from the cluster. A live one continues as a non-voter and rejoins when
+    /// it is restarted.
     ///
     /// # Errors
-    /// [`Error::NoMajority`] if those that answer could commit nothing without it: take the dead ones out first.
-    /// [`Error::Members`] if there is no such member, or it is the last one.
-    /// [`Error::Unknown`] if the leader was lost meanwhile, and the member may or may not be out.
+    /// * [`Error::NoMajority`] if the remaining reachable members would not form a majority. Remove dead
+    ///   members first.
+    /// * [`Error::Members`] if there is no such member, or it is the last one.
+    /// * [`Error::Unknown`] if the leader was lost, so that the member may or may not have been removed.
     pub async fn remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
         self.change(async move { member.remove(id, false).await }).await
     }
 
-    /// [`Self::remove`], even if those that answer are no majority without it. Nothing is committed then, this change among it, until
-    /// enough of the others are back: for those that are sure to come back. If one of them does not, the cluster is lost.
+    /// Like [`Self::remove`], but without the majority check. Nothing is committed, including this change,
+    /// until enough members are back. Use it only if they are sure to return: otherwise the cluster is lost.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if the others were not back for as long as [`Settings::patience`]; the member goes when they are, or stays.
-    /// [`Error::Members`] if there is no such member, or it is the last one.
+    /// * [`Error::Unknown`] if the others did not return within [`Settings::patience`]. The removal may still
+    ///   take effect when they do.
+    /// * [`Error::Members`] if there is no such member, or it is the last one.
     pub async fn force_remove(&self, id: i32) -> Result<(), Error> {
         let member = self.member.clone();
         self.change(async move { member.remove(id, true).await }).await
     }
 
-    /// Takes this member out of the cluster, and stops it.
+    /// Removes this member from the cluster and stops it.
     ///
     /// # Errors
-    /// Those of [`Self::remove`]; it goes on then.
+    /// Those of [`Self::remove`]. The member then keeps running.
     pub async fn leave(&self) -> Result<(), Error> {
         self.remove(self.member.id).await?;
         self.stop().await;
         Ok(())
     }
 
-    /// Hands over if it leads, writes everything down, and stops.
+    /// Stops the member gracefully: a leader hands over (waiting up to 500 ms), committed commands are
+    /// applied, and the log and the listener are closed.
     pub async fn stop(&self) {
         let running = self.running.clone();
         let (sender, stopped) = oneshot::channel();
-        // Not on the runtime: that is what ends.
+        // Use a separate thread, because this shuts the runtime down.
         let stopping = std::thread::Builder::new().name("stopping".to_owned()).spawn(move || {
             running.end(HANDOVER);
             _ = sender.send(());
@@ -182,12 +199,13 @@ impl<M: StateMachine> Node<M> {
         }
     }
 
-    /// How it is doing.
+    /// Returns the member's current status and counters.
     pub fn metrics(&self) -> Metrics {
         metrics::read(&self.member)
     }
 
-    /// As [`Self::on_runtime`], of work that the leader may have done although this member stops in the middle of it.
+    /// Like [`Self::on_runtime`], for changes: if this member stops midway, the leader may still have made
+    /// them.
     async fn change<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Error>> + Send + 'static,
@@ -196,7 +214,8 @@ impl<M: StateMachine> Node<M> {
         self.running.runtime.handle.spawn(work).await.unwrap_or(Err(Error::Unknown))
     }
 
-    /// Timers and connections need the runtime, and the caller may have another, or none.
+    /// Runs `work` on the member's runtime. Timers and connections need tokio, and the caller may use another
+    /// executor.
     async fn on_runtime<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Error>> + Send + 'static,
@@ -207,7 +226,7 @@ impl<M: StateMachine> Node<M> {
 }
 
 fn cannot_start(error: std::io::Error) -> Error {
-    Error::Settings(format!("cannot start: {error}"))
+    Error::Settings(format!("failed to start the member: {error}"))
 }
 
 fn listen(settings: &mut Settings) -> Result<TcpListener, Error> {
@@ -229,7 +248,7 @@ struct Start {
 }
 
 impl Start {
-    /// Opens the quorum here, or, at the first start of a cluster, when all its members are there.
+    /// Opens the quorum now or, at a cluster's first start, in the background once all members are reachable.
     fn begin(self, runtime: &tokio::runtime::Handle) -> Result<(), Error> {
         let Some(own) = self.opening.founder()? else { return self.open(runtime) };
         if self.opening.members().len() == 1 {
@@ -245,7 +264,7 @@ impl Start {
                 self.open(&context)
             });
             if let Ok(Err(error)) = opened.await {
-                tracing::error!(%error, "this member does not start");
+                tracing::error!(%error, "failed to start this member");
                 member.progress.end(error);
             }
         });
@@ -265,7 +284,8 @@ impl Start {
         let (driver, quorum) = Driver::start(DriverConfig::new(replica), feed, wire)
             .map_err(|error| Error::Directory(error.to_string()))?;
         place.driver = Some(driver);
-        // Until now nobody could ask it, nor be told how much it holds. The state machine may have caught up meanwhile.
+        // The state machine had no handle with which to resume delivery, and may have caught up in the
+        // meantime.
         quorum.go_on();
         let quorum = member.progress.quorum.get_or_init(|| quorum);
         member.check_open().inspect_err(|_| _ = quorum.shutdown(0))
@@ -276,14 +296,14 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// The quorum's thread, if it was started yet, and whether it is to be.
+/// The quorum's thread, if it has started, and whether the member has been stopped.
 #[derive(Default)]
 struct Quorum {
     driver: Option<Driver>,
     is_over: bool,
 }
 
-/// Carries messages. It may be let go of anywhere, also by a task of another runtime.
+/// The member's network runtime. It can be dropped anywhere, even in a task of another runtime.
 struct OwnRuntime {
     handle: tokio::runtime::Handle,
     runtime: Mutex<Option<Runtime>>,
@@ -296,10 +316,10 @@ impl OwnRuntime {
         Ok(OwnRuntime { handle: runtime.handle().clone(), runtime: Mutex::new(Some(runtime)) })
     }
 
-    /// Waits until nothing of it holds a socket any more: the address is free then.
+    /// Shuts the runtime down and waits until its sockets are closed, so that the address is free.
     fn end(&self) {
         let Some(runtime) = self.runtime.lock().take() else { return };
-        // A runtime refuses to be waited for on a thread of another one.
+        // tokio does not allow blocking on a runtime's shutdown from a thread of another runtime.
         let ending = move || runtime.shutdown_timeout(Duration::from_secs(1));
         if let Ok(ending) = std::thread::Builder::new().name("stopping".to_owned()).spawn(ending) {
             let _ = ending.join();
@@ -313,7 +333,7 @@ impl Drop for OwnRuntime {
     }
 }
 
-/// The threads of a member. They end with it.
+/// A member's threads, stopped on drop.
 struct Running {
     member: Arc<Member>,
     quorum: Arc<Mutex<Quorum>>,
@@ -323,7 +343,7 @@ struct Running {
 }
 
 impl Running {
-    /// Ends the quorum, then the state machine, then the way to others.
+    /// Stops the quorum, then the state machine, then the network.
     fn end(&self, handover: Duration) {
         let driver = {
             let mut quorum = self.quorum.lock();
@@ -332,18 +352,18 @@ impl Running {
         };
         if let Some(driver) = driver {
             if let Some(quorum) = self.member.progress.quorum.get() {
-                // Stopped already is as good.
+                // The quorum may have stopped already.
                 let _ = quorum.shutdown(i64::try_from(handover.as_millis()).unwrap_or(i64::MAX));
             }
-            // What went wrong was said by the quorum, and to everybody who waited.
+            // The quorum has already logged any error and reported it to the waiting callers.
             let _ = driver.join();
-            // What is committed is applied, and answered, before the way to those who wait is closed.
+            // Apply and acknowledge the committed commands before closing the connections.
             self.join_applier();
         }
         self.member.progress.end(stopped());
         drop(self.stop_serving.lock().take());
         self.runtime.end();
-        // Without a quorum it was the runtime that kept it.
+        // If the quorum never opened, a task on the runtime held the state machine's channel open.
         self.join_applier();
     }
 

@@ -1,4 +1,4 @@
-//! What a member is made of before anything of it runs, and what its quorum is opened with.
+//! Assembles a member's parts and its quorum configuration before anything runs.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,10 +19,10 @@ use crate::peers::Peers;
 use crate::proposals::{Proposals, Room};
 use crate::{Error, LISTENER, Settings, StateMachine, founding, lease};
 
-/// Segments are small, so that what a snapshot covers can go.
+/// Small segments, so that the log that a snapshot covers can be deleted soon.
 const SEGMENT_BYTES: u32 = 32 * 1024 * 1024;
 
-/// A member, its state machine, and the two ends of what joins them with the quorum.
+/// A member, its state machine, and both ends of the channel from the quorum.
 pub(crate) struct Parts<M> {
     pub(crate) member: Arc<Member>,
     pub(crate) machine: Arc<RwLock<M>>,
@@ -30,7 +30,7 @@ pub(crate) struct Parts<M> {
     pub(crate) applier: Applier<M>,
 }
 
-/// Puts a member together.
+/// Creates a member's parts without starting them.
 pub(crate) fn assemble<M: StateMachine>(
     settings: &Settings,
     directory_id: Uuid,
@@ -75,12 +75,12 @@ impl Opening {
         &self.directory.log_dir
     }
 
-    /// The members that the cluster begins with.
+    /// Returns the cluster's initial members.
     pub(crate) fn members(&self) -> &[(i32, HostPort)] {
         &self.members
     }
 
-    /// This member as a voter, if it is the one to begin a new cluster.
+    /// Returns this member's voter entry if it is the one that bootstraps a new cluster.
     pub(crate) fn founder(&self) -> Result<Option<Voter>, Error> {
         let founder = self.members.iter().min_by_key(|(id, _)| *id);
         let Some((id, at)) = founder.filter(|(id, _)| *id == self.settings.id) else { return Ok(None) };
@@ -88,17 +88,18 @@ impl Opening {
         Ok(is_new.then(|| founding::voter(*id, self.directory.id, at)))
     }
 
-    /// Begins the cluster.
+    /// Bootstraps the cluster by writing the initial voters.
     pub(crate) fn found(&self, voters: VoterSet, now_ms: i64) -> Result<(), Error> {
         founding::found(self.log_dir(), voters, now_ms)
     }
 
-    /// How long to wait before [`Self::replica`]: what this member has promised may bind it still.
+    /// Returns how long to wait before [`Self::replica`], until any lease granted before a restart has
+    /// expired.
     pub(crate) fn is_bound_for(&self) -> Result<Duration, Error> {
         lease::outstanding(self.log_dir())
     }
 
-    /// What the quorum is opened with.
+    /// Persists the lease duration and returns the quorum's configuration.
     pub(crate) fn replica(self, seed: u64) -> Result<ReplicaConfig, Error> {
         lease::remember(self.log_dir(), self.settings.read_lease)?;
         let keep = i64::try_from(self.settings.snapshot_after_bytes).unwrap_or(i64::MAX).saturating_mul(2);

@@ -1,4 +1,4 @@
-//! What this member asks the others, and Raft's way out.
+//! Outbound calls to other members, and Raft's transport.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,25 +20,25 @@ use crate::messages::{
 };
 use crate::network::{Network, Way};
 
-/// A fetch answers with at least one batch, and a batch has at most 8 MiB.
+/// A fetch response has at least one batch, which can be up to 8 MiB.
 pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Raft has a connection of its own to each member: it never waits behind commands.
+/// The two connections to each member. Raft has its own, so that it never queues behind commands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Lane {
     Raft,
     Commands,
 }
 
-/// The other members.
+/// The clients for the other members.
 #[derive(Debug)]
 pub(crate) struct Peers {
     cluster_id: String,
     network: Arc<dyn Network>,
-    /// For an answer to Raft.
+    /// The timeout for Raft requests.
     timeout: Duration,
     ways: Mutex<HashMap<(HostPort, Lane), Way>>,
-    /// What went wrong last with each address, until something goes well there.
+    /// The last error for each address, cleared by the next success.
     troubles: Mutex<BTreeMap<HostPort, String>>,
 }
 
@@ -68,7 +68,7 @@ impl Peers {
         Ok(PeerClient::new(self.way(at, Lane::Raft)?).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
     }
 
-    /// Remembers what went wrong, for who looks at the metrics.
+    /// Records the outcome of a call for the metrics.
     fn noted<T>(&self, at: &HostPort, outcome: Result<T, Status>) -> Result<T, Status> {
         match &outcome {
             Ok(_) => _ = self.troubles.lock().remove(at),
@@ -80,22 +80,21 @@ impl Peers {
         outcome
     }
 
-    /// What went wrong last, by address.
+    /// Returns the last error for each address.
     pub(crate) fn troubles(&self) -> BTreeMap<String, String> {
         let troubles = self.troubles.lock();
         troubles.iter().map(|(at, what)| (format!("{}:{}", at.host, at.port), what.clone())).collect()
     }
 
     async fn in_time<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-        let late = |_| Err(Status::deadline_exceeded("no answer in time"));
+        let late = |_| Err(Status::deadline_exceeded("the request timed out"));
         tokio::time::timeout(self.timeout, call).await.unwrap_or_else(late)
     }
 
-    /// One of Raft's requests. With the answer comes for how many milliseconds the other one has promised to elect nobody
-    /// but this member.
+    /// Sends a Raft request. Returns the response and the read lease that the peer granted, in milliseconds.
     pub(crate) async fn exchange(&self, at: &HostPort, request: Request) -> Result<(Response, i64), Status> {
         let request = request_to_wire(&self.cluster_id, request)
-            .ok_or_else(|| Status::internal("members do not ask each other this"))?;
+            .ok_or_else(|| Status::internal("this request type is not sent between members"))?;
         let mut client = self.raft(at)?;
         let answered = self.in_time(client.exchange(request)).await;
         let answered = answered.and_then(|answer| {
@@ -108,7 +107,7 @@ impl Peers {
         self.noted(at, answered)
     }
 
-    /// Who is at this address?
+    /// Returns the identity of the member at this address.
     pub(crate) async fn identify(&self, at: &HostPort) -> Result<IdentifyResponse, Status> {
         let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
         let mut client = self.raft(at)?;
@@ -120,21 +119,21 @@ impl Peers {
         self.noted(at, answered)
     }
 
-    /// Up to where a linearizable read needs the log, as its leader says.
+    /// Gets the read index for a linearizable read from the leader.
     pub(crate) async fn read_index(&self, at: &HostPort) -> Result<i64, Error> {
         let request = ReadIndexRequest { cluster_id: self.cluster_id.clone() };
         let mut client = self.raft(at).map_err(|_| Error::NoLeader)?;
-        // Whatever went wrong, nothing was changed by it: the next leader may be asked.
+        // The request has no side effects, so any error can be retried on the next leader.
         match client.read_index(request).await {
             Ok(answer) => Ok(answer.into_inner().index),
             Err(_) => Err(Error::NoLeader),
         }
     }
 
-    /// Hands a command to the leader.
+    /// Forwards a command to the leader.
     pub(crate) async fn propose(&self, at: &HostPort, command: Bytes) -> Result<Bytes, Error> {
         let way = self.way(at, Lane::Commands).map_err(|_| Error::NoLeader)?;
-        // Its size was looked at already; the answer is as large as the state machine makes it.
+        // The command's size was already checked, and the state machine's result has no limit.
         let mut client = StateMachineClient::new(way).max_decoding_message_size(usize::MAX);
         match client.propose(ProposeRequest { command, forwarded: true }).await {
             Ok(answer) => Ok(answer.into_inner().answer),
@@ -142,7 +141,7 @@ impl Peers {
         }
     }
 
-    /// Has the leader take a member out.
+    /// Forwards a member removal to the leader.
     pub(crate) async fn remove(&self, at: &HostPort, id: i32, force: bool) -> Result<(), Error> {
         let way = self.way(at, Lane::Commands).map_err(|_| Error::NoLeader)?;
         let request = RemoveMemberRequest { id, force, forwarded: true };
@@ -152,8 +151,8 @@ impl Peers {
         }
     }
 
-    /// Does nobody take part there any more? Where a connection broke, it is asked at once: a process that is gone is then
-    /// known within a millisecond, not after a timeout.
+    /// Returns whether the peer has stopped. A broken connection is probed immediately, which detects a dead
+    /// process within a millisecond instead of after a timeout.
     async fn is_gone(&self, at: &HostPort, status: &Status) -> bool {
         match Error::from_status(status) {
             Some(error) => matches!(error, Error::Stopped(_)),
@@ -162,10 +161,11 @@ impl Peers {
     }
 }
 
-/// What became of a change that was handed to the leader: [`Error::NoLeader`] only if it surely was not made.
+/// Converts the failure of a forwarded change. Returns [`Error::NoLeader`] only if the change was definitely
+/// not made.
 fn failure(status: &Status) -> Error {
     match Error::from_status(status) {
-        // That one has; another may lead soon.
+        // The leader has stopped; another may be elected soon.
         Some(Error::Stopped(_)) => Error::NoLeader,
         Some(error) => error,
         None if was_refused(status) => Error::NoLeader,
@@ -173,12 +173,12 @@ fn failure(status: &Status) -> Error {
     }
 }
 
-/// The quorum's way out.
+/// The quorum's gRPC transport.
 pub(crate) struct Wire {
     pub(crate) peers: Arc<Peers>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) quorum: Handle,
-    /// Since this member was started. One that was taken out does not ask to be let in again.
+    /// Whether this member has been a voter since it started. If so, it does not rejoin after being removed.
     pub(crate) has_voted: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Commands that wait: first for the quorum, then in the log until they are applied. Bounded, and each is answered once.
+//! The bounded queue of pending commands, from proposal until they are applied. Each gets exactly one result.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,22 +11,22 @@ use tokio::sync::oneshot;
 
 use crate::Error;
 
-/// What a command became.
+/// The result of a command.
 pub(crate) type ProposalResult = Result<Bytes, Error>;
 
-/// Commands are put together into batches of about this size.
+/// The target size of a batch of commands.
 const BATCH_BYTES: usize = 1024 * 1024;
-/// What a record of the log adds to its command at most.
+/// The maximum overhead of a log record.
 const RECORD_BYTES: usize = 32;
 
-/// How much may wait.
+/// The queue's limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
     pub(crate) commands: usize,
     pub(crate) bytes: usize,
 }
 
-/// All commands of this member that are not answered yet.
+/// This member's commands that have no result yet.
 #[derive(Debug)]
 pub(crate) struct Proposals {
     room: Room,
@@ -39,16 +39,16 @@ struct Queue {
     waiting: VecDeque<Waiting>,
     /// In the log, not applied yet; in the order of the log.
     appended: VecDeque<Appended>,
-    /// Both.
+    /// The total of both queues.
     used: Used,
-    /// The quorum will come for those that wait.
+    /// Whether the quorum has been asked to collect the waiting commands.
     is_called: bool,
-    /// Why nothing is taken any more.
+    /// The reason why no more commands are accepted.
     closed: Option<Error>,
     counts: Counts,
 }
 
-/// What was counted since the start.
+/// Counters since the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) waiting: usize,
@@ -81,7 +81,7 @@ impl Proposals {
         Arc::new(Proposals { room, queue: Mutex::default() })
     }
 
-    /// Puts a command into the queue, and calls the quorum if it is not on its way already.
+    /// Queues a command and asks the quorum to collect it, unless that is already pending.
     pub(crate) fn add(
         self: &Arc<Self>,
         quorum: &Handle,
@@ -118,7 +118,7 @@ impl Proposals {
         quorum.propose_gathered(batch);
     }
 
-    /// As many as make a batch, and whether there are more.
+    /// Takes one batch of commands, and returns whether more are waiting.
     fn take(&self) -> (Vec<Waiting>, bool) {
         let mut queue = self.queue.lock();
         let (mut batch, mut size) = (Vec::new(), 0);
@@ -134,7 +134,7 @@ impl Proposals {
         (batch, queue.is_called)
     }
 
-    /// Those who wait for the commands of this batch, as it is applied; nobody if it is another leader's.
+    /// Returns the result channels of a batch that is being applied. Empty if another leader proposed it.
     pub(crate) fn applied(&self, base_offset: i64, epoch: i32) -> Vec<oneshot::Sender<ProposalResult>> {
         let mut queue = self.queue.lock();
         match queue
@@ -149,7 +149,7 @@ impl Proposals {
         }
     }
 
-    /// Takes nothing more, and refuses what is not in the log. What is there may yet be applied.
+    /// Stops accepting commands and fails those not yet appended. Appended ones may still be applied.
     pub(crate) fn close(&self, why: Error) {
         let mut queue = self.queue.lock();
         let why = queue.closed.get_or_insert(why).clone();
@@ -159,13 +159,13 @@ impl Proposals {
         refuse(refused.into_iter().map(|waiting| waiting.answer), &why);
     }
 
-    /// Nothing is applied any more: whoever still waits learns that it is not known what became of it.
+    /// Fails the appended commands with [`Error::Unknown`], because the state machine has stopped.
     pub(crate) fn abandon(&self) {
         let lost = std::mem::take(&mut self.queue.lock().appended);
         refuse(lost.into_iter().flat_map(|batch| batch.answers), &Error::Unknown);
     }
 
-    /// Why it is closed.
+    /// Returns the reason if the queue is closed.
     pub(crate) fn closed(&self) -> Option<Error> {
         self.queue.lock().closed.clone()
     }
@@ -185,7 +185,7 @@ impl Queue {
 
 fn refuse(answers: impl Iterator<Item = oneshot::Sender<ProposalResult>>, why: &Error) {
     for answer in answers {
-        // Who asked may have stopped waiting.
+        // The caller may have stopped waiting.
         let _ = answer.send(Err(why.clone()));
     }
 }
@@ -202,7 +202,7 @@ impl Gather for Batch {
     fn take(&mut self) -> Vec<Bytes> {
         let (batch, more) = self.proposals.take();
         if more {
-            // Behind whatever else the quorum has been sent meanwhile: Raft's own messages do not wait for all of them.
+            // Queue behind the quorum's other commands, so that Raft's messages do not wait for every batch.
             self.proposals.call(&self.quorum);
         }
         let mut commands = Vec::with_capacity(batch.len());
@@ -224,7 +224,7 @@ impl Gather for Batch {
         let Err(error) = outcome else { return };
         let mut queue = self.proposals.queue.lock();
         let Some(at) = self.at else {
-            // Never appended: somebody else leads, or nobody works here any more.
+            // Never appended: this member is not the leader, or has stopped.
             let why = match error {
                 ProposeError::Stopped(_) => queue.closed.clone().unwrap_or_else(stopped),
                 _ => Error::NoLeader,
@@ -233,7 +233,7 @@ impl Gather for Batch {
             drop(queue);
             return refuse(self.taken.into_iter().map(|(answer, _)| answer), &why);
         };
-        // Another leader may have it committed, or cut it off.
+        // A later leader may commit or truncate it.
         let Some(lost) = queue.appended.iter().position(|batch| batch.at == at) else { return };
         let Some(batch) = queue.appended.remove(lost) else { return };
         queue.release(batch.answers.len(), batch.bytes);
@@ -242,7 +242,7 @@ impl Gather for Batch {
     }
 }
 
-/// It was asked to, or let go of.
+/// Returns the error for a member that was stopped or dropped.
 pub(crate) fn stopped() -> Error {
-    Error::Stopped("it was asked to".to_owned())
+    Error::Stopped("it was shut down".to_owned())
 }

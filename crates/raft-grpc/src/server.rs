@@ -1,4 +1,4 @@
-//! What a member answers: other members, programs in any language, and who asks whether it is well.
+//! A member's gRPC services: peers, clients, health checks and reflection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::network::WINDOW_BYTES;
 use crate::peers::MAX_PEER_MESSAGE_BYTES;
 use crate::{DESCRIPTORS, Error, LISTENER, Tls};
 
-/// What surrounds a command in its message.
+/// The maximum protobuf overhead around a command.
 const ENVELOPE_BYTES: usize = 64;
 
 /// All services of a member, before they listen.
@@ -46,19 +46,19 @@ impl Services {
         let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let stopped = async { _ = stop.await };
         if let Err(error) = self.server.serve_with_incoming_shutdown(self.routes, incoming, stopped).await {
-            tracing::error!(%error, "gRPC is not served any more");
+            tracing::error!(%error, "the gRPC server failed");
         }
         watching.abort();
     }
 }
 
-/// Puts the services together.
+/// Builds the services.
 ///
 /// # Errors
-/// Certificates or keys that are none.
+/// An invalid certificate or key.
 pub(crate) fn services(member: Arc<Member>, tls: Option<&Tls>) -> Result<Services, Error> {
     let failed = |error: &dyn std::fmt::Display| Error::Settings(format!("cannot serve gRPC: {error}"));
-    // The queue of commands has its own bound, and says so when it is full.
+    // No stream limit: the command queue has its own bound and reports when it is full.
     let mut server = Server::builder()
         .max_concurrent_streams(u32::MAX)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -82,7 +82,7 @@ pub(crate) fn services(member: Arc<Member>, tls: Option<&Tls>) -> Result<Service
     Ok(Services { member, health, server, routes })
 }
 
-/// What the cluster and its programs ask a member.
+/// Builds the routes of the peer and client services.
 pub(crate) fn routes(member: &Arc<Member>) -> Routes {
     let largest = member.max_command_bytes + ENVELOPE_BYTES;
     Routes::default()
@@ -91,7 +91,8 @@ pub(crate) fn routes(member: &Arc<Member>) -> Routes {
         .telling_limit(member.max_command_bytes)
 }
 
-/// What tonic answers to a message that it does not even read, in our words. No service here is out of range otherwise.
+/// Converts tonic's rejection of an oversized message into [`Error::TooLarge`]. Nothing else here returns
+/// OUT_OF_RANGE.
 fn too_large(status: &Status, limit: usize) -> Option<Error> {
     if status.code() != Code::OutOfRange {
         return None;
@@ -103,7 +104,7 @@ fn too_large(status: &Status, limit: usize) -> Option<Error> {
     Some(Error::TooLarge { size: size.unwrap_or(message), limit })
 }
 
-/// Well is a member that knows a leader, for then it can do what it is asked.
+/// Keeps the health service up to date: a member is SERVING while it knows a leader.
 async fn report_health(member: Arc<Member>, health: HealthReporter) {
     let mut news = member.progress.leadership.subscribe();
     loop {
@@ -120,7 +121,7 @@ async fn report_health(member: Arc<Member>, health: HealthReporter) {
 
 type Route = Arc<dyn Fn(http::Request<Body>) -> BoxFuture<http::Response<Body>, Infallible> + Send + Sync>;
 
-/// The services by their names: the first part of a path.
+/// The services by name, which is the first path segment.
 #[derive(Clone, Default)]
 pub(crate) struct Routes(Vec<(&'static str, Route)>);
 
@@ -131,12 +132,12 @@ impl Routes {
         S: NamedService + Clone + Send + Sync + 'static,
         S::Future: Send + 'static,
     {
-        // What tonic generates is always ready.
+        // Generated tonic services are always ready.
         self.0.push((S::NAME, Arc::new(move |request| Box::pin(service.clone().call(request)))));
         self
     }
 
-    /// The service that was added last answers [`Error::TooLarge`] to a message of any size above its limit.
+    /// Makes the last added service return [`Error::TooLarge`] for any message above its limit.
     fn telling_limit(mut self, limit: usize) -> Routes {
         let Some((name, route)) = self.0.pop() else { return self };
         let telling: Route = Arc::new(move |request| {
@@ -174,7 +175,7 @@ impl Service<http::Request<Body>> for Routes {
     }
 }
 
-/// Answers other members.
+/// The service for other members.
 struct ForPeers(Arc<Member>);
 
 #[tonic::async_trait]
@@ -183,11 +184,11 @@ impl Peer for ForPeers {
         &self,
         _: Request<wire::IdentifyRequest>,
     ) -> Result<Response<wire::IdentifyResponse>, Status> {
-        // It takes no part any more.
+        // A stopped member must not count as reachable.
         self.0.check_open()?;
-        // Before the directory is open nobody knows what is in it.
+        // The directory's content is unknown until the quorum is open.
         let status = self.0.status().ok_or(Error::NoLeader)?;
-        // A vote alone says nothing: whoever asked for it may have lost its disk before anything was written.
+        // A stored vote proves nothing: the candidate may have lost its disk before anything was written.
         let founded = status.log_end > 0 || !status.voters.is_empty();
         Ok(Response::new(wire::IdentifyResponse {
             cluster_id: self.0.cluster_id.clone(),
@@ -214,7 +215,8 @@ impl Peer for ForPeers {
             }
             request => self.0.exchange_here(request).await?,
         };
-        let mut response = response_to_wire(response).ok_or_else(|| Status::internal("not for members"))?;
+        let mut response = response_to_wire(response)
+            .ok_or_else(|| Status::internal("this response type is not sent between members"))?;
         if let (Some((leader, epoch)), Some(AnswerBody::BeginEpoch(answer))) = (begun, &mut response.body)
             && response.error == 0
         {
@@ -234,7 +236,7 @@ impl Peer for ForPeers {
     }
 }
 
-/// Answers programs, and members that have found out who leads.
+/// The service for clients, and for members that forward to the leader.
 struct ForPrograms(Arc<Member>);
 
 #[tonic::async_trait]

@@ -1,4 +1,4 @@
-//! Who a member is, who the others are, and its limits.
+//! A member's identity, peers and limits.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -10,55 +10,64 @@ use ottla_raft::HostPort;
 
 use crate::Error;
 
-/// A batch of the log holds at most 8 MiB; this is left for what surrounds a command.
+/// A log batch holds at most 8 MiB, including the framing around a command.
 const LARGEST_COMMAND: usize = 8 * 1024 * 1024 - 1024;
 
-/// What a member is started with: [`Settings::new`], and whatever else is to be different.
+/// The configuration of a member. Start with [`Settings::new`] and change fields as needed;
+/// [`crate::Node::start`] validates it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Name of the cluster. A member talks to no other.
+    /// The cluster's name. A member rejects peers of other clusters.
     pub cluster: String,
-    /// Number of this member; no two have the same.
+    /// This member's id: unique in the cluster and not negative.
     pub id: i32,
-    /// `host:port` where the others and clients reach it, and where it listens unless [`Self::listener`] is there.
+    /// The `host:port` at which peers and clients reach this member. It also binds there, unless
+    /// [`Self::listener`] is set.
     pub address: String,
-    /// Where its log, votes and snapshots are. Made if it is not there, refused if it holds other files; of no use to two members at once.
+    /// The directory for the log, votes and snapshots. It is created if missing and locked while in use, and
+    /// must not contain unrelated files.
     pub directory: PathBuf,
-    /// The members that the cluster begins with, the same on each of them; see the method of this name.
+    /// The cluster's initial members, identical on every member; see the method of the same name.
     pub members: Vec<(i32, String)>,
-    /// Listens already.
+    /// An already bound listener to use instead of binding the address.
     pub listener: Option<TcpListener>,
-    /// Encrypts, and lets nobody in without a certificate.
+    /// Mutual TLS (mTLS) for all connections. The default is plaintext without authentication.
     pub tls: Option<Tls>,
-    /// A command is at most this large: 1 MiB, and never more than 8.
+    /// The maximum size of a command. The default is 1 MiB; it must be at least 1 KiB below 8 MiB.
     pub max_command_bytes: usize,
-    /// So many commands wait at most, for the disk, for other members or to be applied; then it is [`Error::Busy`].
+    /// The maximum number of commands waiting to be written, replicated or applied. Further ones get
+    /// [`Error::Busy`]. The default is 16,384.
     pub max_waiting_commands: usize,
-    /// The bytes of those commands.
+    /// The maximum total size of the waiting commands. The default is 32 MiB.
     pub max_waiting_bytes: usize,
-    /// A snapshot is made after so many bytes of commands: 64 MiB.
+    /// The number of log bytes after which a snapshot is written. The default is 64 MiB.
     pub snapshot_after_bytes: usize,
-    /// How long a call looks for a leader: 5 s.
+    /// How long a call keeps looking for a leader before it fails with [`Error::NoLeader`]. The default is 5
+    /// s.
     pub patience: Duration,
-    /// A leader that was not heard of for so long is replaced: 1 s. One whose process is gone is replaced at once.
+    /// The election timeout: how long a leader may be silent before it is replaced. The default is 1 s. A
+    /// leader that refuses connections is replaced immediately.
     pub leader_timeout: Duration,
-    /// Members promise their leader to elect nobody else for so long, and meanwhile it answers reads without asking them. Off at
-    /// first: a lost leader is then missed for that much longer, and clocks must count time alike to a tenth. At most half of
-    /// [`Self::leader_timeout`]; the same on every member, or the leader has to ask again.
+    /// The read lease: members promise their leader to elect no other for this long, and the leader serves
+    /// reads without contacting them in the meantime.
+    ///
+    /// Off (zero) by default, because it lengthens failover by up to this long and requires clock rates
+    /// within 10%. It must be at most half of [`Self::leader_timeout`]. Use the same value on every member,
+    /// or the leader falls back to contacting them.
     pub read_lease: Duration,
-    /// The file system.
+    /// The file system. Tests can substitute a simulated one.
     pub disk: Arc<dyn Disk>,
 }
 
-/// The files of mutual TLS, as PEM.
+/// The certificates and key for mutual TLS (mTLS), as PEM contents.
 #[derive(Clone)]
 pub struct Tls {
-    /// This member's certificate, with those between it and the authority. It must name the host of its address.
+    /// The certificate chain. A member's certificate must name the host of its address.
     pub certificate: Vec<u8>,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: Vec<u8>,
-    /// The authority that signed the certificates of all members and clients.
+    /// The CA certificate that signed the certificates of all members and clients.
     pub authority: Vec<u8>,
 }
 
@@ -69,7 +78,7 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Settings {
-    /// A member on its own, with the defaults.
+    /// Creates the default settings for a single-member cluster.
     pub fn new(
         cluster: impl Into<String>,
         id: i32,
@@ -95,24 +104,24 @@ impl Settings {
         }
     }
 
-    /// The members that the cluster begins with. Each of them is given the same list, at every start.
+    /// Sets the cluster's initial members. Give every member the same list at every start.
     ///
-    /// The first start needs all of them once. After that a member that is in the list or not, and whose directory is
-    /// empty, joins the cluster that is there: that is how one is added, and how a lost one is replaced.
+    /// The first start needs all of them to be up. Afterwards, a member with an empty directory joins the
+    /// existing cluster, whether it is in the list or not. That is how to add a member or replace a lost one.
     #[must_use]
     pub fn members<A: Into<String>>(mut self, members: impl IntoIterator<Item = (i32, A)>) -> Settings {
         self.members = members.into_iter().map(|(id, address)| (id, address.into())).collect();
         self
     }
 
-    /// Encrypts the way to other members and to clients, and asks all of them for a certificate.
+    /// Enables mutual TLS: all connections are encrypted, and peers and clients must present a certificate.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Settings {
         self.tls = Some(tls);
         self
     }
 
-    /// Checks everything that can be checked without a disk or a network; the members with their addresses taken apart.
+    /// Validates the settings without I/O, and returns the members with parsed addresses.
     pub(crate) fn check(&self) -> Result<Vec<(i32, HostPort)>, Error> {
         let refuse = |what: String| Err(Error::Settings(what));
         if self.cluster.is_empty() {
@@ -128,7 +137,9 @@ impl Settings {
             ));
         }
         if self.max_waiting_commands == 0 || self.max_waiting_bytes < self.max_command_bytes {
-            return refuse("max_waiting_commands and max_waiting_bytes must let one command in".to_owned());
+            return refuse(
+                "max_waiting_commands and max_waiting_bytes must allow at least one command".to_owned(),
+            );
         }
         if self.read_lease > self.leader_timeout / 2 {
             let (lease, timeout) = (self.read_lease, self.leader_timeout);
@@ -155,7 +166,7 @@ impl Settings {
     }
 }
 
-/// `host:port`; an IPv6 address is in brackets.
+/// Parses `host:port`. An IPv6 address is in brackets.
 pub(crate) fn host_port(address: &str) -> Result<HostPort, Error> {
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     match parts {

@@ -1,4 +1,4 @@
-//! What a node is told once: who it is, who it may ask, how long it waits.
+//! A node's identity, peers and timeouts.
 
 use uuid::Uuid;
 
@@ -7,23 +7,24 @@ use crate::{Endpoints, HostPort, Millis, ReplicaKey, VersionRange, Voter, VoterS
 /// The static part of a node. Defaults of the timings are Kafka's `controller.quorum.*`.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Requests with another cluster id are refused; requests without one are not.
+    /// The cluster id. Requests with a different one are rejected; requests without one are accepted.
     pub cluster_id: String,
     /// `node.id`.
     pub node_id: i32,
     /// Id of the metadata directory; never the zero uuid.
     pub directory_id: Uuid,
-    /// Controllers can be voters and so flush before they fetch on; plain brokers only observe.
+    /// Whether the node is a controller, which can become a voter and so flushes before its next fetch.
+    /// Brokers only observe.
     pub can_become_voter: bool,
-    /// Listener on which raft talks, such as `CONTROLLER`.
+    /// The name of the listener for Raft traffic, such as `CONTROLLER`.
     pub listener: String,
-    /// Where this node can be reached.
+    /// This node's advertised endpoints.
     pub endpoints: Endpoints,
     /// `kraft.version` levels this node supports.
     pub kraft_versions: VersionRange,
     /// `controller.quorum.voters`; used until the log or a snapshot holds a voter set.
     pub static_voters: VoterSet,
-    /// `controller.quorum.bootstrap.servers`; when empty the static voters are asked.
+    /// `controller.quorum.bootstrap.servers`. If it is empty, the static voters are used.
     pub bootstrap: Vec<HostPort>,
     /// `controller.quorum.election.timeout.ms`
     pub election_timeout_ms: Millis,
@@ -43,9 +44,9 @@ pub struct Config {
     pub fetch_snapshot_max_bytes: i32,
     /// `controller.quorum.auto.join.enable`
     pub auto_join: bool,
-    /// Runs early when the leader's endpoint refuses connections; not in Kafka.
+    /// Whether to start an election early when the leader refuses connections. Kafka does not.
     pub early_election: bool,
-    /// Runs soon after a start without a leader; not in Kafka.
+    /// Whether to start an election soon after starting without a leader. Kafka does not.
     pub early_start: bool,
 }
 

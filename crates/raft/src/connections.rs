@@ -1,4 +1,5 @@
-//! Outbound requests: at most one in flight per peer, a pause after a failure, a deadline for each.
+//! Outbound request tracking (Kafka's `RequestManager`): at most one in flight per peer, a timeout for each,
+//! and a backoff after a failure.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +10,9 @@ use crate::{Config, HostPort, Millis, NEVER};
 /// A peer to send to. Bootstrap servers whose id is unknown carry -2, -3, ... as in Kafka.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Destination {
-    /// Node id, or a negative stand-in.
+    /// The node id, or a negative placeholder.
     pub id: i32,
-    /// Where to connect.
+    /// The address.
     pub at: HostPort,
 }
 
@@ -52,7 +53,7 @@ impl Connections {
         }
     }
 
-    /// When may a request go to this peer? `now` or earlier means at once.
+    /// Returns the earliest time at which a request may be sent to this peer.
     pub(crate) fn ready_at(&self, id: i32) -> Millis {
         match self.links.get(&id) {
             None => Millis::MIN,
@@ -60,7 +61,7 @@ impl Connections {
         }
     }
 
-    /// Did a request to this peer run out of time?
+    /// Returns whether a request to this peer has timed out.
     pub(crate) fn has_timed_out(&self, id: i32, now: Millis) -> bool {
         matches!(self.links.get(&id), Some(Link::Awaiting { until, .. }) if *until <= now)
     }
@@ -69,7 +70,7 @@ impl Connections {
         matches!(self.links.get(&id), Some(Link::BackingOff { until }) if *until > now)
     }
 
-    /// When the request that is in flight (to anyone) runs out; `None` if nothing is.
+    /// Returns the earliest deadline of any in-flight request, or `None` if there is none.
     pub(crate) fn in_flight_until(&mut self, now: Millis) -> Option<Millis> {
         self.links.retain(|_, link| match link {
             Link::Awaiting { until, .. } | Link::BackingOff { until } => *until > now,
@@ -83,9 +84,9 @@ impl Connections {
             .min()
     }
 
-    /// Someone who may know the leader and can be asked now, or when to look again. Besides the bootstrap
-    /// servers these are the voters the log names: after some changes of the voter set the configured
-    /// servers may all be out of it.
+    /// Returns a server to query for the leader, or the time to try again. The candidates include the voters
+    /// from the log, because after several voter changes none of the configured bootstrap servers may be a
+    /// voter.
     pub(crate) fn bootstrap_server(
         &mut self,
         now: Millis,
@@ -119,12 +120,12 @@ impl Connections {
         self.links.insert(id, Link::Awaiting { correlation, until: now + self.timeout_ms });
     }
 
-    /// The peer whose answer carries this correlation id, if it is still waited for.
+    /// Returns the peer of the in-flight request with this correlation id.
     pub(crate) fn expected_from(&self, correlation: u64) -> Option<i32> {
         self.asked(correlation).map(|(id, _)| id)
     }
 
-    /// The peer whose answer carries this correlation id, if it is still waited for, and when it was asked.
+    /// Returns the peer and the send time of the in-flight request with this correlation id.
     pub(crate) fn asked(&self, correlation: u64) -> Option<(i32, Millis)> {
         self.links.iter().find_map(|(id, link)| match link {
             Link::Awaiting { correlation: waiting, until } if *waiting == correlation => {
@@ -134,7 +135,7 @@ impl Connections {
         })
     }
 
-    /// Notes how the answer to `correlation` went, unless everything was reset meanwhile.
+    /// Completes a request and starts the backoff if it failed. Does nothing if the request was reset.
     pub(crate) fn answered(&mut self, correlation: u64, well: bool, now: Millis) {
         let Some(id) = self.expected_from(correlation) else { return };
         if well {
@@ -148,7 +149,7 @@ impl Connections {
         self.links.remove(&id);
     }
 
-    /// Forgets every request: the role changed, answers to the old one mean nothing now.
+    /// Forgets all requests after a role change, so that their responses are ignored.
     pub(crate) fn reset_all(&mut self) {
         self.links.clear();
     }

@@ -1,24 +1,24 @@
-//! What the machine asks its runner to do, in order.
+//! The actions that the state machine returns to its caller.
 
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
 use crate::{Destination, ReplicaKey, Request, Response, SnapshotId, VoterSet};
 
-/// The caller's name for an inbound request; it comes back in [`Effect::Reply`], exactly once.
+/// The caller's id for an inbound request. It comes back exactly once, in [`Effect::Reply`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(pub u64);
 
-/// The caller's name for a linearizable read; it comes back from [`crate::Node::poll_read`], exactly once.
+/// The caller's id for a linearizable read. It comes back exactly once, from [`crate::Node::poll_read`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReadId(pub u64);
 
-/// One thing to do. Finish it before polling the next: later effects assume it is done.
+/// An action for the caller. Finish it before polling the next, because later effects depend on it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
     /// Write `quorum-state` and fsync it (invariant 2: before anything that follows).
     PersistElection(Election),
-    /// Append as leader. Offsets are assigned already; no fsync is asked for yet.
+    /// Append as the leader. The offsets are already assigned, and no fsync is needed yet.
     Append(Append),
     /// Append whole batches fetched from the leader, as they are.
     AppendFetched {
@@ -31,82 +31,82 @@ pub enum Effect {
     },
     /// fsync the log, then call [`crate::Node::handle_flushed`] with the token.
     Flush {
-        /// Names this flush.
+        /// The id of this flush.
         token: u64,
-        /// The log end when it was asked for.
+        /// The log end offset when the flush was requested.
         up_to: Offset,
     },
-    /// Cut the log back so that it ends here.
+    /// Truncate the log.
     Truncate {
         /// New log end.
         to: Offset,
     },
     /// Start an empty temporary file for this snapshot, dropping an earlier attempt.
     BeginSnapshot {
-        /// Which.
+        /// The snapshot's id.
         id: SnapshotId,
     },
     /// Append to the temporary file.
     WriteSnapshot {
-        /// Which.
+        /// The snapshot's id.
         id: SnapshotId,
         /// Bytes that are in the file already.
         position: u64,
-        /// More of it.
+        /// The bytes to append.
         bytes: Bytes,
     },
     /// Fsync and rename the file, drop the whole log, restart it empty at the snapshot's end, then call
     /// [`crate::Node::handle_snapshot_installed`] (or `handle_snapshot_rejected` if it does not verify).
     InstallSnapshot {
-        /// Which.
+        /// The snapshot's id.
         id: SnapshotId,
-        /// Its bytes.
+        /// The snapshot's size in bytes.
         size: u64,
     },
     /// Drop the temporary file.
     AbandonSnapshot {
-        /// Which.
+        /// The snapshot's id.
         id: SnapshotId,
     },
-    /// Send a request; its answer, or its failure, goes to [`crate::Node::handle_response`].
+    /// Send a request, and pass its response or failure to [`crate::Node::handle_response`].
     Send {
-        /// To whom.
+        /// The recipient.
         to: Destination,
-        /// Comes back with the answer.
+        /// The correlation id to pass back with the response.
         correlation: u64,
-        /// What.
+        /// The request.
         request: Request,
     },
-    /// Answer an inbound request, after filling in what `read` names.
+    /// Respond to an inbound request, after filling in the bytes that `read` specifies.
     Reply {
-        /// Which.
+        /// The request's id.
         request: RequestId,
-        /// With what.
+        /// The response.
         response: Response,
-        /// Bytes to be read from the log or a snapshot into the answer.
+        /// The log or snapshot bytes to read into the response.
         read: Option<Read>,
     },
     /// Everything before this offset is committed.
     HighWatermark(Offset),
-    /// The leader, or the epoch, is another.
+    /// The leader or the epoch changed.
     LeaderChanged(LeaderAndEpoch),
-    /// Something a person should know.
+    /// An event to log.
     Notice(Notice),
-    /// [`crate::Node::shutdown`] is through.
+    /// [`crate::Node::shutdown`] has completed.
     ShutdownComplete {
-        /// `false` if the timeout struck before a successor was known.
+        /// `false` if the timeout expired before a successor was known.
         graceful: bool,
     },
 }
 
-/// What `quorum-state` stores.
+/// The content of the `quorum-state` file (Kafka's `ElectionState`).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Election {
     /// Current epoch.
     pub epoch: LeaderEpoch,
     /// Its leader, if known.
     pub leader: Option<i32>,
-    /// Whom this node voted for in it.
+    /// The candidate that this node voted for in this epoch.
     pub voted: Option<ReplicaKey>,
     /// Voter ids; stored by `data_version` 0 only.
     pub voters: Vec<i32>,
@@ -135,7 +135,7 @@ pub enum Body {
 }
 
 impl Body {
-    /// How many records.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         match self {
             Body::Control(records) => records.len(),
@@ -143,7 +143,7 @@ impl Body {
         }
     }
 
-    /// No records?
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -188,77 +188,87 @@ pub enum Read {
     },
 }
 
-/// Who leads.
+/// The current leader and epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderAndEpoch {
     /// The leader, if known.
     pub leader: Option<i32>,
     /// The epoch.
     pub epoch: LeaderEpoch,
-    /// For this node as leader: where its epoch starts. What is before must be applied before it acts.
+    /// If this node is the leader, the first offset of its epoch. All earlier records must be applied before
+    /// it acts.
     pub epoch_start: Option<Offset>,
 }
 
-/// Worth a log line. Nothing here is fatal to the machine; most of it means that a peer is not what it
-/// should be.
+/// An event to log. None is fatal to this node; most indicate a misbehaving peer.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum Notice {
-    /// Invariant 1, as a peer tells it.
-    #[error("peer claims leader {claimed:?} in epoch {epoch}, but {known:?} leads it; refused")]
+    /// A peer's message would violate invariant 1 (one leader per epoch).
+    #[error(
+        "rejected a peer's claim that the leader of epoch {epoch} is {}: the known leader is {}",
+        crate::outcome::or_none(*.claimed),
+        crate::outcome::or_none(*.known)
+    )]
     TwoLeaders {
-        /// Its leader.
+        /// The leader according to the peer.
         claimed: Option<i32>,
-        /// Ours.
+        /// The leader known to this node.
         known: Option<i32>,
         /// The epoch.
         epoch: LeaderEpoch,
     },
-    /// Invariant 5, as the leader tells it: committed records would be lost.
-    #[error("leader asks to truncate to {to}, below the high watermark {high_watermark}; refused")]
+    /// The leader's diverging epoch would violate invariant 5 by discarding committed records.
+    #[error(
+        "rejected the leader's truncation to offset {to}, which is below the high watermark {high_watermark}"
+    )]
     TruncationBelowWatermark {
-        /// Asked for.
+        /// The requested truncation offset.
         to: Offset,
-        /// Ours.
+        /// The local high watermark.
         high_watermark: Offset,
     },
     /// Fetched batches that do not continue the log.
     #[error("fetched batch at offset {base_offset} epoch {epoch} does not continue a log that ends at {end}")]
     BatchOutOfOrder {
-        /// Of the batch.
+        /// The batch's base offset.
         base_offset: Offset,
-        /// Of the batch.
+        /// The batch's epoch.
         epoch: LeaderEpoch,
-        /// Ours.
+        /// The local log end offset.
         end: Offset,
     },
-    /// A FetchSnapshot answer that is not the one asked for.
-    #[error("snapshot answer does not continue {wanted:?} at byte {position}")]
+    /// A FetchSnapshot response does not match the request.
+    #[error(
+        "FetchSnapshot response does not continue the snapshot with end offset {} and epoch {} at byte {position}",
+        .wanted.end_offset,
+        .wanted.epoch
+    )]
     SnapshotOutOfOrder {
-        /// Asked for.
+        /// The requested snapshot.
         wanted: SnapshotId,
-        /// Asked for.
+        /// The requested position.
         position: u64,
     },
-    /// An error where raft expects none.
-    #[error("peer {peer} answered with unexpected error {code}")]
+    /// A response has an unexpected error code.
+    #[error("peer {peer} responded with unexpected error {}", crate::fault::error_name(*.code))]
     UnexpectedError {
-        /// Who.
+        /// The peer's id.
         peer: i32,
-        /// Kafka's number.
+        /// Kafka's error code.
         code: i16,
     },
-    /// Check-quorum struck.
+    /// The check-quorum timer expired, so the leader resigns.
     #[error("no majority of voters fetched for {silent_ms} ms; leader of epoch {epoch} resigns")]
     QuorumLost {
-        /// How long.
+        /// The time without fetches from a majority.
         silent_ms: i64,
-        /// Which epoch.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
     },
-    /// Invariant 8, as the log tells it.
+    /// A voter set in the log violates invariant 8.
     #[error("voter set at offset {offset} shares no majority with the one before it")]
     VotersDoNotOverlap {
-        /// Where.
+        /// The offset of the voters record.
         offset: Offset,
     },
 }

@@ -1,25 +1,25 @@
-//! The errors raft answers with, under Kafka's numbers.
+//! The Kafka error codes that Raft uses.
 
-/// An error code of a raft answer. The number is Kafka's; what clients call it is said by who answers them.
+/// The error code of a Raft response. The values are Kafka's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[repr(i16)]
 pub enum Fault {
     /// No error.
     #[default]
     None = 0,
-    /// Something broke here.
+    /// An unexpected internal error.
     UnknownServerError = -1,
     /// Not the leader of this epoch.
     NotLeaderOrFollower = 6,
-    /// Gave up waiting.
+    /// The request timed out.
     RequestTimedOut = 7,
     /// Shutting down, or not reachable.
     BrokerNotAvailable = 8,
-    /// The peer may not do this.
+    /// The peer is not authorized.
     ClusterAuthorizationFailed = 31,
-    /// The API or the feature level does not have it.
+    /// The API version or the feature level does not support the request.
     UnsupportedVersion = 35,
-    /// The request makes no sense.
+    /// The request is invalid.
     InvalidRequest = 42,
     /// The sender's epoch is old.
     FencedLeaderEpoch = 74,
@@ -29,7 +29,7 @@ pub enum Fault {
     SnapshotNotFound = 98,
     /// No such position in the snapshot.
     PositionOutOfRange = 99,
-    /// Another cluster.
+    /// The cluster id does not match.
     InconsistentClusterId = 104,
     /// The request was meant for another voter.
     InvalidVoterKey = 125,
@@ -37,12 +37,12 @@ pub enum Fault {
     DuplicateVoter = 126,
     /// No such voter.
     VoterNotFound = 127,
-    /// Any code that raft gives no meaning to.
+    /// Any code that Raft does not use.
     Other = i16::MIN,
 }
 
 impl Fault {
-    /// Kafka's number.
+    /// Returns Kafka's error code.
     pub fn code(self) -> i16 {
         match self {
             Fault::Other => -1,
@@ -50,7 +50,7 @@ impl Fault {
         }
     }
 
-    /// The fault with this number; codes that mean nothing to raft become [`Fault::Other`].
+    /// Converts a Kafka error code. Codes that Raft does not use become [`Fault::Other`].
     pub fn from_code(code: i16) -> Fault {
         use Fault::*;
         const KNOWN: [Fault; 16] = [
@@ -74,8 +74,32 @@ impl Fault {
         KNOWN.into_iter().find(|fault| *fault as i16 == code).unwrap_or(Other)
     }
 
-    /// Is there no error?
+    /// Returns whether this is [`Fault::None`].
     pub fn is_none(self) -> bool {
         self == Fault::None
     }
+}
+
+/// Returns Kafka's name for an error code, for log lines.
+pub(crate) fn error_name(code: i16) -> String {
+    let name = match Fault::from_code(code) {
+        Fault::None => "NONE",
+        Fault::UnknownServerError => "UNKNOWN_SERVER_ERROR",
+        Fault::NotLeaderOrFollower => "NOT_LEADER_OR_FOLLOWER",
+        Fault::RequestTimedOut => "REQUEST_TIMED_OUT",
+        Fault::BrokerNotAvailable => "BROKER_NOT_AVAILABLE",
+        Fault::ClusterAuthorizationFailed => "CLUSTER_AUTHORIZATION_FAILED",
+        Fault::UnsupportedVersion => "UNSUPPORTED_VERSION",
+        Fault::InvalidRequest => "INVALID_REQUEST",
+        Fault::FencedLeaderEpoch => "FENCED_LEADER_EPOCH",
+        Fault::UnknownLeaderEpoch => "UNKNOWN_LEADER_EPOCH",
+        Fault::SnapshotNotFound => "SNAPSHOT_NOT_FOUND",
+        Fault::PositionOutOfRange => "POSITION_OUT_OF_RANGE",
+        Fault::InconsistentClusterId => "INCONSISTENT_CLUSTER_ID",
+        Fault::InvalidVoterKey => "INVALID_VOTER_KEY",
+        Fault::DuplicateVoter => "DUPLICATE_VOTER",
+        Fault::VoterNotFound => "VOTER_NOT_FOUND",
+        Fault::Other => return format!("code {code}"),
+    };
+    name.to_owned()
 }

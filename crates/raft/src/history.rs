@@ -1,9 +1,9 @@
-//! A value that changes at log offsets: remembered so that truncation can take a change back.
+//! The history of a value by log offset, so that a truncation can revert changes (Kafka's `LogHistory`).
 
 use ottla_base::ids::Offset;
 
-/// Values by the offset of the record that set them, oldest first. A value that came from a snapshot stands
-/// at the last offset the snapshot contains (-1 for the bootstrap checkpoint).
+/// Values by the offset of the record that set them, oldest first. A value from a snapshot has the snapshot's
+/// last offset (-1 for the bootstrap checkpoint).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History<T>(Vec<(Offset, T)>);
 
@@ -25,7 +25,7 @@ impl<T> History<T> {
         self.0.last().map(|(_, value)| value)
     }
 
-    /// Where the newest value was set.
+    /// Returns the offset at which the newest value was set.
     pub fn last_offset(&self) -> Option<Offset> {
         self.0.last().map(|(offset, _)| *offset)
     }

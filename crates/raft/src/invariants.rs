@@ -1,13 +1,22 @@
-//! The rules of the metadata quorum, asserted in release builds too. A broken one is a bug here, never the
-//! doing of a peer (what peers get wrong is refused with a [`crate::Notice`]), and going on would corrupt
-//! the cluster: the process dies with the rule's number, which `docs/INVARIANTS.md` explains.
+//! The invariants of the metadata quorum, asserted in release builds too.
 //!
-//! 1 one leader per epoch; 2 epochs never decrease, votes are durable first; 3 the high watermark never
-//! falls; 4 it stands only on what a majority flushed; 5 the committed prefix never changes; 6 a leader
-//! holds every committed record and never truncates; 7 a log that does not start at 0 has a snapshot
-//! there; 8 one voter change at a time; 9 pre-votes disturb nobody; 10 with a majority there is progress.
-//! Rules 1, 5, 9 and 10 speak of several nodes: the simulation checks them. 47, among later ones: while a leader's lease
-//! lasts, nobody else is elected.
+//! A violation is a local bug; invalid input from peers is rejected with a [`crate::Notice`]. Continuing
+//! would corrupt the cluster, so the process panics with the invariant's number, which `docs/INVARIANTS.md`
+//! explains.
+//!
+//! 1. An epoch has at most one leader.
+//! 2. Epochs never decrease, and a vote is persisted before it is sent.
+//! 3. The high watermark never decreases.
+//! 4. The high watermark covers only records that a majority has flushed.
+//! 5. Committed records never change.
+//! 6. A leader has every committed record and never truncates.
+//! 7. A log that does not start at offset 0 has a snapshot that covers its start.
+//! 8. Only one voter change is in progress at a time.
+//! 9. Pre-votes do not disrupt a healthy leader.
+//! 10. The quorum makes progress while a majority is available.
+//!
+//! Invariant 47 adds that no other leader is elected while a leader's lease lasts. Invariants 1, 5, 9 and 10
+//! span several nodes, so the simulation checks them.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
@@ -37,7 +46,8 @@ pub(crate) fn watermark_grows(old: Option<Offset>, new: Offset) {
     invariant!(3, old.is_none_or(|old| new >= old), "high watermark {old:?} -> {new}");
 }
 
-/// 4: a majority of the present voters, the leader only with what it flushed, reaches the watermark.
+/// 4: a majority of the current voters has reached the high watermark. The leader counts only with its
+/// flushed offset.
 pub(crate) fn majority_holds<'a>(
     high_watermark: Offset,
     voters: impl ExactSizeIterator<Item = &'a Progress>,
@@ -61,7 +71,7 @@ pub(crate) fn not_leading(is_leader: bool, what: &str) {
     invariant!(6, !is_leader, "a leader must not {what}");
 }
 
-/// 7: what was dropped from the log is in a snapshot.
+/// 7: a snapshot covers everything before the log start offset.
 pub(crate) fn start_is_covered(log: &LogView) {
     let covered = log.start() == 0 || log.latest_snapshot().is_some_and(|id| id.end_offset >= log.start());
     invariant!(
@@ -87,7 +97,7 @@ pub(crate) fn change_is_alone(last_change: Option<Offset>, high_watermark: Optio
     );
 }
 
-/// 47: a voter that has promised its leader to elect nobody does not run itself.
+/// 47: a voter does not become a candidate while a lease that it granted is in effect.
 pub(crate) fn keeps_its_promise(now: Millis, promised_until: Millis) {
     invariant!(47, now >= promised_until, "runs at {now}, promised not to before {promised_until}");
 }

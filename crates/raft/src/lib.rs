@@ -1,24 +1,24 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Calling contract
 //!
-//! Nothing in here opens a socket, a file, a thread, a clock or a source of randomness. A program feeds
-//! [`Node`] with messages and the time, and carries out the [`Effect`]s it returns, **in order**:
+//! This crate uses no sockets, files, threads, clock or entropy. The caller passes messages and the time to a
+//! [`Node`], and carries out the [`Effect`]s that it returns, **in order**:
 //!
 //! ```text
-//! handle_request / handle_response / handle_timeout / propose / handle_flushed ...   what happened
-//! poll_effect                                                                        what to do about it
-//! next_timeout                                                                       when to come back
+//! handle_request / handle_response / handle_timeout / propose / handle_flushed ...   report an event
+//! poll_effect                                                                        get the next action
+//! next_timeout                                                                       get the next deadline
 //! ```
 //!
-//! The order of effects is the whole contract of durability. [`Effect::PersistElection`] and the log
-//! effects come before any message that depends on them, so a runner that finishes one effect before it
-//! starts the next can never tell the world something its disk does not know. [`Effect::Flush`] is the
-//! only one with an answer, [`Node::handle_flushed`]: until it arrives a leader does not count itself and
-//! a follower does not fetch on.
+//! Durability depends only on that order. [`Effect::PersistElection`] and the log effects come before any
+//! message that depends on them, so a caller that finishes each effect before the next never sends anything
+//! that its disk does not reflect. [`Effect::Flush`] completes asynchronously through
+//! [`Node::handle_flushed`]; until then a leader does not count its own copy, and a follower does not fetch
+//! again.
 //!
-//! The log lives outside. The machine keeps a [`LogView`] of it: start, end, epochs, snapshots.
-//! Numbered rules it asserts are in [`invariants`].
+//! The caller owns the log. The node keeps only a [`LogView`]: the start and end offsets, epochs and
+//! snapshots. [`invariants`] lists the numbered rules that it asserts.
 
 mod answer;
 mod config;

@@ -1,4 +1,4 @@
-//! What the machine knows of the log: its bounds, its epochs, its snapshots. Never its bytes.
+//! The state machine's view of the log: its offsets, epochs and snapshots, but no record data.
 
 use std::collections::BTreeMap;
 
@@ -28,18 +28,18 @@ pub struct EpochEnd {
     pub end_offset: Offset,
 }
 
-/// What a leader makes of a follower's (offset, last epoch).
+/// The result of validating a follower's fetch offset and last epoch (Kafka's `ValidOffsetAndEpoch`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Validity {
     /// The follower's log is a prefix of ours.
     Valid,
-    /// It is not: cut back to this point.
+    /// The logs diverge: the follower must truncate to this point.
     Diverging(EpochEnd),
-    /// Its history is gone here: load this snapshot.
+    /// The records that the follower needs were deleted: it must load this snapshot.
     Snapshot(SnapshotId),
 }
 
-/// A mirror of the log's metadata, kept in step by the effects the machine asks for.
+/// A mirror of the log's metadata, updated as the state machine emits effects.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct LogView {
     start: Offset,
@@ -50,11 +50,11 @@ pub struct LogView {
 }
 
 impl LogView {
-    /// A view of a log that was just opened: everything in it counts as flushed. `epochs` are
-    /// (epoch, start offset) ascending; `snapshots` are (id, bytes).
+    /// Creates the view of a freshly opened log, all of which counts as flushed. `epochs` are (epoch, start
+    /// offset) pairs in ascending order, and `snapshots` are (id, size) pairs.
     ///
-    /// Epochs older than the snapshot that the log starts behind are not of this log: they are what a power cut left of the one
-    /// before it.
+    /// Epochs older than the snapshot at the log start offset are dropped. A power loss can leave them over
+    /// from the log that the snapshot replaced.
     pub fn new(
         start: Offset,
         end: Offset,
@@ -67,17 +67,17 @@ impl LogView {
         Self { start, end, flushed: end, epochs, snapshots }
     }
 
-    /// First offset.
+    /// Returns the log start offset.
     pub fn start(&self) -> Offset {
         self.start
     }
 
-    /// Next offset.
+    /// Returns the log end offset.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// First offset that may be lost by a power cut.
+    /// Returns the first offset that a power loss may lose.
     pub fn flushed(&self) -> Offset {
         self.flushed
     }
@@ -105,18 +105,18 @@ impl LogView {
         self.snapshots.first_key_value().map(|(id, _)| *id)
     }
 
-    /// Bytes of a snapshot, if it is here.
+    /// Returns a snapshot's size in bytes, if it exists.
     pub fn snapshot_size(&self, id: SnapshotId) -> Option<u64> {
         self.snapshots.get(&id).copied()
     }
 
-    /// Is (last epoch, end offset) of some candidate at least as new as this log?
+    /// Returns whether a candidate's last epoch and end offset are at least as up to date as this log.
     pub fn is_behind_or_equal(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         (epoch, end) >= (self.last_epoch(), self.end)
     }
 
-    /// Where `epoch` ends here: the end of the largest known epoch not above it. An epoch above all known
-    /// ones answers with the end of the log.
+    /// Returns the largest known epoch not above `epoch`, with its end offset. For the latest epoch or a
+    /// later one, that is the log end offset.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> EpochEnd {
         let whole = EpochEnd { epoch: self.last_epoch(), end_offset: self.end };
         let next = self.epochs.partition_point(|(known, _)| *known <= epoch);
@@ -132,7 +132,7 @@ impl LogView {
         }
     }
 
-    /// Judges a follower's position (KIP-595 and KIP-630).
+    /// Validates a follower's fetch position (KIP-595 and KIP-630).
     pub fn validate(&self, offset: Offset, epoch: LeaderEpoch) -> Validity {
         if self.start == 0 && offset == 0 {
             return Validity::Valid;
@@ -149,7 +149,7 @@ impl LogView {
         Validity::Valid
     }
 
-    /// Where to cut this log so that it agrees with a leader that said its `theirs.epoch` ends there.
+    /// Returns the offset to truncate to, given the leader's diverging epoch.
     pub fn truncation_point(&self, theirs: EpochEnd) -> Offset {
         let point = if theirs.epoch == 0 {
             theirs.end_offset
@@ -180,7 +180,7 @@ impl LogView {
         }
     }
 
-    /// The log was thrown away in favour of a snapshot and starts, empty, at its end.
+    /// Replaces the log with a snapshot. The log restarts empty at the snapshot's end offset.
     pub(crate) fn restart_at(&mut self, id: SnapshotId, size: u64) {
         self.start = id.end_offset;
         self.end = id.end_offset;

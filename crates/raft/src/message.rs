@@ -1,5 +1,5 @@
-//! What nodes say to each other. One metadata partition is meant everywhere, so topics do not appear;
-//! whoever speaks the wire protocol wraps and unwraps these.
+//! Raft's requests and responses. There is only one metadata partition, so they name no topic. The caller
+//! converts them to and from the wire protocol.
 
 use bytes::Bytes;
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -25,7 +25,7 @@ pub enum Request {
     ApiVersions,
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, PartialEq, Debug)]
 #[allow(missing_docs)]
 pub enum Response {
@@ -43,53 +43,53 @@ pub enum Response {
     ApiVersions(ApiVersionsResponse),
 }
 
-/// Whom the answering node takes for the leader.
+/// The leader according to the responding node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leader {
     /// Its id, or `None` if unknown (-1 on the wire).
     pub id: Option<i32>,
-    /// The answering node's epoch.
+    /// The responding node's epoch.
     pub epoch: LeaderEpoch,
-    /// Where the leader is, on the listener the request came in on.
+    /// The leader's address on the listener that received the request.
     pub at: Option<HostPort>,
 }
 
 /// Vote (52): standard vote or pre-vote.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VoteRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// Whom the candidate believes it is asking.
+    /// The intended recipient.
     pub voter: Option<ReplicaKey>,
     /// The candidate.
     pub candidate: ReplicaKey,
-    /// Epoch it wants to win, or (pre-vote) is in.
+    /// The epoch that the candidate wants to win or, for a pre-vote, its current epoch.
     pub epoch: LeaderEpoch,
     /// Epoch of its last record.
     pub last_epoch: LeaderEpoch,
     /// Its log end.
     pub end_offset: Offset,
-    /// Only asking whether it would win.
+    /// Whether this is a pre-vote (KIP-996).
     pub pre_vote: bool,
 }
 
-/// Answer to Vote.
+/// The response to Vote.
 #[derive(Clone, PartialEq, Debug)]
 pub struct VoteResponse {
     /// Partition-level error.
     pub error: Fault,
     /// The voter's epoch and leader.
     pub leader: Leader,
-    /// Yes or no.
+    /// Whether the vote was granted.
     pub granted: bool,
 }
 
 /// BeginQuorumEpoch (53): a leader announces itself to voters that do not fetch from it.
 #[derive(Clone, PartialEq, Debug)]
 pub struct BeginEpochRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// Whom the leader believes it is telling.
+    /// The intended recipient.
     pub voter: Option<ReplicaKey>,
     /// The leader.
     pub leader_id: i32,
@@ -99,36 +99,36 @@ pub struct BeginEpochRequest {
     pub endpoints: Endpoints,
 }
 
-/// EndQuorumEpoch (54): a leader steps down and names who should follow it.
+/// EndQuorumEpoch (54): a leader resigns and names its preferred successors.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EndEpochRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
     /// The leader that resigns.
     pub leader_id: i32,
     /// Its epoch.
     pub epoch: LeaderEpoch,
-    /// Voters, best log first.
+    /// The preferred successors, most up to date first.
     pub successors: Vec<ReplicaKey>,
     /// Its addresses (version 1 and later).
     pub endpoints: Endpoints,
 }
 
-/// Answer to BeginQuorumEpoch and EndQuorumEpoch.
+/// The response to BeginQuorumEpoch and EndQuorumEpoch.
 #[derive(Clone, PartialEq, Debug)]
 pub struct EpochResponse {
     /// Partition-level error.
     pub error: Fault,
-    /// The answering node's view.
+    /// The responding node's leader and epoch.
     pub leader: Leader,
 }
 
 /// Fetch (1) of the metadata partition.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// Who fetches; a negative id is a client and no replica.
+    /// The fetching replica. A negative id means a client.
     pub replica: ReplicaKey,
     /// The fetcher's epoch.
     pub epoch: LeaderEpoch,
@@ -136,32 +136,34 @@ pub struct FetchRequest {
     pub offset: Offset,
     /// Epoch of its last record.
     pub last_epoch: LeaderEpoch,
-    /// Its high watermark: -1 unknown; `i64::MAX` from versions before 18, which never ask to hear of it.
+    /// Its high watermark, or -1 if unknown. Versions before 18 use `i64::MAX`, so a new high watermark never
+    /// completes their fetch.
     pub high_watermark: Offset,
     /// How long the leader may park the request.
     pub max_wait_ms: i32,
-    /// How much it may answer (at least one batch comes anyway).
+    /// The response's size limit. At least one batch is returned regardless.
     pub max_bytes: i32,
 }
 
-/// Answer to Fetch.
+/// The response to Fetch.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchResponse {
     /// Partition-level error.
     pub error: Fault,
-    /// The answering node's view.
+    /// The responding node's leader and epoch.
     pub leader: Leader,
     /// The leader's high watermark, -1 while unknown.
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
-    /// Cut back and fetch again.
+    /// The diverging epoch: the follower must truncate and fetch again.
     pub diverging: Option<EpochEnd>,
     /// Load this snapshot first.
     pub snapshot: Option<SnapshotId>,
-    /// Whole batches, back to back. Empty in the answer a leader makes: its runner reads them from the log.
+    /// Complete batches. Empty in a leader's [`Effect::Reply`](crate::Effect::Reply); the caller reads them
+    /// from the log.
     pub records: Bytes,
-    /// What is in `records`, one entry per batch; filled by whoever received them, after checking CRCs.
+    /// The metadata of each batch in `records`. The receiver fills it in after checking the CRCs.
     pub batches: Vec<BatchMeta>,
 }
 
@@ -183,26 +185,26 @@ pub struct BatchMeta {
 /// FetchSnapshot (59).
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchSnapshotRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaKey,
     /// The fetcher's epoch.
     pub epoch: LeaderEpoch,
-    /// Which snapshot.
+    /// The snapshot's id.
     pub snapshot: SnapshotId,
-    /// From which byte.
+    /// The byte position to read from.
     pub position: i64,
     /// At most this many bytes.
     pub max_bytes: i32,
 }
 
-/// Answer to FetchSnapshot.
+/// The response to FetchSnapshot.
 #[derive(Clone, PartialEq, Debug)]
 pub struct FetchSnapshotResponse {
     /// Partition-level error.
     pub error: Fault,
-    /// The answering node's view.
+    /// The responding node's leader and epoch.
     pub leader: Leader,
     /// Echo of the id; `None` when it is not there.
     pub snapshot: Option<SnapshotId>,
@@ -210,7 +212,8 @@ pub struct FetchSnapshotResponse {
     pub size: i64,
     /// Echo of the position.
     pub position: i64,
-    /// A slice of it. Empty in the answer a leader makes: its runner reads it from the file.
+    /// The requested bytes. Empty in a leader's [`Effect::Reply`](crate::Effect::Reply); the caller reads
+    /// them from the file.
     pub bytes: Bytes,
 }
 
@@ -219,15 +222,15 @@ pub struct FetchSnapshotResponse {
 pub struct DescribeResponse {
     /// Partition-level error; all else is empty then.
     pub error: Fault,
-    /// The answering node's view.
+    /// The responding node's leader and epoch.
     pub leader: Leader,
-    /// -1 if unknown.
+    /// The high watermark, or -1 if unknown.
     pub high_watermark: Offset,
     /// Voters, the leader among them.
     pub voters: Vec<ReplicaInfo>,
-    /// Others that fetched within five minutes.
+    /// The non-voters that fetched within the last five minutes.
     pub observers: Vec<ReplicaInfo>,
-    /// When this was asked: the leader reports it as its own two times.
+    /// The time of the request, which the leader reports as its own last fetch and caught-up times.
     pub now: Millis,
 }
 
@@ -240,7 +243,7 @@ pub struct ReplicaInfo {
     pub end_offset: Offset,
     /// Last fetch.
     pub last_fetch: Option<Millis>,
-    /// Last time it had everything.
+    /// The last time it was caught up.
     pub last_caught_up: Option<Millis>,
     /// Listeners; empty for observers.
     pub endpoints: Endpoints,
@@ -249,57 +252,57 @@ pub struct ReplicaInfo {
 /// AddRaftVoter (80).
 #[derive(Clone, PartialEq, Debug)]
 pub struct AddVoterRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// How long the client waits.
+    /// The client's timeout.
     pub timeout_ms: i32,
     /// The new voter.
     pub voter: ReplicaKey,
-    /// Where it listens.
+    /// The new voter's endpoints.
     pub endpoints: Endpoints,
-    /// Answer after commit (true) or right after the append.
+    /// Whether to respond after the commit instead of right after the append.
     pub ack_when_committed: bool,
 }
 
 /// RemoveRaftVoter (81).
 #[derive(Clone, PartialEq, Debug)]
 pub struct RemoveVoterRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
-    /// Who has to go.
+    /// The voter to remove.
     pub voter: ReplicaKey,
 }
 
-/// Answer to AddRaftVoter and RemoveRaftVoter.
+/// The response to AddRaftVoter and RemoveRaftVoter.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ChangeResponse {
     /// The error.
     pub error: Fault,
-    /// Words for the person who asked.
+    /// The error message for the user.
     pub message: Option<String>,
 }
 
 /// UpdateRaftVoter (82).
 #[derive(Clone, PartialEq, Debug)]
 pub struct UpdateVoterRequest {
-    /// `None` is not checked.
+    /// The cluster id. `None` is not checked.
     pub cluster_id: Option<String>,
     /// The sender's epoch.
     pub epoch: LeaderEpoch,
-    /// The sender as it is now.
+    /// The sender's current voter entry.
     pub voter: Voter,
 }
 
-/// Answer to UpdateRaftVoter.
+/// The response to UpdateRaftVoter.
 #[derive(Clone, PartialEq, Debug)]
 pub struct UpdateVoterResponse {
     /// The error.
     pub error: Fault,
-    /// The answering node's view.
+    /// The responding node's leader and epoch.
     pub leader: Leader,
 }
 
-/// What ApiVersions told us.
+/// The parts of an ApiVersions response that Raft uses.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ApiVersionsResponse {
     /// Top-level error.

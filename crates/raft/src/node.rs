@@ -1,4 +1,4 @@
-//! The machine: one replica of the metadata log.
+//! The Raft state machine of one replica of the metadata log.
 
 use std::collections::VecDeque;
 
@@ -15,7 +15,8 @@ use crate::{
     LogView, Millis, NEVER, Notice, ReadId, ReplicaKey, Request, SnapshotId, VoterSet, invariants,
 };
 
-/// One replica of the metadata log as a state machine. See the crate's head for how it is run.
+/// One replica of the metadata log as a state machine (Kafka's `KafkaRaftClient`). The [crate
+/// documentation](crate) has the calling contract.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) config: Config,
@@ -35,14 +36,15 @@ pub struct Node {
     pub(crate) announced: LeaderAndEpoch,
     pub(crate) transitions: u64,
     pub(crate) stopping: Option<Millis>,
-    /// What it has promised to a leader; see [`Self::promise`].
+    /// The expiry of the lease granted to a leader; see [`Self::promise`].
     pub(crate) promised_until: Millis,
     stopped: bool,
     wake_at: Millis,
 }
 
 impl Node {
-    /// A node from what its disk holds. It may have effects at once: a single voter elects itself here.
+    /// Creates a node from its restored state. Poll its effects right away: a single voter elects itself
+    /// here.
     pub fn new(config: Config, restored: Restored, now: Millis, seed: u64) -> Result<Node, RestoreError> {
         let Restored { election, log, voters, kraft_versions } = restored;
         if config.directory_id.is_nil() {
@@ -79,7 +81,7 @@ impl Node {
         Ok(node)
     }
 
-    /// The next thing to do. Flushes come last, one for everything appended since the one before.
+    /// Returns the next effect. A flush comes last and covers everything appended since the previous one.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         if let Some(effect) = self.effects.pop_front() {
             return Some(effect);
@@ -93,17 +95,17 @@ impl Node {
         None
     }
 
-    /// When [`Self::handle_timeout`] wants to be called at the latest. [`NEVER`] if only messages matter.
+    /// Returns the deadline for calling [`Self::handle_timeout`], or [`NEVER`] if no timer is running.
     pub fn next_timeout(&self) -> Millis {
         self.wake_at
     }
 
-    /// Time has passed.
+    /// Handles the timers that have expired.
     pub fn handle_timeout(&mut self, now: Millis) {
         self.drive(now);
     }
 
-    /// The log is on disk up to where it was when [`Effect::Flush`] with this token was polled.
+    /// Reports that the [`Effect::Flush`] with this token has completed.
     pub fn handle_flushed(&mut self, now: Millis, token: u64) {
         if let Some((asked, up_to)) = self.flush
             && asked == token
@@ -115,8 +117,13 @@ impl Node {
         self.drive(now);
     }
 
-    /// Appends record values (at least one) as one batch. Fails when this node does not lead or is on its
-    /// way out.
+    /// Appends record values as one batch.
+    ///
+    /// # Errors
+    /// This node is not the leader, or is resigning or shutting down.
+    ///
+    /// # Panics
+    /// If `values` is empty.
     pub fn propose(&mut self, now: Millis, values: Vec<Bytes>) -> Result<Proposed, NotLeader> {
         assert!(!values.is_empty(), "a proposal without records");
         let leading = match &self.role {
@@ -142,36 +149,36 @@ impl Node {
         self.drive(now);
     }
 
-    /// Leaves gracefully: a leader hands over first. [`Effect::ShutdownComplete`] says when it is done. Asked again, it
-    /// may take less time, not more.
+    /// Starts a graceful shutdown, in which a leader resigns first. [`Effect::ShutdownComplete`] reports the
+    /// end. A repeated call can only shorten the timeout.
     pub fn shutdown(&mut self, now: Millis, timeout_ms: Millis) {
         let until = now.saturating_add(timeout_ms);
         self.stopping = Some(self.stopping.map_or(until, |before| before.min(until)));
         self.drive(now);
     }
 
-    /// A snapshot of this node's own making is in place.
+    /// Records a snapshot that this node has written.
     pub fn snapshot_created(&mut self, id: SnapshotId, size: u64) {
         self.log.add_snapshot(id, size);
         self.voters.truncate_before(id.end_offset - 1);
         self.kraft_versions.truncate_before(id.end_offset - 1);
     }
 
-    /// The log was cut at its start: a snapshot covers what is gone.
+    /// Records a new log start offset. A snapshot must cover the deleted records.
     pub fn log_start_raised(&mut self, start: Offset) {
         self.log.raise_start(start);
         invariants::start_is_covered(&self.log);
     }
 
-    /// May a snapshot be made under this name? It must be committed, still in the log and of its epoch.
-    /// That it falls between two batches is the caller's to check.
+    /// Returns whether a snapshot may have this id: the offset must be committed, still in the log and in
+    /// that epoch. The caller must check that it is at a batch boundary.
     pub fn may_snapshot(&self, id: SnapshotId) -> bool {
         self.high_watermark.is_some_and(|committed| id.end_offset <= committed)
             && id.end_offset >= self.log.start()
             && self.log.validate(id.end_offset, id.epoch) == crate::Validity::Valid
     }
 
-    /// The role, with what it remembers.
+    /// Returns the current role and its state.
     pub fn role(&self) -> &Role {
         &self.role
     }
@@ -186,17 +193,17 @@ impl Node {
         self.role.leader(self.config.node_id)
     }
 
-    /// Does this node lead?
+    /// Returns whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }
 
-    /// Is this node in the newest voter set?
+    /// Returns whether this node is in the latest voter set.
     pub fn is_voter(&self) -> bool {
         self.voters().contains(&self.config.key())
     }
 
-    /// The newest voter set, committed or not: a set counts from its append.
+    /// Returns the latest voter set. A set takes effect when it is appended, before it is committed.
     pub fn voters(&self) -> &VoterSet {
         self.voters.last().unwrap_or(&self.config.static_voters)
     }
@@ -206,7 +213,7 @@ impl Node {
         self.voters.at(offset)
     }
 
-    /// Where the newest voter set stands in the log: -1 for the bootstrap checkpoint, `None` if static.
+    /// Returns the offset of the latest voter set: -1 for the bootstrap checkpoint, `None` for static voters.
     pub(crate) fn voters_offset(&self) -> Option<Offset> {
         self.voters.last_offset()
     }
@@ -231,12 +238,12 @@ impl Node {
         &self.log
     }
 
-    /// The static part.
+    /// Returns the configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// What `quorum-state` has to say now.
+    /// Returns the state to persist in `quorum-state`.
     pub(crate) fn election(&self) -> Election {
         Election {
             epoch: self.epoch,
@@ -247,9 +254,9 @@ impl Node {
         }
     }
 
-    /// May this node run for leader? Voters may. So may one that was removed by a change which, for all it
-    /// knows, never committed: if the others lack that change, they may need its vote, or its log, and a
-    /// cluster in which it stood aside could stay without a leader (Raft thesis, 4.2.2).
+    /// Returns whether this node may start an election. A voter may. So may a former voter whose removal is
+    /// not known to be committed: if the others lack that change, they may need its vote or its log, and
+    /// could otherwise stay without a leader (Raft dissertation, 4.2.2).
     pub(crate) fn may_run(&self) -> bool {
         let unsettled =
             self.voters_offset().is_some_and(|set| self.high_watermark.is_none_or(|hw| hw <= set));
@@ -269,7 +276,8 @@ impl Node {
         self.stopping.unwrap_or(NEVER)
     }
 
-    /// Voters, and who may become one, answer for what they say they have; plain observers do not.
+    /// Returns whether a flush is needed. Voters and potential voters must flush before they report an
+    /// offset; brokers need not.
     pub(crate) fn is_flush_owed(&self) -> bool {
         self.log.flushed() < self.log.end() && (self.config.can_become_voter || self.is_voter())
     }
@@ -278,14 +286,15 @@ impl Node {
         self.effects.push_back(Effect::Notice(notice));
     }
 
-    /// The leader as answers name it, with its address on `listener`.
+    /// Returns the leader for a response, with its address on `listener`.
     pub(crate) fn leader_info(&self, listener: &str) -> LeaderInfo {
         let id = self.leader();
         let endpoints = self.role.leader_endpoints(&self.config.endpoints);
         LeaderInfo { id, epoch: self.epoch, at: endpoints.get(listener).cloned() }
     }
 
-    /// Appends as leader: offsets, epochs and control state follow at once, durability with the next flush.
+    /// Appends as the leader. Offsets, epochs and control state update immediately; the next flush makes the
+    /// batch durable.
     pub(crate) fn append(&mut self, now: Millis, body: Body) -> Offset {
         let base_offset = self.log.end();
         let last_offset = base_offset + body.len() as Offset - 1;
@@ -323,7 +332,7 @@ impl Node {
         }
     }
 
-    /// Cuts the log and takes back what the cut records changed.
+    /// Truncates the log and reverts the control state that the removed records set.
     pub(crate) fn truncate(&mut self, to: Offset) {
         invariants::not_leading(self.is_leader(), "truncate");
         invariants::keeps_committed(self.high_watermark, to);
@@ -357,7 +366,8 @@ impl Node {
         }
     }
 
-    /// Sends unless the peer is busy or in its pause; says whether, and when to look again.
+    /// Sends a request unless the peer has one in flight or is backing off. Returns whether it was sent, and
+    /// when to try again.
     pub(crate) fn try_send(
         &mut self,
         now: Millis,
@@ -382,10 +392,9 @@ impl Node {
         self.try_send(now, Destination { id: voter, at }, |_| request).1
     }
 
-    /// Lets the role act until nothing changes any more.
+    /// Polls the current role until it stops changing.
     pub(crate) fn drive(&mut self, now: Millis) {
-        // A role change is followed by another look; more than a few in one moment only happen when all
-        // timeouts are configured to zero.
+        // Each role change needs another pass. More than a few happen only if all timeouts are zero.
         for _ in 0..16 {
             if self.finish_shutdown(now) {
                 self.wake_at = NEVER;

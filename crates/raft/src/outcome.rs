@@ -1,10 +1,10 @@
-//! What goes into a node at start, and what its calls answer.
+//! A node's restored state, and the results and errors of its calls.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
 use crate::{Election, History, LogView, SnapshotId, VoterSet};
 
-/// What the disk said at start.
+/// The state read from disk at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Restored {
     /// `quorum-state`, if there is one.
@@ -17,11 +17,14 @@ pub struct Restored {
     pub kraft_versions: History<i16>,
 }
 
-/// The disk contradicts itself.
+/// The state on disk is inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// Invariant 7.
-    #[error("the log starts at offset {start}, but no snapshot reaches that far (latest: {latest:?})")]
+    /// No snapshot covers the log start offset, which violates invariant 7.
+    #[error(
+        "the log starts at offset {start}, but no snapshot reaches that far (latest snapshot end offset: {})",
+        or_none(.latest.map(|id| id.end_offset))
+    )]
     MissingSnapshot {
         /// Log start.
         start: Offset,
@@ -42,8 +45,8 @@ pub struct SnapshotContent {
     pub voters: Option<VoterSet>,
 }
 
-/// Where a proposal stands in the log. It is committed once the high watermark passes `last_offset` while
-/// this node leads `epoch`; if the leadership is lost before that, its fate is unknown.
+/// The position of a proposal in the log. It is committed once the high watermark passes `last_offset` while
+/// this node leads `epoch`. If the leadership is lost before that, its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Proposed {
     /// First offset.
@@ -54,9 +57,9 @@ pub struct Proposed {
     pub epoch: LeaderEpoch,
 }
 
-/// The proposal was not appended.
+/// The proposal or read was rejected because this node is not the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not the leader of epoch {epoch}; the leader is {leader:?}")]
+#[error("not the leader of epoch {epoch} (known leader: {})", or_none(*.leader))]
 pub struct NotLeader {
     /// The leader, if known.
     pub leader: Option<i32>,
@@ -75,9 +78,14 @@ pub enum UpgradeError {
     Invalid {
         /// Finalized level.
         from: i16,
-        /// Wanted level.
+        /// The requested level.
         to: i16,
-        /// Why not.
+        /// The reason.
         why: &'static str,
     },
+}
+
+/// Formats an optional value for an error message.
+pub(crate) fn or_none(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "none".to_owned(), |value| value.to_string())
 }

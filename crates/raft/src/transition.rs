@@ -1,4 +1,5 @@
-//! From role to role. Every durable step is persisted before anything else is said.
+//! Role transitions (Kafka's `QuorumState`). A durable transition is persisted before any message that
+//! depends on it is sent.
 
 use std::mem;
 
@@ -26,7 +27,8 @@ impl Node {
         let local = self.key();
         let election_at = self.election_deadline(now);
         if leader == Some(local.id) && !mutant::is("resumes-lead") {
-            // It led this epoch: it must neither vote in it nor use its offsets again.
+            // The node led this epoch before the restart, so it must neither vote in it nor reuse its
+            // offsets.
             let unacknowledged = self.voters().ids().filter(|id| *id != local.id).collect();
             self.role = Role::Resigned(Resigned { unacknowledged, successors: Vec::new(), election_at });
         } else if (voted.is_some_and(|voted| voted.covers(&local)) || leader == Some(local.id))
@@ -59,18 +61,18 @@ impl Node {
         self.effects.push_back(Effect::PersistElection(self.election()));
     }
 
-    /// When a node that begins without a leader runs. Nothing is known yet of a leader whose time would have to run
-    /// out: if there is one, the voters that hear from it refuse the pre-vote, and name it. So those who begin
-    /// together need not wait for each other's timeouts. Not in Kafka.
+    /// Returns the first election time of a node that starts without a leader. Unlike Kafka, it need not wait
+    /// for a timeout: if a leader exists, the voters in contact with it reject the pre-vote and name it.
+    /// Nodes that start together therefore elect a leader quickly.
     fn first_election(&mut self, now: Millis, patient: Millis) -> Millis {
         if !self.config.early_start {
             return patient;
         }
-        // Time to find out who leads.
+        // Leave time to discover an existing leader.
         now + EARLY_STEP_MS + self.early_turn(None)
     }
 
-    /// A moment in [T, 2T) from now.
+    /// Returns a random time in [T, 2T) from now, where T is the election timeout.
     fn election_deadline(&mut self, now: Millis) -> Millis {
         let timeout = self.config.election_timeout_ms;
         now + timeout + self.random.below(timeout)
@@ -95,7 +97,7 @@ impl Node {
         })
     }
 
-    /// Puts the new role in place, persists it if asked, and lets go of what the old one held.
+    /// Enters a role, persists it if `durable`, and cleans up after the old role.
     fn enter(&mut self, epoch: LeaderEpoch, role: Role, durable: bool) {
         invariants::epoch_grows(self.epoch, epoch);
         self.transitions += 1;
@@ -115,7 +117,7 @@ impl Node {
         self.announce_leader();
     }
 
-    /// Nobody who waits for a leader is left waiting when it is one no more.
+    /// Fails all requests that were waiting on the former leader.
     fn dismiss_leader(&mut self, old: Leader) {
         for parked in old.parked {
             let response = self.fetch_refusal(Fault::NotLeaderOrFollower, &parked.listener);
@@ -137,7 +139,7 @@ impl Node {
             Role::Leader(role) => Some(role.epoch_start),
             _ => None,
         };
-        // A resigned leader has not been replaced: to the state machine it is gone all the same.
+        // A resigned leader has no successor yet, but the state machine must already see no leader.
         let leader = if matches!(self.role, Role::Resigned(_)) { None } else { self.leader() };
         let current = LeaderAndEpoch { leader, epoch: self.epoch, epoch_start };
         if current != self.announced {
@@ -146,7 +148,7 @@ impl Node {
         }
     }
 
-    /// A newer epoch without a reachable leader, or a pre-election that came to nothing.
+    /// Becomes unattached, after a newer epoch without a reachable leader or after a failed pre-vote.
     pub(crate) fn become_unattached(&mut self, now: Millis, epoch: LeaderEpoch, leader: Option<i32>) {
         let inherited = match &self.role {
             Role::Unattached(role) => Some(role.election_at),
@@ -156,7 +158,7 @@ impl Node {
             _ => None,
         };
         let election_at = match inherited {
-            // Only if nobody else manages to: a removed voter is the last resort.
+            // A removed voter runs only as a last resort, so it waits longer.
             _ if !self.is_voter() && self.may_run() => {
                 self.election_deadline(now) + 4 * self.config.election_timeout_ms
             }
@@ -168,7 +170,7 @@ impl Node {
         self.enter(epoch, Role::Unattached(Unattached { leader, voted, election_at }), true);
     }
 
-    /// The leader of an epoch and its address are known.
+    /// Becomes a follower of a leader whose endpoints are known.
     pub(crate) fn become_follower(
         &mut self,
         now: Millis,
@@ -182,9 +184,10 @@ impl Node {
         self.enter(epoch, role, true);
     }
 
-    /// Starts a pre-election in the current epoch.
+    /// Starts a pre-vote in the current epoch (KIP-996).
     pub(crate) fn become_prospective(&mut self, now: Millis) {
-        // A leader it might return to, if it cannot win; never itself, out of a former life.
+        // The leader to return to if the pre-vote fails. It is never this node, even if it led before a
+        // restart.
         let leader = self.leader().filter(|leader| *leader != self.config.node_id);
         let voted = self.role.voted(self.key());
         let role = Prospective {
@@ -201,7 +204,8 @@ impl Node {
         }
     }
 
-    /// Raises the epoch and votes for itself; on disk before the first request leaves.
+    /// Increments the epoch and votes for itself. The vote is persisted before the first Vote request is
+    /// sent.
     pub(crate) fn become_candidate(&mut self, now: Millis) {
         invariants::keeps_its_promise(now, self.free_to_vote_at());
         let tally = Tally::new(self.voters(), self.config.node_id);
@@ -213,7 +217,7 @@ impl Node {
         }
     }
 
-    /// Takes the lead of its epoch and writes its first batch.
+    /// Becomes the leader of the current epoch and appends the LeaderChange batch.
     pub(crate) fn become_leader(&mut self, now: Millis) {
         let Role::Candidate(candidate) = &self.role else { return };
         let granting = candidate.tally.granting();
@@ -243,7 +247,8 @@ impl Node {
         };
         self.enter(self.epoch, Role::Leader(Box::new(leader)), true);
         let mut first = vec![Control::LeaderChange { leader: local, voters: set.ids().collect(), granting }];
-        // The set of the bootstrap checkpoint enters the log here, and so does news about the leader itself.
+        // Write the voter set if it exists only in the bootstrap checkpoint, or if the leader's own entry is
+        // outdated.
         if self.kraft_version() >= 1 && (self.voters_offset() == Some(-1) || set.needs_update(&own)) {
             first.push(Control::KraftVersion(self.kraft_version()));
             first.push(Control::Voters(set.with_updated(own).unwrap_or(set)));
@@ -251,7 +256,8 @@ impl Node {
         self.append(now, Body::Control(first));
     }
 
-    /// Gives up the lead without giving up the epoch. Nothing is written: on disk it stays "leader is me".
+    /// Resigns without changing the epoch. Nothing is persisted: `quorum-state` still names this node as the
+    /// leader.
     pub(crate) fn become_resigned(&mut self, now: Millis) {
         let (local, key) = (self.config.node_id, self.key());
         let Role::Leader(leader) = &self.role else { return };

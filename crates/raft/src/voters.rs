@@ -1,4 +1,4 @@
-//! Who may vote: replica keys, endpoints, voter sets and the changes between them (KIP-853).
+//! Replica keys, endpoints, voter sets and voter changes (KIP-853).
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ impl ReplicaKey {
         Self { id, directory: (!directory.is_nil()).then_some(directory) }
     }
 
-    /// Does this key, as someone else wrote it down, mean `other`? Unknown directories match any.
+    /// Returns whether this key identifies `other`. If this key has no directory id, any directory matches.
     pub fn covers(&self, other: &ReplicaKey) -> bool {
         self.id == other.id && (self.directory.is_none() || self.directory == other.directory)
     }
@@ -83,7 +83,7 @@ impl Endpoints {
         self.0.len()
     }
 
-    /// Is nothing known?
+    /// Returns whether there are no endpoints.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -99,12 +99,12 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// Is `level` inside?
+    /// Returns whether the range includes `level`.
     pub fn contains(&self, level: i16) -> bool {
         self.min <= level && level <= self.max
     }
 
-    /// Not negative and not upside down.
+    /// Returns whether `0 <= min <= max`.
     pub fn is_valid(&self) -> bool {
         self.min >= 0 && self.max >= self.min
     }
@@ -115,9 +115,9 @@ impl VersionRange {
 pub struct Voter {
     /// Id and directory.
     pub key: ReplicaKey,
-    /// Where it listens.
+    /// The voter's listener endpoints.
     pub endpoints: Endpoints,
-    /// Which `kraft.version` levels it supports.
+    /// The supported `kraft.version` levels.
     pub kraft_versions: VersionRange,
 }
 
@@ -145,12 +145,12 @@ impl VoterSet {
         }))
     }
 
-    /// How many voters.
+    /// Returns the number of voters.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// No voters?
+    /// Returns whether there are no voters.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -170,12 +170,12 @@ impl VoterSet {
         self.0.get(&id)
     }
 
-    /// Is this replica one of the voters? A voter without a known directory matches by id alone.
+    /// Returns whether the replica is a voter. A voter without a directory id matches by node id alone.
     pub fn contains(&self, key: &ReplicaKey) -> bool {
         self.0.get(&key.id).is_some_and(|voter| voter.key.covers(key))
     }
 
-    /// Is this replica the one and only voter?
+    /// Returns whether the replica is the only voter.
     pub fn is_only(&self, key: &ReplicaKey) -> bool {
         self.len() == 1 && self.contains(key)
     }
@@ -190,7 +190,7 @@ impl VoterSet {
         self.len() / 2 + 1
     }
 
-    /// The set with one voter more; `None` if the id is taken.
+    /// Returns the set with `voter` added, or `None` if its id is taken.
     pub fn with_added(&self, voter: Voter) -> Option<VoterSet> {
         if self.0.contains_key(&voter.key.id) {
             return None;
@@ -200,7 +200,7 @@ impl VoterSet {
         Some(next)
     }
 
-    /// The set with one voter less; `None` if it is not exactly a voter or the last one.
+    /// Returns the set without `key`, or `None` if no voter has exactly that key or it is the last voter.
     pub fn with_removed(&self, key: &ReplicaKey) -> Option<VoterSet> {
         if self.len() < 2 || self.0.get(&key.id).map(|voter| voter.key) != Some(*key) {
             return None;
@@ -215,7 +215,8 @@ impl VoterSet {
         self.contains(&voter.key).then(|| self.replaced(voter))
     }
 
-    /// As [`Self::with_updated`], matching by id only: how a static set learns directory ids.
+    /// Like [`Self::with_updated`], but matches by node id only. A static voter set learns directory ids this
+    /// way.
     pub fn with_updated_by_id(&self, voter: Voter) -> Option<VoterSet> {
         self.0.contains_key(&voter.key.id).then(|| self.replaced(voter))
     }
@@ -226,13 +227,13 @@ impl VoterSet {
         next
     }
 
-    /// Is this voter in the set with other endpoints or versions than it has now?
+    /// Returns whether the set has this voter with different endpoints or versions.
     pub fn needs_update(&self, voter: &Voter) -> bool {
         self.0.get(&voter.key.id).is_some_and(|stored| stored.key.covers(&voter.key) && stored != voter)
     }
 
-    /// Can a majority of one set not exist without meeting a majority of the other? True when they differ
-    /// by at most one replica.
+    /// Returns whether the majorities of the two sets overlap (Kafka's `hasOverlappingMajority`): each set
+    /// has at most one replica that the other lacks.
     pub fn overlaps(&self, other: &VoterSet) -> bool {
         let missing = |a: &VoterSet, b: &VoterSet| {
             a.iter().filter(|voter| b.get(voter.key.id).map(|v| v.key) != Some(voter.key)).count()

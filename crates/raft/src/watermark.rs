@@ -1,29 +1,29 @@
-//! How far every replica is, and what follows from it: the high watermark.
+//! Replica progress and the high watermark derived from it.
 
 use ottla_base::ids::Offset;
 
 use crate::{Endpoints, Millis, ReplicaKey};
 
-/// What a leader knows of one replica.
+/// The leader's view of one replica (Kafka's `LeaderState.ReplicaState`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
     /// Id and directory.
     pub key: ReplicaKey,
     /// Listeners, for voters.
     pub endpoints: Endpoints,
-    /// Everything before this is durable there: the offset of its last valid fetch; for the leader itself
-    /// the end of what it flushed.
+    /// The offset below which the replica's log is durable: its last valid fetch offset, or the flushed
+    /// offset of the leader itself.
     pub end_offset: Option<Offset>,
-    /// When it last fetched.
+    /// The time of its last fetch.
     pub last_fetch: Option<Millis>,
-    /// When it last had everything the leader had.
+    /// The last time it was caught up with the leader.
     pub last_caught_up: Option<Millis>,
     /// The leader's log end at that fetch.
     leader_end_at_fetch: Option<Offset>,
 }
 
 impl Progress {
-    /// A replica that was never heard of.
+    /// Creates the state of a replica that has not fetched yet.
     pub fn unknown(key: ReplicaKey, endpoints: Endpoints) -> Self {
         Self {
             key,

@@ -1,5 +1,4 @@
-//! Changes of in-sync replicas as AlterPartition carries them to the controller, and its answer as the leader's machine
-//! takes it.
+//! Conversion between ISR proposals and AlterPartition requests and responses.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +12,8 @@ use uuid::Uuid;
 /// A partition: its topic's id and its index.
 type Key = (Uuid, i32);
 
-/// The request that asks for these [proposals](crate::Effects::proposal), of a broker in the epoch of its registration. Of
-/// each partition only the last is still wanted: an answer names the partition, not the proposal.
+/// Builds the AlterPartition request for these [proposals](crate::Effects::proposal). Only the last proposal
+/// of each partition is sent, because a response identifies the partition and not the proposal.
 pub fn alter_partition<'a>(
     broker_id: BrokerId,
     broker_epoch: i64,
@@ -27,7 +26,7 @@ pub fn alter_partition<'a>(
         let partition = PartitionData {
             partition_index,
             leader_epoch: proposal.leader_epoch,
-            // The ids alone are of versions before 3, which nobody here speaks.
+            // Only versions below 3 use this field, and they are never sent.
             new_isr: Vec::new(),
             new_isr_with_epochs: proposal.isr.iter().map(member).collect(),
             leader_recovery_state: i8::from(proposal.recovery == Recovery::Recovering),
@@ -41,8 +40,8 @@ pub fn alter_partition<'a>(
     AlterPartitionRequest { broker_id, broker_epoch, topics }
 }
 
-/// What the controller said of each partition, for [`Replica::answered`](crate::Replica::answered). Nothing where it
-/// refused the request as a whole: that is [`Refusal::Other`] for all of them.
+/// Returns each partition's result, for [`Replica::answered`](crate::Replica::answered). The map is empty
+/// after a top-level error; treat that as [`Refusal::Other`] for every partition.
 #[must_use]
 pub fn altered_partitions(response: &AlterPartitionResponse) -> BTreeMap<Key, AlterPartitionAnswer> {
     if response.error_code != 0 {

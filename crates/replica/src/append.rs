@@ -1,4 +1,4 @@
-//! Appending to a partition that this node leads.
+//! The leader's append path (Kafka's `Partition.appendRecordsToLeader`).
 
 use ottla_log::{AppendError, Error, LeaderAppend, Origin, Transaction, VerificationGuard};
 use ottla_protocol::ErrorCode;
@@ -11,31 +11,31 @@ use crate::flush::watermark_limit;
 use crate::role::Role;
 use crate::{Host, ProduceRules, Replica};
 
-/// What an append has done.
+/// The result of an append (Kafka's `LogAppendInfo`).
 #[derive(Debug, Clone, Copy)]
 pub struct Appended {
     /// The first record's offset.
     pub base_offset: i64,
-    /// The offset behind the last one: what [`Replica::acked`] is asked with.
+    /// The offset after the last record. Pass it to [`Replica::acked`].
     pub next_offset: i64,
-    /// The append time on a topic that stamps records itself; else -1.
+    /// The append time if the topic uses `LogAppendTime`, otherwise -1.
     pub log_append_time_ms: i64,
-    /// Where the log begins.
+    /// The log start offset.
     pub log_start_offset: i64,
-    /// The epoch it was appended in.
+    /// The leader epoch of the append.
     pub leader_epoch: i32,
-    /// Whether all in-sync replicas have it already.
+    /// Whether the high watermark has already passed the records.
     pub committed: bool,
-    /// Whether the topic asks for a flush before the answer. See also [`Host::reports_flushes`].
+    /// Whether `flush.messages` requires a flush before the response. See also [`Host::reports_flushes`].
     pub flush_due: bool,
-    /// Whether a segment was completed, which should be flushed soon.
+    /// Whether the append rolled a segment, which should be flushed soon.
     pub rolled: bool,
 }
 
-/// What the log has to know to check a batch of a transaction.
+/// The inputs for validating a transactional batch.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TransactionCheck {
-    /// What [`Replica::begin_verification`] gave, once the coordinator has confirmed the transaction.
+    /// The guard from [`Replica::begin_verification`], once the coordinator has confirmed the transaction.
     pub guard: Option<VerificationGuard>,
     /// The transaction version of a marker.
     pub version: i16,
@@ -47,26 +47,28 @@ impl TransactionCheck {
     }
 }
 
-/// Why a batch was not appended.
+/// The reason why a batch was not appended.
 #[derive(Debug)]
 pub enum AppendRefusal {
-    /// The partition takes none now.
+    /// The partition does not accept appends now.
     Code(ErrorCode),
-    /// The batch breaks a rule.
+    /// The batch failed validation.
     Rejected(Rejected),
-    /// With words of its own: it does not follow on what its producer wrote before, belongs to no transaction, or has too large a record.
+    /// An error with its own message, such as an out-of-order sequence number, an invalid transaction state
+    /// or an oversized record.
     Sequence(ErrorCode, String),
     /// The log could not be written.
     Storage(String),
-    /// There is no room: nothing was written, and the same records may be sent again.
+    /// The disk is full. Nothing was written, so the records can be retried.
     Full(String),
 }
 
 impl Replica {
-    /// What is asked of a client's batch, if there may be one now; with `acks_all` only while enough replicas are in sync.
+    /// Checks that the partition accepts a produce request and returns its validation rules. With `acks_all`,
+    /// it also checks `min.insync.replicas`.
     ///
     /// # Errors
-    /// NOT_ENOUGH_REPLICAS, or that this node does not lead.
+    /// NOT_ENOUGH_REPLICAS, or the errors of [`Replica::check_leader`].
     pub fn admit(&self, acks_all: bool) -> Result<ProduceRules, ErrorCode> {
         self.check_leader(-1)?;
         if acks_all {
@@ -87,7 +89,7 @@ impl Replica {
     /// Appends a client's batch, which [`ProduceRules::accept`] has checked.
     ///
     /// # Errors
-    /// The lead may have gone meanwhile; else what the log says.
+    /// This broker is no longer the leader, or the log rejected the batch or failed.
     pub fn append(
         &mut self,
         accepted: Accepted<'_>,
@@ -103,11 +105,12 @@ impl Replica {
         self.write(&append, accepted, host)
     }
 
-    /// Begins to verify a producer's transaction (KIP-890): the guard goes with the append once the transaction coordinator
-    /// has confirmed the transaction. `None` if the transaction is open here already.
+    /// Starts transaction verification (KIP-890). Pass the guard to the append once the transaction
+    /// coordinator has confirmed the transaction. Returns `None` if the transaction is already open on this
+    /// partition.
     ///
     /// # Errors
-    /// This node does not lead.
+    /// The errors of [`Replica::check_leader`].
     pub fn begin_verification(
         &mut self,
         (id, epoch): (i64, i16),
@@ -121,11 +124,12 @@ impl Replica {
             .and_then(|log| log.begin_verification(host.wall_ms(), id, sequence, epoch, supports_epoch_bump)))
     }
 
-    /// Appends a batch of this node's own making (coordinator records, markers): in this epoch only, or whenever this node
-    /// leads.
+    /// Appends a batch that this broker built: coordinator records or a transaction marker. If `leader_epoch`
+    /// is given, it must be the current one.
     ///
     /// # Errors
-    /// This node does not lead in that epoch, too few replicas are in sync, or what the log says.
+    /// This broker is not the leader in that epoch, the ISR is too small, or the log rejected the batch or
+    /// failed.
     pub fn append_own(
         &mut self,
         batch: &[u8],
@@ -139,7 +143,7 @@ impl Replica {
         if self.check_leader(-1).is_err() || self.leader_epoch != leader_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        // What a coordinator writes is as durable as what acks=all asks for.
+        // Coordinator writes have the durability of acks=all.
         self.check_in_sync()?;
         let transaction = check.with(host);
         let append = LeaderAppend { now_ms: wall_ms, leader_epoch, origin: Origin::Coordinator, transaction };
@@ -147,17 +151,17 @@ impl Replica {
         self.write(&append, accepted, host).map_err(|refusal| match refusal {
             AppendRefusal::Code(code) => code,
             AppendRefusal::Rejected(_) => ErrorCode::UnknownServerError,
-            // A transaction that is over, or the marker of a coordinator that is none any more.
+            // The transaction has ended, or the marker comes from a fenced coordinator.
             AppendRefusal::Sequence(code, message) => {
-                info!("{self:?}: {message}");
+                info!("partition {self:?} rejected a coordinator's batch: {message}");
                 code
             }
             AppendRefusal::Full(message) => {
-                error!("{self:?}: {message}; delete topics, lower their retention or enlarge the disk");
+                error!("failed to append to partition {self:?}: {message}; delete topics, lower their retention or enlarge the disk");
                 ErrorCode::KafkaStorageError
             }
             AppendRefusal::Storage(message) => {
-                error!("{self:?}: {message}");
+                error!("failed to append to partition {self:?}: {message}");
                 ErrorCode::KafkaStorageError
             }
         })
@@ -175,11 +179,11 @@ impl Replica {
         let appended = log.append_as_leader(append, &[accepted]).map_err(refusal)?;
         let mut flush_due = appended.flush_due;
         if appended.duplicate {
-            // It may be on its way to the disk still.
+            // The original batch may not be flushed yet.
             flush_due |=
                 log.unflushed() >= self.config.flush_messages && log.recovery_point() <= appended.last_offset;
         } else {
-            // Alone, a leader needs no clock.
+            // A leader without followers skips reading the clock.
             let now_ms = if leader.remotes().is_empty() { 0 } else { host.now_ms() };
             if flush_due && host.reports_flushes() {
                 leader.limit_watermark(watermark_limit(log));

@@ -1,7 +1,8 @@
-//! The checkpoint files of a log directory, and what they say of each partition.
+//! The offset checkpoint files of a log directory (Kafka's `OffsetCheckpointFile`).
 //!
-//! After a crash the files are believed: what lies below a recovery point is taken for durable, and what lies below a first dirty offset
-//! for compacted. So they never say more than the logs have, whatever is cut, deleted, made anew or found shorter than it was.
+//! Crash recovery trusts these files: records below the recovery point count as durable, and records below
+//! the first dirty offset as compacted. A checkpoint must therefore never be ahead of its log, even when the
+//! log is truncated, deleted, recreated or found shorter than it was.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,24 +17,24 @@ const KINDS: [CheckpointKind; 4] = [
     CheckpointKind::Cleaner,
 ];
 
-/// A topic and an index.
+/// A topic name and a partition index.
 type Name = (Arc<str>, i32);
 
-/// What the checkpoint files say of a partition.
+/// The checkpointed offsets of one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Checkpoints {
-    /// What lies below is durable.
+    /// The offset below which all records are durable.
     pub recovery_point: i64,
-    /// Where the log begins, if that is within its first segment.
+    /// The log start offset, if it is above the base offset of the first segment.
     pub log_start: Option<i64>,
     /// The high watermark.
     pub high_watermark: i64,
-    /// Of a log that was compacted: up to where.
+    /// The offset up to which the log has been compacted, if it has been.
     pub first_dirty: Option<i64>,
 }
 
 impl Checkpoints {
-    /// Those of this log.
+    /// Returns the current offsets of `log`.
     #[must_use]
     pub fn of(log: &Log) -> Checkpoints {
         let first = log.segments().next().map_or(0, |(base, _)| base);
@@ -46,7 +47,7 @@ impl Checkpoints {
         }
     }
 
-    /// What one kind of file says, if it names the partition.
+    /// Returns the offset for one checkpoint file, or `None` if the partition has no entry in it.
     #[must_use]
     pub fn of_kind(&self, kind: CheckpointKind) -> Option<i64> {
         match kind {
@@ -66,51 +67,53 @@ impl Checkpoints {
         }
     }
 
-    /// Whether they vouch for what a log has not: that it is durable, or compacted.
+    /// Returns whether the recovery point or the first dirty offset is ahead of that of `log`.
     #[must_use]
     pub fn exceed(&self, log: &Log) -> bool {
         self.recovery_point > log.recovery_point() || self.first_dirty.unwrap_or(0) > log.first_dirty()
     }
 }
 
-/// Partitions that lie in a log directory and are not opened yet, with what the checkpoint files say of them: that goes on to hold.
+/// The partitions of a log directory that are not open yet. Their checkpoint entries are preserved when the
+/// files are rewritten.
 #[derive(Debug, Default)]
 pub struct Unopened {
     held: HashMap<Name, Checkpoints>,
-    /// What the files say of partitions that do not lie there.
+    /// Entries of partitions that are no longer in the directory.
     gone: HashMap<Name, Checkpoints>,
 }
 
 impl Unopened {
-    /// Whether this partition lies there, and is not opened yet.
+    /// Returns whether the partition is in the directory and not open yet.
     #[must_use]
     pub fn holds(&self, topic: &Arc<str>, index: i32) -> bool {
         self.held.contains_key(&(topic.clone(), index))
     }
 
-    /// Whether all that lies there was opened.
+    /// Returns whether every partition of the directory has been opened.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
-    /// Their topics and indexes.
+    /// Returns the topic and index of each unopened partition.
     pub fn names(&self) -> impl Iterator<Item = (&str, i32)> {
         self.held.keys().map(|(topic, index)| (&**topic, *index))
     }
 
-    /// What the files say of a partition that is about to be opened or made, once; for [`CheckpointFiles::opened`].
+    /// Removes and returns the checkpoints of a partition that is about to be opened or created. Pass them to
+    /// [`CheckpointFiles::opened`].
     pub fn take(&mut self, topic: &Arc<str>, index: i32) -> Checkpoints {
         let name = (topic.clone(), index);
         let taken = self.held.remove(&name).or_else(|| self.gone.remove(&name)).unwrap_or_default();
         if self.held.is_empty() {
-            // A map keeps the room it once needed.
+            // Free the map's capacity.
             self.held = HashMap::new();
         }
         taken
     }
 
-    /// A partition that is not opened goes by another name from now on.
+    /// Records that an unopened partition's directory was renamed, so its entries are no longer written.
     pub fn put_aside(&mut self, topic: &Arc<str>, index: i32) {
         let name = (topic.clone(), index);
         if let Some(said) = self.held.remove(&name) {
@@ -118,7 +121,7 @@ impl Unopened {
         }
     }
 
-    /// What a file goes on to say of them.
+    /// Returns the entries that a checkpoint file must keep for the unopened partitions.
     pub fn entries(&self, kind: CheckpointKind) -> impl Iterator<Item = CheckpointEntry> {
         self.held.iter().filter_map(move |((topic, index), said)| {
             let offset = said.of_kind(kind).filter(|offset| *offset > 0)?;
@@ -131,17 +134,17 @@ impl Unopened {
 #[derive(Debug)]
 pub struct CheckpointFiles {
     dir: LogDir,
-    /// What each says, unless it says nothing.
+    /// The last content read from or written to each file.
     said: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
-    /// How often logs were cut.
+    /// The number of log truncations so far.
     cuts: u64,
 }
 
 impl CheckpointFiles {
-    /// Reads the files of a directory in which these partitions lie.
+    /// Reads the checkpoint files of `dir`, which contains `partitions`.
     ///
     /// # Errors
-    /// The disk fails, or a file is damaged that logs cannot be opened without.
+    /// An I/O error, or a corrupt file other than the cleaner's checkpoint.
     pub fn read(
         dir: &LogDir,
         partitions: impl IntoIterator<Item = Name>,
@@ -151,9 +154,12 @@ impl CheckpointFiles {
         let mut unopened = Unopened { held, gone: HashMap::new() };
         for kind in KINDS {
             let entries = match dir.read_checkpoint(kind) {
-                // Without it logs are compacted from their start once more, which is no reason not to serve them.
+                // Losing this file only means that the logs are compacted from the start again, so they are
+                // still served.
                 Err(error @ Error::Corrupt { .. }) if kind == CheckpointKind::Cleaner => {
-                    tracing::warn!("{error}; the logs here are compacted anew");
+                    tracing::warn!(
+                        "failed to read the cleaner checkpoint: {error}; the logs in this directory will be compacted from the start"
+                    );
                     Vec::new()
                 }
                 entries => entries?,
@@ -173,25 +179,28 @@ impl CheckpointFiles {
         Ok((files, unopened))
     }
 
-    /// What a file says of a partition.
+    /// Returns a partition's offset in one checkpoint file.
     #[must_use]
     pub fn says(&self, kind: CheckpointKind, topic: &str, index: i32) -> Option<i64> {
         let entry = self.said.get(&kind)?.iter().find(|it| it.partition == index && *it.topic == *topic);
         entry.map(|entry| entry.offset)
     }
 
-    /// How often logs were cut by now. To be asked before the logs are asked what they have.
+    /// Returns the number of log truncations so far. Read it before collecting the offsets for
+    /// [`CheckpointFiles::write`].
     #[must_use]
     pub fn cuts(&self) -> u64 {
         self.cuts
     }
 
-    /// Has a file say this, of partitions that are open and of those that are [not](Unopened::entries), unless it says so already:
-    /// an idle node writes nothing. Returns whether it says so now: not if a log was cut since there were so many `cuts`, which may
-    /// have less by now than the entries say.
+    /// Writes a checkpoint file, unless its content is unchanged: an idle node writes nothing. `entries` must
+    /// cover both the open and the [unopened](Unopened::entries) partitions.
+    ///
+    /// Returns whether the file is up to date. The recovery point and cleaner checkpoints are not written if
+    /// a log was truncated after `cuts` was read, because `entries` may then be ahead of that log.
     ///
     /// # Errors
-    /// It could not be written.
+    /// The file could not be written.
     pub fn write(
         &mut self,
         kind: CheckpointKind,
@@ -210,10 +219,11 @@ impl CheckpointFiles {
         Ok(true)
     }
 
-    /// Has the files say no more than these offsets of a partition that was cut. To be done before the partition grows again.
+    /// Lowers the checkpoints of a truncated partition to at most these offsets. Call it before appending to
+    /// the partition again.
     ///
     /// # Errors
-    /// They could not be written.
+    /// A file could not be written.
     pub fn lower(
         &mut self,
         topic: &str,
@@ -239,11 +249,12 @@ impl CheckpointFiles {
         written
     }
 
-    /// A log was opened or made, of whose name the files said this: they are [lowered](CheckpointFiles::lower) where it has less.
-    /// They may speak of a partition that was deleted or put aside, or the log has lost records.
+    /// [Lowers](CheckpointFiles::lower) the checkpoints of a newly opened or created log if they are ahead of
+    /// it. That happens when they belong to a deleted or renamed partition of the same name, or when the log
+    /// has lost records.
     ///
     /// # Errors
-    /// They could not be written.
+    /// A file could not be written.
     pub fn opened(&mut self, said: &Checkpoints, log: &Log, topic: &str, index: i32) -> Result<(), Error> {
         match said.exceed(log) {
             true => self.lower(topic, index, log.recovery_point(), log.first_dirty()),
@@ -301,7 +312,7 @@ mod tests {
         }
         assert_eq!(points(), [entry("gone", 0), entry("later", 70), entry("shorter", 0)]);
 
-        // What nobody has opened yet keeps its line.
+        // An unopened partition keeps its entry.
         let entries = [entry("shorter", 5)].into_iter().chain(unopened.entries(kind)).collect();
         let cuts = files.cuts();
         assert!(files.write(kind, entries, cuts).expect("room"));

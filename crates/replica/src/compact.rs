@@ -1,7 +1,8 @@
-//! Compaction of a replica's log: each thing that belongs to it, in its order.
+//! Log compaction of one replica, step by step (Kafka's `Cleaner`).
 //!
-//! A [`Cleaning`] goes on in turns. What needs the replica is short; what takes long needs only its files. So whoever holds
-//! the replica is asked for it each time ([`Holder`]): in between it serves, is cut, or goes.
+//! Steps that need the replica are short; the long ones need only its files. A [`Cleaning`] therefore borrows
+//! the replica from its [`Holder`] for each step. In between, the replica can serve requests, be truncated or
+//! be removed.
 
 use ottla_log::{
     CheckpointKind, Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness,
@@ -10,65 +11,66 @@ use ottla_log::{
 
 use crate::Replica;
 
-/// Whoever holds a replica while its log is compacted.
+/// The owner of a replica whose log is being compacted.
 pub trait Holder {
-    /// Lends the replica, for a moment. `None` when it is gone, or another log has the place of the one that is compacted.
+    /// Runs `act` on the replica. Returns `None` if the replica was removed or its log was replaced.
     fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R>;
 
-    /// Does what makes the log durable, together with whatever else is made durable in its directory: two flushes of one log
-    /// at the same time would take each other's files away.
+    /// Runs a flush, serialized with the other flushes of the log directory: two concurrent flushes of one
+    /// log would take each other's files.
     ///
     /// # Errors
     /// The disk failed.
     fn flush(&mut self, work: FlushWork) -> Result<Flushed, Error>;
 
-    /// Writes what the logs of its directory say to a checkpoint file. If there is no room for it, it says less than it could.
+    /// Writes a checkpoint file for the logs of the directory. If the disk is full, the file may stay behind
+    /// the logs.
     fn write_checkpoint(&mut self, kind: CheckpointKind);
 
-    /// Milliseconds since 1970.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch.
     fn wall_ms(&self) -> i64;
 }
 
-/// What there is to compact.
+/// The compaction work that a log has pending (Kafka's `LogToClean`).
 #[derive(Debug, Clone, Copy)]
 pub struct Backlog {
-    /// How much of the log.
+    /// The clean and dirty bytes of the log.
     pub dirtiness: Dirtiness,
-    /// Whether the topic's configuration asks for it now.
+    /// Whether the topic's configuration requires compaction now.
     pub is_due: bool,
-    /// The most bytes that lie on the disk twice at one moment.
+    /// The most extra disk space that the compaction needs at any time, in bytes.
     pub room: u64,
 }
 
-/// What a compaction has done.
+/// The result of a finished compaction.
 #[derive(Debug, Clone, Copy)]
 pub struct Compacted {
-    /// What was read, kept and written.
+    /// The amounts read, retained and written.
     pub counts: CompactionCounts,
-    /// Offsets from where to where were not compacted before.
+    /// The start and end offsets of the dirty range that was compacted.
     pub dirty: (i64, i64),
 }
 
-/// What a turn has come to.
+/// The outcome of one compaction step.
 #[derive(Debug, Clone, Copy)]
 pub enum Turn {
-    /// There is more to do.
+    /// More steps are needed.
     GoesOn,
-    /// All is done.
+    /// The compaction has finished.
     Done(Compacted),
-    /// It has ended before that: there is nothing to compact, the pace said no, or the log is not there any more.
+    /// The compaction ended early: there was nothing to compact, the throttle aborted it, or the log is gone.
     Stopped,
 }
 
-/// One compaction of one log. It may end at any moment: the log is whole after every turn.
+/// One compaction of one log. It can be dropped between steps, because each step leaves the log consistent.
 #[derive(Debug, Default)]
 pub struct Cleaning {
-    /// The compaction, and where the log was dirty from. `None` before the first turn.
+    /// The compaction and the first dirty offset at its start. `None` before the first step.
     begun: Option<(Box<Compaction>, i64)>,
 }
 
 impl Cleaning {
-    /// Does the next piece of work.
+    /// Runs the next step. Blocks on disk I/O.
     ///
     /// # Errors
     /// The disk failed, or a batch cannot be read. The log stays as it is.
@@ -80,7 +82,7 @@ impl Cleaning {
     ) -> Result<Turn, Error> {
         let Some((compaction, from)) = &mut self.begun else { return self.begin(holder) };
         let step = match compaction.step(tools, pace) {
-            // What it reads was cut off or deleted meanwhile.
+            // The source segments were truncated or deleted in the meantime.
             Err(_) if !holder.lend(|replica| replica.has_sources_of(compaction)).unwrap_or(false) => {
                 return Ok(Turn::Stopped);
             }
@@ -98,14 +100,14 @@ impl Cleaning {
         };
         let replace = |replica: &mut Replica| Some(replica.log_mut()?.replace_segments(rewritten));
         let Some(replaced) = holder.lend(replace).flatten() else { return Ok(Turn::Stopped) };
-        // What it has read was cut off or deleted meanwhile. The rest of it is still to be compacted.
+        // The source segments were truncated or deleted in the meantime. What remains of them is still dirty.
         let Some(replaced) = replaced? else { return Ok(Turn::Stopped) };
         replaced.settle()?;
         Ok(Turn::GoesOn)
     }
 
-    /// Makes durable what is to be compacted. Compaction leaves gaps, which a start takes for what they are where the
-    /// checkpoint says that all was durable.
+    /// Flushes the segments to be compacted, then starts the compaction. Compaction leaves offset gaps, which
+    /// recovery accepts as such only below the checkpointed recovery point.
     fn begin(&mut self, holder: &mut impl Holder) -> Result<Turn, Error> {
         let now_ms = holder.wall_ms();
         let work = holder.lend(|replica| replica.log_mut().map(Log::flush_work_of_completed)).flatten();
@@ -142,25 +144,27 @@ impl Replica {
         })
     }
 
-    /// Whether its topic is compacted, and it is there.
+    /// Returns whether the topic has `cleanup.policy=compact` and the replica is still open.
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         self.config.cleanup.compact && self.log.is_some()
     }
 
-    /// How much there is to compact; `None` where the topic is not compacted. Completes the segment that is written to where
-    /// compaction waits for that: from `complete_at_bytes` on also because it has outgrown the rest, for logs that are to
-    /// stay small.
+    /// Returns the pending compaction work, or `None` if the topic is not compacted.
+    ///
+    /// Rolls the active segment if compaction is waiting for it. For logs that should stay small,
+    /// `complete_at_bytes` also rolls it once it has that size and is larger than the rest of the log.
     ///
     /// # Errors
-    /// The log cannot be read, or its next segment not be made.
+    /// The log cannot be read, or the new segment cannot be created.
     pub fn backlog(&mut self, complete_at_bytes: Option<u32>, now_ms: i64) -> Result<Option<Backlog>, Error> {
         let Some(rules) = self.compaction_rules() else { return Ok(None) };
         let rules = CompactionRules { complete_at_bytes, ..rules };
         let Some(log) = &mut self.log else { return Ok(None) };
         log.complete_for_compaction(&rules, now_ms)?;
         let dirtiness = log.dirtiness(&rules, now_ms)?;
-        // What becomes one segment, and no more, is there twice. One alone may be larger than those of today.
+        // Only the data of one output segment is on disk twice. An old segment may exceed the current
+        // `segment.bytes`.
         let largest = log.segments().map(|(_, size)| size).max().unwrap_or(0).max(log.config().segment_bytes);
         let room = (dirtiness.clean_bytes + dirtiness.dirty_bytes).min(largest.into());
         Ok(Some(Backlog { dirtiness, is_due: dirtiness.is_due(&rules), room }))

@@ -1,4 +1,4 @@
-//! What a call has come to beyond its answer.
+//! The side effects of replica calls, which the caller carries out.
 
 use ottla_log::Log;
 use ottla_records::mutant;
@@ -7,27 +7,28 @@ use ottla_replication::leader::Proposal;
 use crate::Replica;
 use crate::role::Role;
 
-/// What others have to be told after a call. It may be done without the lock under which the replica is called.
+/// The notifications that are due after a call. They can be delivered after releasing the replica's lock.
 #[derive(Debug, Default)]
-#[must_use = "who waits is not woken otherwise, and a proposal is lost"]
+#[must_use = "dropping this leaves delayed operations asleep and loses an ISR proposal"]
 pub struct Effects {
     /// The high watermark, if it moved.
     pub high_watermark: Option<i64>,
-    /// Something moved that others wait for: records, a watermark, the log's beginning, the role. Who waits for this
-    /// partition looks again.
+    /// Whether the partition's delayed operations (Kafka's purgatory) must be rechecked, because the log end
+    /// offset, a watermark, the log start offset or the role changed.
     pub wakes: bool,
-    /// What there is to ask the leader has changed, or who that is: [`Replica::question`] is to be asked again.
+    /// Whether the leader or the next follower request changed, so the fetcher must call
+    /// [`Replica::question`] again.
     pub asks_anew: bool,
-    /// A change of the in-sync replicas for the controller, whose answer goes to [`Replica::answered`].
+    /// An ISR change to send to the controller. Pass the response to [`Replica::answered`].
     pub proposal: Option<Proposal>,
 }
 
-/// What those who wait have been told of the log.
+/// The offsets at the last [`Replica::take_effects`], kept to detect changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shown {
     log_start: i64,
     high_watermark: i64,
-    /// Of a leader, whose followers read to the log's end.
+    /// Tracked only on a leader, whose followers read up to it.
     log_end: Option<i64>,
 }
 
@@ -42,8 +43,8 @@ impl Shown {
 }
 
 impl Replica {
-    /// What has come of the calls since the last time. To be asked for after each call that takes a [`Host`](crate::Host)
-    /// or ends the replica, before it is called again.
+    /// Takes the accumulated effects. Call it after every method that takes a [`Host`](crate::Host) or closes
+    /// the replica, before the next call.
     #[inline]
     pub fn take_effects(&mut self) -> Effects {
         let mut effects = std::mem::take(&mut self.effects);

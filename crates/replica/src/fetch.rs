@@ -1,4 +1,5 @@
-//! Reading from a partition: what a fetch gets, and what a replica's fetch says of it.
+//! The Fetch path of a partition: reading records and tracking follower progress (Kafka's
+//! `Partition.fetchRecords`).
 
 use ottla_log::{ReadUpTo, Slice};
 use ottla_protocol::ErrorCode;
@@ -11,59 +12,60 @@ use tracing::{debug, error};
 use crate::role::Role;
 use crate::{Host, Replica};
 
-/// What a fetch gets.
+/// The result of a fetch from one partition (Kafka's `LogReadInfo`).
 #[derive(Debug)]
 pub struct FetchRead {
     /// The high watermark.
     pub high_watermark: i64,
-    /// Up to where transactions are decided.
+    /// The last stable offset: all transactions below it are committed or aborted.
     pub last_stable_offset: i64,
-    /// Where the log begins.
+    /// The log start offset.
     pub log_start_offset: i64,
     /// The records, if there are any for this reader.
     pub slice: Option<Slice>,
     /// Producer id and first offset of the aborted transactions in the slice.
     pub aborted: Vec<(i64, i64)>,
-    /// Where the reader's log took another way than this one.
+    /// The diverging epoch, if the reader's log has diverged from this one.
     pub diverging: Option<EpochEnd>,
-    /// Whether the replica that reads has not been told this high watermark yet.
+    /// Whether the fetching follower has not been sent this high watermark yet.
     pub owes_watermark: bool,
-    /// Whether there is more than the reader has.
+    /// Whether records are available at the fetch offset.
     pub behind: bool,
-    /// Whether the replica that reads is not in sync: each of its fetches may bring it in.
+    /// Whether the fetching follower is outside the ISR, so that any of its fetches may expand the ISR.
     pub joining: bool,
-    /// Whether the slice ends with its segment and there is more behind it. A fetch that waited for more bytes would
-    /// wait in vain: one read never goes from one segment into the next.
+    /// Whether the slice comes from a segment other than the active one. A read never crosses a segment
+    /// boundary, so waiting for more bytes would not help.
     pub is_cut_short: bool,
 }
 
-/// Who reads.
+/// The sender of a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reader {
-    /// A client, which reads what is committed.
+    /// A consumer, which reads only committed records.
     Client {
-        /// Whether it reads decided transactions only.
+        /// Whether its isolation level is `read_committed`.
         committed: bool,
-        /// Whether it knows of preferred replicas, and so may read from followers (KIP-392).
+        /// Whether it supports preferred read replicas, and so may fetch from followers (KIP-392).
         from_followers: bool,
     },
-    /// A replica, which reads to the log's end.
+    /// A follower, which reads up to the log end offset.
     Replica {
-        /// Its broker.
+        /// Its broker id.
         id: BrokerId,
-        /// The epoch of that broker's registration.
+        /// Its broker epoch.
         broker_epoch: i64,
-        /// For the first look of a fetch, which tells where the replica's log ends.
+        /// Whether to update the follower's state from the fetch offset. Set only on the first read of a
+        /// request.
         counts: bool,
     },
 }
 
 impl Replica {
-    /// Reads what `fetch` asks for, at most `max_bytes`; `at_least_one` gives a first batch that is larger. Clients have
-    /// -1 for an epoch that they do not know.
+    /// Reads up to `max_bytes` at the fetch offset. With `at_least_one`, the first batch is returned even if
+    /// it is larger. A client passes -1 for an unknown leader epoch.
     ///
     /// # Errors
-    /// What Kafka answers: another epoch, another leader, an offset outside of the log, a log that cannot be read.
+    /// As in Kafka: the errors of [`Replica::check_leader`], OFFSET_OUT_OF_RANGE, or KAFKA_STORAGE_ERROR.
     pub fn fetch(
         &mut self,
         fetch: &Fetch,
@@ -117,10 +119,10 @@ impl Replica {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
-            error!("cannot read {self:?}: {error}");
+            error!("failed to read from partition {self:?}: {error}");
             ErrorCode::KafkaStorageError
         })?;
-        // A part of a batch is of no use to anyone; with nothing at all a consumer knows that it has to ask again.
+        // A partial batch is useless. An empty response makes the consumer fetch again.
         if !fetched.first_incomplete {
             read.aborted = fetched.aborted.iter().map(|a| (a.producer_id, a.first_offset)).collect();
             read.is_cut_short = !fetched.slice.is_empty()
@@ -130,8 +132,8 @@ impl Replica {
         Ok(read)
     }
 
-    /// Takes a replica's fetch for what it says: its log ends where it reads on. Returns whether it has not been told
-    /// the high watermark yet, and whether it is not in sync.
+    /// Records the fetch offset as the follower's log end offset. Returns whether the follower has not been
+    /// sent the high watermark yet, and whether it is outside the ISR.
     fn count(
         &mut self,
         fetch: &Fetch,
@@ -147,9 +149,9 @@ impl Replica {
         let progress = leader.follower_fetched(id, broker_epoch, offset, start, host, host.now_ms());
         let (owes, joining) = (leader.owes_watermark(id), !leader.isr().contains(&id));
         let progress = progress.map_err(|refused| {
-            debug!("a fetch of {self:?} is refused: {refused}");
+            debug!("rejected a follower fetch for partition {self:?}: {refused}");
             match refused {
-                // The follower has seen a newer image than this node: it is to try again.
+                // The follower has newer metadata than this broker and should retry.
                 FetchRefused::NotAReplica(_) if fetch.leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
                 FetchRefused::NotAReplica(_) | FetchRefused::StaleBrokerEpoch { .. } => {
                     ErrorCode::NotLeaderOrFollower
@@ -161,14 +163,14 @@ impl Replica {
         Ok((owes, joining))
     }
 
-    /// `replica` is answered with this high watermark.
+    /// Records that a fetch response carried `high_watermark` to follower `replica`.
     pub fn watermark_sent(&mut self, replica: BrokerId, high_watermark: i64) {
         if let Role::Leads(leader) = &mut self.role {
             leader.watermark_sent(replica, high_watermark);
         }
     }
 
-    /// The replica that a consumer in `rack` had better read from (KIP-392).
+    /// Returns the preferred read replica for a consumer in `rack` (KIP-392).
     #[must_use]
     pub fn preferred_read_replica(&self, offset: i64, rack: &str, host: &impl Host) -> Option<BrokerId> {
         let leader = self.leader().filter(|leader| !leader.remotes().is_empty())?;

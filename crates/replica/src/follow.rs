@@ -1,4 +1,5 @@
-//! Following: what to ask the leader, and what its answers do to the own log.
+//! The follower side of a partition: builds requests to the leader and applies the responses to the local log
+//! (the per-partition part of Kafka's `ReplicaFetcherThread`).
 
 use ottla_log::{AppendError, Log};
 use ottla_protocol::ErrorCode;
@@ -12,37 +13,37 @@ use tracing::{error, info, warn};
 use crate::role::{Role, follower_ends};
 use crate::{Host, Replica};
 
-/// What to ask the leader.
+/// The next request that a follower sends to its leader.
 #[derive(Debug, Clone, Copy)]
 pub enum Question {
-    /// Its records.
+    /// A Fetch request.
     Fetch(Fetch),
-    /// Where its log begins or ends.
+    /// A ListOffsets request for the leader's log start or log end offset.
     Offset(OffsetQuery),
-    /// Nothing before this time on the host's clock.
+    /// No request until the backoff ends.
     Wait {
-        /// When to ask again.
+        /// The end of the backoff, on the clock of [`Host::now_ms`].
         until_ms: i64,
     },
-    /// Nothing until the replica [says otherwise](crate::Effects::asks_anew).
+    /// No request until [`Effects::asks_anew`](crate::Effects::asks_anew) is set.
     Nothing,
 }
 
-/// What the leader answered to a fetch.
+/// One partition of the leader's Fetch response.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Fetched<'a> {
-    /// Where the own log took another way.
+    /// The diverging epoch, if the local log has diverged from the leader's.
     pub diverging: Option<EpochEnd>,
-    /// Whole batches; the last may be cut off.
+    /// Record batches. The last one may be incomplete.
     pub records: &'a [u8],
     /// The leader's high watermark.
     pub high_watermark: i64,
-    /// Where the leader's log begins.
+    /// The leader's log start offset.
     pub log_start: i64,
 }
 
 impl Replica {
-    /// What to ask the leader now. Cuts the own log first where that is due.
+    /// Returns the next request for the leader, after truncating the local log if that is due.
     pub fn question(&mut self, host: &impl Host) -> Question {
         loop {
             let Role::Follows(follower) = &self.role else { return Question::Nothing };
@@ -60,8 +61,8 @@ impl Replica {
         }
     }
 
-    /// The leader's answer to a fetch. Returns how many bytes of records were given to the log: none where the answer
-    /// comes too late to be one.
+    /// Handles the leader's Fetch response. Returns the number of record bytes passed to the log, which is 0
+    /// for a stale response.
     pub fn fetched(
         &mut self,
         asked: &Fetch,
@@ -74,7 +75,7 @@ impl Replica {
             Ok(Fetched { records, high_watermark, log_start, .. }) => match span(records) {
                 Ok(span) => (FetchAnswer::Records { span, high_watermark, log_start }, records),
                 Err(why) => {
-                    error!("what the leader sent of {self:?} is not a batch: {why}");
+                    error!("failed to parse the records fetched from the leader of {self:?}: {why}");
                     (FetchAnswer::Error(FetchError::Other), &[][..])
                 }
             },
@@ -90,7 +91,7 @@ impl Replica {
         self.carry_out(step, records, host)
     }
 
-    /// The leader's answer to the question where its log begins or ends.
+    /// Handles the leader's ListOffsets response.
     pub fn offset_answered(&mut self, asked: &OffsetQuery, answer: Result<i64, ErrorCode>, host: &impl Host) {
         let Role::Follows(follower) = &mut self.role else { return };
         let answer = answer.map_err(|error| match error {
@@ -144,14 +145,15 @@ impl Replica {
         if !records.is_empty() {
             let wall_ms = host.wall_ms();
             appended = log.append_as_follower(wall_ms, up_to_epoch, records).and_then(|appended| {
-                // `flush.messages` counts on replicas too: what it makes durable is durable before the leader hears of it.
+                // `flush.messages` applies to followers too. The flush finishes before the next fetch reports
+                // the new log end offset.
                 if appended.flush_due {
                     log.flush(wall_ms)?;
                 }
                 Ok(())
             });
             if appended.as_ref().is_err_and(is_transient) {
-                // Part of them may have fitted.
+                // Roll back a partial append.
                 appended = log.truncate_to(end, wall_ms).map_err(AppendError::from).and(appended);
             }
         }
@@ -172,7 +174,9 @@ impl Replica {
             }
             Err(error) => {
                 follower.append_failed(failure(&error), host.now_ms());
-                error!("[ReplicaFetcher partition={self:?}] cannot append what the leader sent: {error}");
+                error!(
+                    "[ReplicaFetcher partition={self:?}] failed to append the records fetched from the leader: {error}"
+                );
             }
         }
     }
@@ -201,16 +205,16 @@ impl Replica {
                     info!("[UnifiedLog partition={self:?}] truncated from {end} to {}", now.end);
                 }
             }
-            // Done, but for the checkpoint that has to say so: again, until there is room for it.
+            // The log is truncated, but its checkpoint could not be lowered. Retry until there is disk space.
             Err(error) if error.is_transient() => follower.delay(host.now_ms()),
             Err(error) => {
                 follower.truncation_failed();
-                error!("[UnifiedLog partition={self:?}] cannot truncate to {to}: {error}");
+                error!("[UnifiedLog partition={self:?}] failed to truncate to offset {to}: {error}");
             }
         }
     }
 
-    /// Empties the log so that it begins and ends at `offset`.
+    /// Truncates the whole log and restarts it at `offset`. Returns whether that succeeded.
     fn empty_at(&mut self, offset: i64, host: &impl Host) -> bool {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return false };
         let emptied = log
@@ -218,18 +222,20 @@ impl Replica {
             .and_then(|()| host.lower_checkpoints(log.recovery_point(), log.first_dirty()));
         if let Err(error) = &emptied {
             follower.truncation_failed();
-            error!("[UnifiedLog partition={self:?}] cannot start anew at {offset}: {error}");
+            error!(
+                "[UnifiedLog partition={self:?}] failed to truncate the whole log and start at offset {offset}: {error}"
+            );
         }
         emptied.is_ok()
     }
 }
 
-/// First and last offset of the whole batches in `records`.
+/// Returns the first and last offset of the complete batches in `records`.
 fn span(records: &[u8]) -> Result<Option<(i64, i64)>, String> {
     let (mut at, mut span) = (0, None);
     while at < records.len() {
         let entry = match Entry::parse(&records[at..]) {
-            // Cut off at the end: it comes whole with the next fetch.
+            // The next fetch returns the incomplete last batch in full.
             Err(error) if error.is_torn() => break,
             entry => entry.map_err(|error| error.to_string())?,
         };

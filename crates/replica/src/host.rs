@@ -1,25 +1,25 @@
-//! What a replica asks of whoever holds it.
+//! The interface from a replica to its broker.
 
 use std::sync::Arc;
 
 use ottla_log::Error;
 use ottla_replication::{BrokerId, Brokers};
 
-/// The node around a replica: its clocks, its settings, the other brokers, the checkpoints of its directory. Nothing here
-/// waits.
+/// The broker that hosts a replica: its clocks, its configuration, the registered brokers and the checkpoint
+/// files of the log directory. It is called under the replica's lock, so no method may wait for another task.
 pub trait Host: Brokers {
-    /// This broker.
+    /// Returns this broker's id.
     fn id(&self) -> BrokerId;
 
-    /// The epoch of this broker's registration; -1 before there is one.
+    /// Returns this broker's epoch, or -1 before it has registered.
     fn broker_epoch(&self) -> i64 {
         self.broker(self.id()).map_or(-1, |broker| broker.epoch)
     }
 
-    /// Milliseconds on a clock that only goes forward.
+    /// Returns monotonic time in milliseconds.
     fn now_ms(&self) -> i64;
 
-    /// Milliseconds since 1970.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch.
     fn wall_ms(&self) -> i64;
 
     /// `replica.lag.time.max.ms`
@@ -28,8 +28,8 @@ pub trait Host: Brokers {
     /// `replica.fetch.backoff.ms`
     fn fetch_backoff_ms(&self) -> i64;
 
-    /// `transaction.partition.verification.enable`: whether records of a transaction are taken only when its coordinator
-    /// knows of it.
+    /// `transaction.partition.verification.enable`: whether transactional records are appended only after the
+    /// transaction coordinator has confirmed the transaction.
     fn verifies_transactions(&self) -> bool {
         true
     }
@@ -41,19 +41,20 @@ pub trait Host: Brokers {
         false
     }
 
-    /// The rack of a broker.
+    /// Returns a broker's rack.
     fn rack(&self, _: BrokerId) -> Option<Arc<str>> {
         None
     }
 
-    /// Whether a replica that is not in sync may be sent records now (`leader.replication.throttled.rate`).
+    /// Returns whether the replication quota (`leader.replication.throttled.rate`) allows sending records to
+    /// a follower outside the ISR.
     fn may_send(&self) -> bool {
         true
     }
 
-    /// Makes the checkpoints say no more than these offsets of this partition, whose log was cut: after a crash what is
-    /// below the recovery point is taken for durable, and what is below the first dirty offset for compacted. The log
-    /// grows again only once that is done.
+    /// Lowers this partition's checkpoints to at most these offsets after a truncation. It must succeed
+    /// before the log grows again, because crash recovery treats records below the recovery point as durable
+    /// and those below the first dirty offset as compacted.
     ///
     /// # Errors
     /// The files could not be written.

@@ -1,4 +1,5 @@
-//! Offsets of moments, ends of epochs, producers: what is asked about a partition.
+//! Partition queries: ListOffsets, OffsetForLeaderEpoch, DescribeProducers and coordinator loading; also
+//! DeleteRecords.
 
 use ottla_log::{Log, ReadUpTo, Slice};
 use ottla_protocol::ErrorCode;
@@ -8,65 +9,65 @@ use tracing::error;
 use crate::role::Role;
 use crate::{Host, Replica};
 
-/// A moment whose offset is asked for.
+/// The offset that a ListOffsets request looks up (Kafka's `OffsetSpec`).
 #[derive(Debug, Clone, Copy)]
 pub enum Moment {
-    /// Where the log begins.
+    /// The log start offset.
     Earliest,
-    /// Behind the last record that the asker may read.
+    /// The offset after the last record that the requester may read.
     Latest,
-    /// Behind the last record that lies in tiered storage, or that need not go there any more. There is none.
+    /// An offset in tiered storage. Tiered storage is not supported, so none is ever found.
     Tiered,
     /// The record with the largest timestamp.
     MaxTimestamp,
-    /// The first record of this timestamp or a later one.
+    /// The first record with this timestamp or a later one.
     At(i64),
 }
 
-/// Who asks, and how far it may read.
+/// The sender of a ListOffsets request, which determines how far it may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
     /// A consumer: up to the high watermark, or to the last stable offset.
     Consumer {
-        /// Whether it reads decided transactions only.
+        /// Whether its isolation level is `read_committed`.
         read_committed: bool,
     },
-    /// Another broker: to the log's end.
+    /// Another broker: up to the log end offset.
     Broker,
-    /// A tool that looks at one replica (replica id -2): to the log's end, and followers answer, too.
+    /// A debugging tool (replica id -2): up to the log end offset, and on followers too.
     Debugger,
 }
 
-/// The answer.
+/// The result of a ListOffsets lookup.
 #[derive(Debug, Clone, Copy)]
 pub struct FoundOffset {
     /// The offset.
     pub offset: i64,
-    /// The record's timestamp; -1 for an end of the log.
+    /// The record's timestamp, or -1 for the earliest and latest offsets.
     pub timestamp_ms: i64,
-    /// The epoch it was written in; -1 if unknown.
+    /// The leader epoch of the offset, or -1 if unknown.
     pub leader_epoch: i32,
 }
 
-/// An idempotent producer that the partition remembers.
+/// The state of an idempotent producer on a partition, as DescribeProducers reports it.
 #[derive(Debug, Clone, Copy)]
 pub struct Producer {
-    /// Its id.
+    /// The producer id.
     pub producer_id: i64,
-    /// The epoch of its id.
+    /// The producer epoch.
     pub epoch: i16,
     /// The sequence number of its last record.
     pub last_sequence: i32,
-    /// When it wrote last.
+    /// The timestamp of its last append.
     pub last_timestamp_ms: i64,
     /// The epoch of the coordinator that ended its last transaction.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction, if any.
     pub transaction_start: Option<i64>,
 }
 
 impl Asker {
-    /// The offset up to which it may read.
+    /// Returns the offset up to which the requester may read.
     fn end(self, log: &Log) -> i64 {
         match self {
             Asker::Consumer { read_committed: true } => log.last_stable_offset(),
@@ -77,10 +78,11 @@ impl Asker {
 }
 
 impl Replica {
-    /// The offset of a moment; `None` when no record is that late.
+    /// Looks up an offset for ListOffsets. Returns `None` if no record matches.
     ///
     /// # Errors
-    /// This node does not lead, does not know yet, or cannot read its log.
+    /// The errors of [`Replica::check_leader`], OFFSET_NOT_AVAILABLE right after an election, or
+    /// KAFKA_STORAGE_ERROR.
     pub fn offset_of(
         &mut self,
         moment: Moment,
@@ -94,9 +96,9 @@ impl Replica {
         let leader_epoch = self.leader_epoch;
         let epoch_start = self.leader().map_or(0, |leader| leader.epoch_start());
         let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
-        // Right after an election the high watermark may be behind what clients have been told by the leader before:
-        // what lies between is not known yet (KIP-207). An open transaction holds back the last stable offset for
-        // longer, and is no reason.
+        // Right after an election, the high watermark may lag behind the one that the previous leader
+        // reported, and offsets must not go backwards (KIP-207). The check ignores the last stable offset,
+        // which an open transaction can hold back for much longer.
         let is_known = match matches!(asker, Asker::Consumer { .. }) && epoch_start > log.high_watermark() {
             true => Err(ErrorCode::OffsetNotAvailable),
             false => Ok(()),
@@ -118,7 +120,7 @@ impl Replica {
             Moment::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
         };
         let found = found.map_err(|error| {
-            error!("cannot search {self:?}: {error}");
+            error!("failed to look up an offset by timestamp in partition {self:?}: {error}");
             ErrorCode::KafkaStorageError
         })?;
         let found = found.filter(|f| f.offset < end);
@@ -132,24 +134,26 @@ impl Replica {
         }))
     }
 
-    /// The largest epoch that is not above `epoch`, and where it ended; (-1, -1) when none is known.
+    /// Returns the largest leader epoch not above `epoch` and its end offset (OffsetForLeaderEpoch), or (-1,
+    /// -1) if there is none.
     ///
     /// # Errors
-    /// This node does not lead.
+    /// The errors of [`Replica::check_leader`].
     pub fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<(i32, i64), ErrorCode> {
         self.check_leader(current_leader_epoch)?;
         Ok(self.log.as_ref().and_then(|log| log.end_of_epoch(epoch)).unwrap_or((-1, -1)))
     }
 
-    /// The high watermark, as long as this node leads in `leader_epoch`. `None` afterwards: what was appended in that
-    /// epoch may have been replaced since.
+    /// Returns the high watermark while this broker is the leader in `leader_epoch`. Returns `None`
+    /// afterwards, because records appended in that epoch may have been truncated.
     #[must_use]
     pub fn high_watermark_of(&self, leader_epoch: i32) -> Option<i64> {
         self.check_leader(leader_epoch).ok()?;
         self.log.as_ref().map(Log::high_watermark)
     }
 
-    /// The offsets that a coordinator has to read when it takes the partition over; `None` when the log is gone.
+    /// Returns the offset range that a coordinator loads when it becomes the leader, or `None` if the replica
+    /// is closed.
     #[must_use]
     pub fn load_range(&self) -> Option<(i64, i64)> {
         let log = self.log.as_ref()?;
@@ -157,11 +161,12 @@ impl Replica {
         Some((log.log_start(), end))
     }
 
-    /// Batches from `offset` on, up to the log's end: at least one whole one, and the last may be cut off by the size. What is
-    /// above the high watermark will be committed, now that this node leads. `None` when the log is gone.
+    /// Reads batches from `offset` for a coordinator that is loading: at least one complete batch, and the
+    /// last may be incomplete. Reads up to the log end offset, because a leader will commit the records above
+    /// its high watermark. Returns `None` if the replica is closed.
     ///
     /// # Errors
-    /// The log cannot be read there.
+    /// The log cannot be read at `offset`.
     pub fn read_for_load(&self, offset: i64, max_bytes: usize) -> Option<Result<Slice, ottla_log::Error>> {
         let up_to = match mutant::is("loading-stops-early") {
             true => ReadUpTo::HighWatermark,
@@ -171,10 +176,10 @@ impl Replica {
         Some(read.map(|fetched| fetched.slice))
     }
 
-    /// The offset up to which records are deleted on every replica that lives.
+    /// Returns the low watermark: the smallest log start offset of all live replicas.
     ///
     /// # Errors
-    /// This node does not lead.
+    /// NOT_LEADER_OR_FOLLOWER.
     pub fn low_watermark(&self, host: &impl Host) -> Result<i64, ErrorCode> {
         match &self.role {
             Role::Leads(leader) => Ok(leader.low_watermark(host)),
@@ -182,18 +187,19 @@ impl Replica {
         }
     }
 
-    /// Raises the log start offset; -1 stands for the high watermark. Returns the new log start; the other replicas
-    /// follow ([`Replica::low_watermark`]).
+    /// Raises the log start offset for DeleteRecords and returns it; -1 means the high watermark.
+    /// [`Replica::low_watermark`] shows when the followers have done the same.
     ///
     /// # Errors
-    /// This node does not lead, the topic is compacted only, or the offset is not committed.
+    /// This broker is not the leader, the topic has only `cleanup.policy=compact`, the offset is above the
+    /// high watermark, or the disk failed.
     pub fn delete_records(&mut self, offset: i64, host: &impl Host) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let Some(log) = &mut self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
         let cleanup = self.config.cleanup;
         if cleanup.compact && !cleanup.delete {
-            // A compacted topic's records are dropped by key, not by offset. Without any policy they stay until they are
-            // deleted here.
+            // A compacted topic drops records by key, not by offset. A topic with no cleanup policy keeps
+            // them until DeleteRecords removes them.
             return Err(ErrorCode::PolicyViolation);
         }
         let high_watermark = log.high_watermark();
@@ -204,17 +210,17 @@ impl Replica {
         let deleted = log.delete_records_before(offset);
         let log_start = log.log_start();
         deleted.map_err(|error| {
-            error!("cannot delete records of {self:?}: {error}");
+            error!("failed to delete records from partition {self:?}: {error}");
             ErrorCode::KafkaStorageError
         })?;
         self.log_start_moved(host);
         Ok(log_start)
     }
 
-    /// The producers that the partition remembers; every replica has them with its log.
+    /// Returns the partition's producer states, sorted by id. Followers have them too.
     ///
     /// # Errors
-    /// The partition has ended.
+    /// UNKNOWN_TOPIC_OR_PARTITION if the replica is closed.
     pub fn producers(&self) -> Result<Vec<Producer>, ErrorCode> {
         let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
         let mut producers: Vec<Producer> = log

@@ -1,4 +1,4 @@
-//! Opening the log of a partition, or making it.
+//! Opening or creating a partition's log (Kafka's `LogManager.getOrCreateLog`).
 
 use std::sync::Arc;
 
@@ -7,33 +7,33 @@ use uuid::Uuid;
 
 use crate::Checkpoints;
 
-/// A partition whose log is to be opened.
+/// The parameters for opening or creating a partition's log.
 #[derive(Debug, Clone)]
 pub struct Opening<'a> {
-    /// Where it lies, or is to lie.
+    /// The log directory.
     pub dir: &'a LogDir,
-    /// Its name there.
+    /// The partition's directory within it.
     pub partition: PartitionDir,
-    /// Its topic, of which others may have had the name.
+    /// The topic id, which distinguishes the topic from earlier ones of the same name.
     pub topic_id: Uuid,
-    /// The storage part of its configuration.
+    /// The log configuration.
     pub config: Arc<LogConfig>,
-    /// Now, in milliseconds since 1970.
+    /// The wall-clock time in milliseconds since the Unix epoch.
     pub now_ms: i64,
-    /// Whether the directory's last user stopped cleanly.
+    /// Whether the log directory was shut down cleanly.
     pub clean: bool,
-    /// What the checkpoint files say of it; `None` where it does not lie there, and is made.
+    /// The partition's checkpoints, or `None` if it does not exist yet and must be created.
     pub found: Option<Checkpoints>,
-    /// What is known of the logs there from when they were closed.
+    /// The log summaries saved at the last clean shutdown.
     pub closed: Option<&'a ClosedLogs>,
 }
 
-/// What was opened.
+/// The result of opening a log.
 #[derive(Debug)]
 pub enum Opened {
-    /// The log, and what was found and done on the way.
+    /// The log and the report of its loading and recovery.
     Log(Box<Log>, LoadReport),
-    /// It is that of another topic, which has had the name before: to be put aside.
+    /// The log belongs to an earlier topic of the same name. The caller must move it out of the way.
     OfAnother {
         /// The id of that topic.
         topic_id: Uuid,
@@ -41,11 +41,11 @@ pub enum Opened {
 }
 
 impl Opening<'_> {
-    /// Opens it, or makes it. What the checkpoint files say is to be compared with it before it grows:
-    /// [`CheckpointFiles::opened`](crate::CheckpointFiles::opened).
+    /// Opens or creates the log. Call [`CheckpointFiles::opened`](crate::CheckpointFiles::opened) before
+    /// appending to it.
     ///
     /// # Errors
-    /// Those of the disk, and damage that is not repaired by itself.
+    /// An I/O error, or corruption that recovery does not repair.
     pub fn open(&self) -> Result<Opened, Error> {
         let Opening { dir, partition, .. } = self;
         let found = self.found.unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Batches of clients: checked, and compressed as the topic asks. Without the replica, so that others append meanwhile.
+//! Validation and recompression of produced batches (Kafka's `LogValidator`). It runs without the replica's
+//! lock, so other appends can proceed.
 
 use ottla_config::TopicRules;
 use ottla_config::topic::{Compression as TopicCompression, TimestampType as TopicTimestampType};
@@ -8,27 +9,27 @@ use ottla_records::{Batch, Compression, Compressor, DecompressError, Decompresso
 
 use crate::AppendRefusal;
 
-/// What is held of a decompressed batch; one that becomes more is read piece by piece.
+/// The most decompressed bytes of a batch held in memory. Larger batches are streamed.
 const HELD_BYTES: usize = 16 << 20;
-/// What `max.decompressed.message.bytes` is where nobody sets it: more than a record can have.
+/// The default of `max.decompressed.message.bytes`, which no record can exceed.
 const NO_LIMIT: i32 = i32::MAX - 8;
-/// What a thread keeps of the memory that it took.
+/// The buffer capacity that a thread keeps between appends.
 const KEPT_BYTES: usize = 1 << 20;
 
-/// What a thread lends to an append.
+/// The per-thread compression state that appends reuse.
 #[derive(Default)]
 pub struct Tools {
-    /// Opens batches.
+    /// Decompresses batches for validation.
     pub decompressor: Decompressor,
-    /// Writes those that the topic wants with another codec.
+    /// Recompresses batches when the topic's `compression.type` differs from the producer's.
     pub compressor: Compressor,
 }
 
-/// What a topic asks of the batches that clients send, as [`Replica::admit`](crate::Replica::admit) gives it.
+/// A topic's validation rules for produced batches, returned by [`Replica::admit`](crate::Replica::admit).
 #[derive(Debug, Clone, Copy)]
 pub struct ProduceRules {
     rules: Rules,
-    /// Most bytes of a record in a compressed batch, where the topic has a limit.
+    /// The maximum size of a record in a compressed batch, if the topic sets one.
     max_record_bytes: Option<usize>,
     compression: TopicCompression,
 }
@@ -44,7 +45,8 @@ impl ProduceRules {
             },
             timestamp_before_max_ms: config.timestamp_before_max_ms,
             timestamp_after_max_ms: config.timestamp_after_max_ms,
-            // A batch that no consumer can read must not be acknowledged, whatever its CRC says: Apache Kafka looks, too.
+            // A batch that consumers cannot read must not be acknowledged, even with a valid CRC. Apache
+            // Kafka checks this too.
             inspect_compressed: true,
             max_decompressed_bytes: HELD_BYTES,
         };
@@ -53,10 +55,11 @@ impl ProduceRules {
         ProduceRules { rules, max_record_bytes, compression: config.compression }
     }
 
-    /// Checks what a produce request carries for the partition, and has it appended with the codec that the topic asks for.
+    /// Validates one partition's records of a Produce request, recompresses them if the topic requires it,
+    /// and passes them to `append`.
     ///
     /// # Errors
-    /// Why it is refused, here or by `append`.
+    /// Validation failed, or `append` did.
     pub fn accept<R>(
         &self,
         records: &[u8],
@@ -98,7 +101,7 @@ impl ProduceRules {
         let (Tools { decompressor, compressor }, max) = (tools, self.rules.max_batch_bytes);
         let bytes = match builder::recompress(batch, codec, level, decompressor, compressor, HELD_BYTES) {
             Err(DecompressError::TooLarge { .. }) => {
-                // A body of which only the beginning is written has no size yet: it is more than there may be.
+                // Recompression stops at the limit, so the real size is unknown: report one byte more.
                 builder::recompress_passing(batch, codec, level, max)
                     .map(|bytes| bytes.ok_or(Rejected::TooLarge { size: max + 1, max }))
             }
@@ -107,14 +110,14 @@ impl ProduceRules {
         let bytes = bytes
             .map_err(|error| AppendRefusal::Sequence(ErrorCode::CorruptMessage, error.to_string()))?
             .map_err(AppendRefusal::Rejected)?;
-        // The limit holds for what is stored, too.
+        // `max.message.bytes` also applies after recompression.
         match bytes.len() > max {
             true => Err(AppendRefusal::Rejected(Rejected::TooLarge { size: bytes.len(), max })),
             false => Ok(bytes),
         }
     }
 
-    /// The codec that the topic asks for, if the producer used another.
+    /// Returns the topic's codec and level if the producer used a different codec.
     fn other_codec(&self, used: Option<Compression>) -> Option<(Compression, Option<i32>)> {
         let (codec, level) = match self.compression {
             TopicCompression::Producer => return None,

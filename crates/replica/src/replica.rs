@@ -1,4 +1,4 @@
-//! The replica itself: its log, its part, its configuration.
+//! The replica: a log, a role and a topic configuration.
 
 use std::sync::Arc;
 
@@ -12,9 +12,13 @@ use crate::flush::SegmentFlush;
 use crate::role::Role;
 use crate::storage::log_config;
 
-/// What a broker has of one partition.
+/// A broker's replica of one partition (Kafka's `Partition`).
+///
+/// It takes no lock and reads no clock: the caller serializes the calls and supplies a [`Host`](crate::Host).
+/// Methods that append, read or truncate do file I/O on the calling thread. Call [`Replica::take_effects`]
+/// after each call that takes a host.
 pub struct Replica {
-    /// `None` once it has ended: late requests find nothing.
+    /// `None` once the replica is closed; late requests then fail.
     pub(crate) log: Option<Log>,
     pub(crate) role: Role,
     pub(crate) leader_epoch: i32,
@@ -25,7 +29,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A partition that nobody leads yet, as far as is known here.
+    /// Creates a replica with no known leader.
     #[must_use]
     pub fn new(log: Log, config: Arc<TopicRules>) -> Replica {
         let role = Role::Idle;
@@ -40,26 +44,27 @@ impl Replica {
         }
     }
 
-    /// Its log; nothing once it has ended.
+    /// Returns the log, or `None` once the replica is closed.
     #[inline]
     #[must_use]
     pub fn log(&self) -> Option<&Log> {
         self.log.as_ref()
     }
 
-    /// Its log, to flush, compact or release it. What deletes records goes through [`Replica::maintain`].
+    /// Returns the log for flushing, compacting or releasing it. Delete records through [`Replica::maintain`]
+    /// instead.
     #[inline]
     pub fn log_mut(&mut self) -> Option<&mut Log> {
         self.log.as_mut()
     }
 
-    /// The newest leader epoch that is known here.
+    /// Returns the latest known leader epoch.
     #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch
     }
 
-    /// What it knows of the other replicas where it leads.
+    /// Returns the leader state if this replica is the leader.
     #[must_use]
     pub fn leader(&self) -> Option<&Leader> {
         match &self.role {
@@ -68,7 +73,7 @@ impl Replica {
         }
     }
 
-    /// What it knows of its leader where it follows one.
+    /// Returns the follower state if this replica is a follower.
     #[must_use]
     pub fn follower(&self) -> Option<&Follower> {
         match &self.role {
@@ -77,13 +82,13 @@ impl Replica {
         }
     }
 
-    /// The topic's configuration.
+    /// Returns the topic's configuration.
     #[must_use]
     pub fn config(&self) -> &Arc<TopicRules> {
         &self.config
     }
 
-    /// Takes another configuration of the topic over for the log.
+    /// Applies a new topic configuration to the log.
     pub(crate) fn apply_config(&mut self, config: Arc<TopicRules>) {
         if let Some(log) = &mut self.log
             && !Arc::ptr_eq(&self.config, &config)
@@ -94,10 +99,11 @@ impl Replica {
         }
     }
 
-    /// Whether this node leads, in the epoch that somebody believes in (-1: any).
+    /// Checks that this broker is the leader in the requester's leader epoch; -1 matches any epoch.
     ///
     /// # Errors
-    /// What Kafka answers a client that turns to the wrong broker, or that knows another epoch.
+    /// UNKNOWN_TOPIC_OR_PARTITION if the replica is closed, FENCED_LEADER_EPOCH or UNKNOWN_LEADER_EPOCH for
+    /// an older or newer epoch, and otherwise NOT_LEADER_OR_FOLLOWER.
     pub fn check_leader(&self, current_leader_epoch: i32) -> Result<(), ErrorCode> {
         if self.log.is_none() {
             return Err(ErrorCode::UnknownTopicOrPartition);
@@ -114,7 +120,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Ends it: nothing is served afterwards, and whoever waits is told. The log is the caller's, to close or to delete.
+    /// Closes the replica: later requests fail, and delayed operations are woken. Returns the log for the
+    /// caller to close or delete.
     pub fn end(&mut self) -> Option<Log> {
         let log = self.log.take()?;
         self.role = Role::Idle;
@@ -125,9 +132,9 @@ impl Replica {
 }
 
 impl std::fmt::Debug for Replica {
-    /// As Kafka's log lines name a partition: `topic-0`.
+    /// Formats the partition as Kafka's log lines do: `topic-0`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = self.log.as_ref().and_then(|log| log.path().file_name());
-        f.write_str(&name.map_or("a partition that has ended".into(), |name| name.to_string_lossy()))
+        f.write_str(&name.map_or("(closed partition)".into(), |name| name.to_string_lossy()))
     }
 }

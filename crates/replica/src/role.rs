@@ -1,4 +1,4 @@
-//! What this node is to the partition: its leader, one of its followers, or neither; and what follows when that changes.
+//! The replica's role (leader, follower or neither) and its transitions.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use ottla_replication::{BrokerId, Follower, follower};
 
 use crate::{Host, Replica};
 
-/// The machine of the part that this node plays.
+/// The current role and its state machine.
 pub(crate) enum Role {
-    /// Nobody leads the partition, or it has ended.
+    /// The partition has no leader, or the replica is closed.
     Idle,
     Leads(Box<Leader>),
     Follows(Box<Follower>),
@@ -31,13 +31,14 @@ pub(crate) fn follower_ends(log: &Log) -> follower::LogEnds {
 }
 
 impl Replica {
-    /// Leads the partition as `assignment` says, which may be as before but for its replicas.
+    /// Makes this replica the leader, or updates the assignment if it already is (Kafka's
+    /// `Partition.makeLeader`).
     pub fn lead(&mut self, assignment: Assignment, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config);
         if self.leader().is_none() {
             self.flush_before_new_role(host);
         }
-        // A change of the metadata may come in while the node stops.
+        // A metadata change can arrive during shutdown.
         let Some(log) = &mut self.log else { return };
         let leader_epoch = assignment.leader_epoch;
         if self.leader_epoch < leader_epoch {
@@ -47,7 +48,7 @@ impl Replica {
         let progress = match &mut self.role {
             Role::Leads(leader) => leader.partition_changed(assignment, host, host.now_ms()),
             role => {
-                // Whoever led before need not be asked any more.
+                // The fetcher must stop fetching from the previous leader.
                 self.effects.asks_anew |= matches!(role, Role::Follows(_));
                 let ends = leader::LogEnds {
                     start: log.log_start(),
@@ -67,7 +68,8 @@ impl Replica {
         self.advance(progress);
     }
 
-    /// Follows another broker from now on.
+    /// Makes this replica a follower of `leader` (Kafka's `Partition.makeFollower`). Ignores an older leader
+    /// epoch.
     pub fn follow(&mut self, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>, host: &impl Host) {
         if leader_epoch < self.leader_epoch {
             return;
@@ -88,42 +90,42 @@ impl Replica {
         self.role_changed();
     }
 
-    /// Nobody leads it.
+    /// Records that the partition has no leader.
     pub fn resign(&mut self, leader_epoch: i32) {
         self.role = Role::Idle;
         self.leader_epoch = self.leader_epoch.max(leader_epoch);
         self.role_changed();
     }
 
-    /// Who waits for what it led is to hear that it does not, and its fetcher whom to ask.
+    /// Notifies the delayed operations and the fetcher of a role change.
     fn role_changed(&mut self) {
         self.effects.wakes = true;
         self.effects.asks_anew = true;
     }
 
-    /// Takes another configuration of the topic.
+    /// Applies a new topic configuration.
     pub fn configure(&mut self, config: Arc<TopicRules>, host: &impl Host) {
         self.apply_config(config);
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.configure(leader_settings(&self.config, host), host, host.now_ms());
-        // `min.insync.replicas` decides about answers that wait.
+        // `min.insync.replicas` affects delayed produce requests.
         self.effects.wakes = true;
         self.advance(progress);
     }
 
-    /// Carries out what a leader's machine asks for.
+    /// Applies the output of the leader state machine.
     pub(crate) fn advance(&mut self, progress: Progress) {
         if let (Some(high_watermark), Some(log)) = (progress.high_watermark, &mut self.log) {
             log.set_high_watermark(high_watermark);
         }
-        // Whoever deletes records waits for the other replicas to have done it.
+        // DeleteRecords requests wait for the low watermark.
         self.effects.wakes |= progress.low_watermark.is_some();
         if progress.proposal.is_some() {
             self.effects.proposal = progress.proposal;
         }
     }
 
-    /// The log may begin elsewhere than the machine was told.
+    /// Passes a raised log start offset on to the state machine.
     pub(crate) fn log_start_moved(&mut self, host: &impl Host) {
         let Some(start) = self.log.as_ref().map(Log::log_start) else { return };
         match &mut self.role {
@@ -133,22 +135,22 @@ impl Replica {
             }
             Role::Follows(follower) if follower.log().start < start => {
                 follower.log_start_raised(start);
-                // The leader is to know.
+                // The next fetch reports it to the leader.
                 self.effects.asks_anew = true;
             }
             _ => {}
         }
     }
 
-    /// The controller's answer to a proposal.
+    /// Handles the controller's AlterPartition response to `proposal`.
     pub fn answered(&mut self, proposal: &Proposal, answer: AlterPartitionAnswer, host: &impl Host) {
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.answered(proposal, answer, host, host.now_ms());
         self.advance(progress);
     }
 
-    /// The leader's work by the clock. Returns in how many milliseconds it has to be done again; nothing where this node
-    /// does not lead other replicas.
+    /// Runs the leader's periodic work: ISR shrink and AlterPartition retries. Returns the milliseconds until
+    /// the next call, or `None` unless this replica is a leader with followers.
     pub fn poll(&mut self, host: &impl Host) -> Option<i64> {
         let Role::Leads(leader) = &mut self.role else { return None };
         if leader.remotes().is_empty() {
@@ -161,15 +163,16 @@ impl Replica {
         Some(next)
     }
 
-    /// A replica said at `since_ms` that it does not fetch this partition any more.
+    /// Records that follower `replica` removed this partition from its fetches at `since_ms`.
     pub fn follower_left(&mut self, replica: BrokerId, since_ms: i64, host: &impl Host) {
         let Role::Leads(leader) = &mut self.role else { return };
         let progress = leader.follower_left(replica, since_ms, host, host.now_ms());
         self.advance(progress);
     }
 
-    /// Whether a produce with acks=all that was appended in `leader_epoch` and ends before `required` may be answered:
-    /// `None` while it has to wait. To be asked again whenever this partition [wakes](crate::Effects::wakes) who waits.
+    /// Returns the result of an `acks=all` produce that was appended in `leader_epoch` and ends before offset
+    /// `required`, or `None` while it must wait. Call it again whenever
+    /// [`Effects::wakes`](crate::Effects::wakes) is set.
     #[must_use]
     pub fn acked(&self, leader_epoch: i32, required: i64) -> Option<Result<(), ErrorCode>> {
         let outlives = mutant::is("truncation-leaves-waiters");

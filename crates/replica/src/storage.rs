@@ -1,11 +1,11 @@
-//! The log beneath: its configuration, its upkeep, another log in its place.
+//! The replica's log: configuration, retention and replacement.
 
 use ottla_config::TopicConfig;
 use ottla_log::{Log, LogConfig};
 
 use crate::{Host, Replica};
 
-/// The storage part of a topic's configuration.
+/// Builds the log configuration from a topic's configuration.
 #[must_use]
 pub fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogConfig {
     let size = |bytes: i32| u32::try_from(bytes).unwrap_or(0);
@@ -27,16 +27,16 @@ pub fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -> LogCo
 }
 
 impl Replica {
-    /// Has the log's oldest records deleted, by retention or for want of room; the other replicas hear of it. `None` once
-    /// the partition has ended.
+    /// Runs `act`, which may delete old segments for retention or disk space, and propagates the new log
+    /// start offset. Returns `None` if the replica is closed.
     pub fn maintain<R>(&mut self, host: &impl Host, act: impl FnOnce(&mut Log) -> R) -> Option<R> {
         let done = act(self.log.as_mut()?);
         self.log_start_moved(host);
         Some(done)
     }
 
-    /// Puts a copy that has the same records in the log's place, and returns the former log. Who leads, who follows and who
-    /// reads notices nothing.
+    /// Replaces the log with a copy that has the same records, and returns the old log. The role and readers
+    /// are unaffected.
     pub fn replace_log(&mut self, mut copy: Log) -> Option<Log> {
         let former = self.log.as_mut()?;
         copy.succeed(former);

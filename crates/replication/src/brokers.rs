@@ -1,13 +1,13 @@
-//! What the machines ask about other brokers, answered from the newest metadata image.
+//! Broker registrations from the latest metadata image.
 
 /// A broker's id, as in `node.id`.
 pub type BrokerId = i32;
-/// The epoch of a broker's registration: grows with every new incarnation.
+/// The epoch of a broker's registration. It increases each time the broker restarts.
 pub type BrokerEpoch = i64;
-/// Version of a partition's registration: grows with every change of it.
+/// The version of a partition's registration. It increases with every change.
 pub type PartitionEpoch = i32;
 
-/// The broker epoch of a follower that did not say one (Fetch before v15); it is not compared then (KIP-903).
+/// The broker epoch of a follower whose Fetch version is below 15. It is not checked (KIP-903).
 pub const UNKNOWN_BROKER_EPOCH: BrokerEpoch = -1;
 
 /// A registered broker.
@@ -15,24 +15,25 @@ pub const UNKNOWN_BROKER_EPOCH: BrokerEpoch = -1;
 pub struct Broker {
     /// The epoch of its registration.
     pub epoch: BrokerEpoch,
-    /// The controller does not hear it, or it has not caught up yet.
+    /// Whether it is fenced: its heartbeats have stopped, or it has not caught up with the metadata yet.
     pub fenced: bool,
-    /// It is in controlled shutdown.
+    /// Whether it is in controlled shutdown.
     pub shutting_down: bool,
 }
 
-/// The brokers of the newest metadata image. A closure from id to broker is one.
+/// The brokers of the latest metadata image. Implemented for closures from id to broker.
 pub trait Brokers {
-    /// The broker with this id, if it is registered.
+    /// Returns the broker with this id, if it is registered.
     fn broker(&self, id: BrokerId) -> Option<Broker>;
 
-    /// The epoch of a broker that is registered and not fenced.
+    /// Returns the epoch of a broker that is registered and not fenced.
     fn alive_epoch(&self, id: BrokerId) -> Option<BrokerEpoch> {
         self.broker(id).filter(|broker| !broker.fenced).map(|broker| broker.epoch)
     }
 
-    /// When a broker last fetched from this node as a replica, whichever partitions, in ms. To be said where a fetch is
-    /// told to [`crate::Leader::follower_fetched`] only of the partitions in which something changed.
+    /// Returns the time in ms of a broker's last follower fetch for any partition. Implement it if
+    /// [`crate::Leader::follower_fetched`] is called only for the partitions that changed, as with fetch
+    /// sessions.
     fn last_fetch_ms(&self, _: BrokerId) -> Option<i64> {
         None
     }

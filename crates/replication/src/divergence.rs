@@ -1,34 +1,35 @@
-//! Where two logs part: the leader compares what a follower's log ends with to its own history of leader
-//! epochs (KIP-595's rule, used by partitions since Fetch v12).
+//! Log divergence detection: the leader compares a follower's last fetched epoch and offset with its leader
+//! epoch cache (KIP-595; partitions use it since Fetch v12).
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::mutant;
 
-/// The offset behind the last record of an epoch.
+/// A leader epoch and its end offset (Kafka's `EpochEndOffset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The leader epoch.
     pub epoch: LeaderEpoch,
-    /// The offset behind its last record.
+    /// The offset after the epoch's last record.
     pub end_offset: Offset,
 }
 
-/// How a fetch stands to the leader's log.
+/// The result of validating a fetch position against the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ends {
-    /// What the follower has is what the leader has: read on.
+    /// The follower's log is a prefix of the leader's.
     Match,
-    /// The logs differ before the fetch offset: the answer carries this as diverging epoch, no records, and the
-    /// fetch does not count as progress.
+    /// The logs diverge before the fetch offset. The response carries this diverging epoch and no records,
+    /// and the fetch does not count as progress.
     Diverging(EpochEnd),
-    /// OFFSET_OUT_OF_RANGE: outside of the log, or of an epoch the leader never heard of.
+    /// OFFSET_OUT_OF_RANGE: the offset is outside the log, or the leader does not know the epoch.
     OutOfRange,
 }
 
-/// Compares a fetch at `fetch_offset` after a record of `last_fetched_epoch` (`None`: the fetcher did not say) to
-/// a log from `log_start` to `log_end`. `end_of_epoch` answers the largest own epoch that is not above the one
-/// asked for and the offset behind its last record, `None` where it has no later epoch to tell
-/// (`ottla_log::Log::end_of_epoch` does).
+/// Validates a fetch position against a log that spans `log_start` to `log_end`. `last_fetched_epoch` is
+/// `None` if the request has none.
+///
+/// `end_of_epoch` returns the largest local epoch not above its argument and that epoch's end offset, or
+/// `None` if it is unknown, as `ottla_log::Log::end_of_epoch` does.
 pub fn compare_ends(
     fetch_offset: Offset,
     last_fetched_epoch: Option<LeaderEpoch>,

@@ -1,6 +1,7 @@
-//! The rules of one replica, asserted in release builds too. A broken one is a bug of this crate or of the
-//! program around it, never the doing of a peer (what peers get wrong is refused), and going on would lose
-//! records: the process dies with the rule's name, which `docs/INVARIANTS.md` lists.
+//! The invariants of one replica, asserted in release builds too.
+//!
+//! A violation is a bug in this crate or its caller; invalid input from peers is rejected earlier. Continuing
+//! would lose records, so the process panics with the invariant's name, which `docs/INVARIANTS.md` lists.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
@@ -14,7 +15,7 @@ macro_rules! invariant {
     };
 }
 
-/// 1: the high watermark of a leader does not fall.
+/// 1: a leader's high watermark never decreases.
 pub(crate) fn watermark_grows(old: Offset, new: Offset) {
     invariant!(1, new >= old, "high watermark {old} -> {new}");
 }
@@ -28,8 +29,8 @@ pub(crate) fn watermark_is_inside(log_start: Offset, high_watermark: Offset, log
     );
 }
 
-/// 3: the high watermark of a leader stands only on what every replica of the maximal ISR holds, and moves only
-/// while the ISR has its minimum.
+/// 3: every replica in the maximal ISR has the records below the high watermark, which advances only while
+/// the ISR has at least `min.insync.replicas` members.
 pub(crate) fn watermark_is_held(
     high_watermark: Offset,
     holders: impl Iterator<Item = (BrokerId, Offset)>,
@@ -42,7 +43,7 @@ pub(crate) fn watermark_is_held(
     }
 }
 
-/// 4: the ISR is a part of the replicas, each once; what a leader proposes has the leader in it.
+/// 4: the ISR is a subset of the replicas without duplicates, and a proposed ISR contains the leader.
 pub(crate) fn in_sync_are_replicas(in_sync: &[BrokerId], replicas: &[BrokerId], leader: Option<BrokerId>) {
     let parts = in_sync.iter().all(|id| replicas.contains(id));
     invariant!(4, parts, "ISR {in_sync:?} of replicas {replicas:?}");
@@ -62,12 +63,12 @@ pub(crate) fn leader_appends(old: Offset, new: Offset) {
     invariant!(6, new >= old, "the leader's log end {old} -> {new}");
 }
 
-/// 7: a replica leads what it is a replica of.
+/// 7: the leader is one of the partition's replicas.
 pub(crate) fn leads_its_replica(id: BrokerId, replicas: &[BrokerId]) {
     invariant!(7, replicas.contains(&id), "{id} leads replicas {replicas:?}");
 }
 
-/// 8: after an append of what was fetched the log ends no earlier, and with no later leader's records.
+/// 8: a follower's append never lowers the log end offset or adds records of a later leader epoch.
 pub(crate) fn fetched_is_appended(
     old: Offset,
     new: Offset,
@@ -79,12 +80,12 @@ pub(crate) fn fetched_is_appended(
     invariant!(8, known, "epoch {last_epoch:?} appended under leader epoch {leader_epoch}");
 }
 
-/// 9: the log ends where it was told to.
+/// 9: after a truncation, the log ends at or before the requested offset.
 pub(crate) fn truncation_is_done(told: Offset, found: Offset) {
     invariant!(9, found <= told, "the log ends at {found} after a truncation to {told}");
 }
 
-/// 10: the high watermark of a follower falls only by a truncation below it.
+/// 10: a follower's high watermark decreases only through a truncation below it.
 pub(crate) fn follower_watermark_grows(old: Offset, new: Offset) {
     invariant!(10, new >= old, "a follower's high watermark {old} -> {new} without a truncation");
 }

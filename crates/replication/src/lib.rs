@@ -1,19 +1,20 @@
 #![doc = include_str!("../README.md")]
 //!
-//! ## Inside
+//! ## Overview
 //!
-//! * [`Leader`]: what a broker knows of the other replicas in one leader epoch. From their fetches it moves the
-//!   high watermark, says when an `acks=all` produce may be answered, and proposes in-sync replicas (ISR) to the
-//!   controller (AlterPartition).
-//! * [`Follower`]: what to ask the leader next, and what to do to the own log with its answer.
-//! * [`compare_ends`]: what a leader says to a fetch whose log took another way (Fetch v12 and above).
+//! * [`Leader`] tracks the followers in one leader epoch. From their fetches it advances the high watermark,
+//!   decides when an `acks=all` produce is acknowledged, and proposes ISR changes to the controller
+//!   (AlterPartition).
+//! * [`Follower`] decides the next request to the leader and how to apply the response to the local log.
+//! * [`compare_ends`] detects that a follower's log has diverged (Fetch v12 and later).
 //!
-//! The program around it owns the log, the clock and the connections. It calls under one lock per partition,
-//! always after the log did what is told: `appended` after the append, `truncated` after the truncation.
-//! What an answer of these machines asks for is done before the next call.
+//! The caller owns the log, the clock and the connections, and holds one lock per partition. It reports each
+//! change after making it: `appended` after the append, `truncated` after the truncation. It carries out the
+//! returned action before the next call.
 //!
-//! Origin of the rules: Kafka's `Partition`, `ReplicaState`, `AbstractFetcherThread` and KIP-101, 279, 320, 392,
-//! 497, 595, 841, 903 and 966. Times are milliseconds of any one clock; offsets and epochs are Kafka's.
+//! The rules come from Kafka's `Partition`, `ReplicaState` and `AbstractFetcherThread`, and from KIP-101,
+//! 279, 320, 392, 497, 595, 841, 903 and 966. Times are milliseconds on any single clock; offsets and epochs
+//! are Kafka's.
 
 mod brokers;
 mod divergence;

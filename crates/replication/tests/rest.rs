@@ -1,9 +1,9 @@
-//! A log that rests: its followers go on fetching it, and nobody tells the leader of each of those fetches.
+//! An idle partition: followers keep fetching, but the leader state machine is not told of each fetch.
 
 use ottla_replication::leader::{Assignment, LogEnds, Settings};
 use ottla_replication::{Broker, BrokerId, Brokers, Leader};
 
-/// Broker 2 was heard of at this time.
+/// The time of broker 2's last fetch.
 struct Heard(Option<i64>);
 
 impl Brokers for Heard {
@@ -35,7 +35,7 @@ fn the_first_append_after_a_rest_costs_nobody_its_place() {
     let brokers = Heard(Some(later - 400));
     let _ = leader.appended(11, &brokers, later);
     assert!(leader.poll(&brokers, later + 1).proposal.is_none());
-    // From here on it has to fetch this.
+    // From here on, the follower must fetch this partition to stay in sync.
     assert!(leader.out_of_sync(later - 400 + LAG).is_empty());
     assert_eq!(leader.out_of_sync(later - 400 + LAG + 1), [2]);
 }

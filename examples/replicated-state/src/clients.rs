@@ -1,4 +1,4 @@
-//! Clients that count, and write down what they saw.
+//! Clients that update and read counters and record the history of their operations.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::history::{Event, Operation};
 
 const NAMES: [&str; 4] = ["north", "east", "south", "west"];
 
-/// What all clients saw, by name, and when they were answered.
+/// The recorded operations by key, and the time of each response.
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) histories: HashMap<&'static str, Vec<Event>>,
@@ -29,14 +29,14 @@ impl Seen {
         self.unknown += other.unknown;
     }
 
-    /// The longest time without an answer to anybody.
+    /// Returns the longest time in which no client got a response.
     pub(crate) fn longest_silence(&mut self) -> Duration {
         self.answers.sort_unstable();
         self.answers.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 }
 
-/// Adds, sets and reads until it is told to stop.
+/// Adds, sets and reads counters until `stop` is set.
 pub(crate) async fn count(
     number: u64,
     members: Vec<String>,
@@ -56,9 +56,9 @@ pub(crate) async fn count(
         };
         let answered = start.elapsed().as_nanos() as u64;
         let answer = match outcome {
-            Ok(text) => Some(std::str::from_utf8(&text)?.parse().context("an answer that is no number")?),
+            Ok(text) => Some(std::str::from_utf8(&text)?.parse().context("the response is not a number")?),
             Err(Error::Unknown) => None,
-            // It was not done: there is nothing to write down.
+            // The operation was definitely not applied, so there is nothing to record.
             Err(Error::NoLeader | Error::Busy | Error::Stopped(_)) => continue,
             Err(error) => bail!("{error}"),
         };
@@ -66,7 +66,7 @@ pub(crate) async fn count(
             (0..5, answer) => Operation::Add(1, answer),
             (5, _) => Operation::Set((turn >> 44) as i64),
             (_, Some(answer)) => Operation::Get(answer),
-            // A question without an answer says nothing.
+            // A read without a response constrains nothing.
             (_, None) => continue,
         };
         if answer.is_some() {

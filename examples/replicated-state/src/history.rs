@@ -1,35 +1,34 @@
-//! Is what clients saw the work of one store that did one thing after the other?
+//! A linearizability checker (Wing and Gong's algorithm with Lowe's memoization).
 //!
-//! The check of Wing and Gong, with the memory that Lowe gave it: it looks for an order of the operations in which each lies
-//! between its call and its answer, and in which a single number would have given these very answers. Names are independent
-//! of each other, so each has a history of its own.
+//! It searches for an order in which each operation takes effect between its call and its response, and in
+//! which a single counter returns the observed values. Keys are independent, so each has its own history.
 
 use std::collections::HashSet;
 
-/// What was asked, and what was answered.
+/// An operation and its observed result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Put this number there.
+    /// Sets the counter.
     Set(i64),
-    /// Add this; the answer is the sum, if one came.
+    /// Adds an amount. The second field is the returned sum, if a response arrived.
     Add(i64, Option<i64>),
-    /// The answer.
+    /// Reads the counter and gets this value.
     Get(i64),
 }
 
 /// One operation of a client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Event {
-    /// What was done.
+    /// The operation and its result.
     pub(crate) operation: Operation,
-    /// When it was asked for, on any clock that all clients share.
+    /// The time of the call, on a clock that all clients share.
     pub(crate) called: u64,
-    /// When it was answered; `None` if nobody knows whether it was done.
+    /// The time of the response, or `None` if the outcome is unknown.
     pub(crate) answered: Option<u64>,
 }
 
 impl Operation {
-    /// The number afterwards, if this could have happened to `before`.
+    /// Returns the counter's next value, or `None` if the result is impossible after `before`.
     fn done_to(self, before: i64) -> Option<i64> {
         match self {
             Operation::Set(value) => Some(value),
@@ -42,7 +41,7 @@ impl Operation {
     }
 }
 
-/// A call or an answer, linked to those that are still to be put in order.
+/// A call or a response, in a linked list of those not yet linearized.
 struct Point {
     event: usize,
     is_call: bool,
@@ -50,12 +49,13 @@ struct Point {
     next: usize,
 }
 
-/// Calls and answers by their time. Point 0 is the head.
+/// Calls and responses in time order. Point 0 is the list head.
 struct Points(Vec<Point>);
 
 impl Points {
     fn new(events: &[Event]) -> Points {
-        // What was never answered may have happened at any time after its call, or never: then it comes last.
+        // An operation without a response may take effect at any time after its call. Ordering it last covers
+        // "never".
         let answered = |event: &Event| event.answered.unwrap_or(u64::MAX);
         let calls = events.iter().enumerate().map(|(at, event)| (event.called, 0, at));
         let answers = events.iter().enumerate().map(|(at, event)| (answered(event), 1, at));
@@ -84,7 +84,7 @@ impl Points {
         self.0[next].previous = at;
     }
 
-    /// Of two operations that were called, never answered, and are the same, it is enough to try one.
+    /// Returns whether an identical operation without a response comes earlier. Trying one of them is enough.
     fn has_equal_before(&self, at: usize, events: &[Event]) -> bool {
         let mut point = self.0[0].next;
         while point != at {
@@ -98,7 +98,7 @@ impl Points {
     }
 }
 
-/// Could one number, 0 at first, have given these answers in some order that the clock allows?
+/// Returns whether the history is linearizable for a counter that starts at 0.
 pub(crate) fn is_linearizable(events: &[Event]) -> bool {
     let mut points = Points::new(events);
     let mut answer_of = vec![0; events.len()];
@@ -107,7 +107,7 @@ pub(crate) fn is_linearizable(events: &[Event]) -> bool {
     }
     let mut done = vec![0u64; events.len().div_ceil(64)];
     let (mut value, mut at) = (0, points.0[0].next);
-    // What was answered is tried first: what was not may never have happened.
+    // Try operations with a response first, because the others may never have taken effect.
     let mut unanswered = false;
     let mut tried = HashSet::new();
     let mut order: Vec<(usize, i64, bool)> = Vec::new();
@@ -133,7 +133,7 @@ pub(crate) fn is_linearizable(events: &[Event]) -> bool {
         } else if !unanswered {
             (at, unanswered) = (points.0[0].next, true);
         } else {
-            // An answer came before anything that could still explain it: the last choice was wrong.
+            // No remaining call explains this response, so backtrack.
             let Some((last, before, was_unanswered)) = order.pop() else { return false };
             let event = points.0[last].event;
             done[event / 64] &= !(1 << (event % 64));
@@ -163,10 +163,10 @@ mod tests {
     fn what_one_number_can_do_is_allowed() {
         assert!(check(&[]));
         assert!(check(&[(Set(5), 1, 2), (Get(5), 3, 4), (Add(2, Some(7)), 5, 6), (Get(7), 7, 8)]));
-        // Side by side, in either order.
+        // Concurrent operations, in either order.
         assert!(check(&[(Set(5), 1, 9), (Get(0), 2, 3), (Get(5), 4, 5)]));
         assert!(check(&[(Add(1, Some(2)), 1, 9), (Add(1, Some(1)), 2, 8), (Get(2), 10, 11)]));
-        // Without an answer: done late, or never.
+        // Without a response: applied late or never.
         assert!(check(&[(Add(1, None), 1, 0), (Get(0), 2, 3), (Get(1), 4, 5)]));
         assert!(check(&[(Add(1, None), 1, 0), (Get(0), 2, 3), (Get(0), 4, 5)]));
     }
@@ -175,17 +175,17 @@ mod tests {
     fn planted_faults_are_found() {
         // A stale read.
         assert!(!check(&[(Set(5), 1, 2), (Get(0), 3, 4)]));
-        // A read that goes back behind another.
+        // A read that returns an older value than an earlier read.
         assert!(!check(&[(Set(5), 1, 9), (Get(5), 2, 3), (Get(0), 4, 5)]));
         // An acknowledged write that is lost, and one that is done twice.
         assert!(!check(&[(Add(1, Some(1)), 1, 2), (Add(1, Some(1)), 3, 4)]));
         assert!(!check(&[(Add(1, Some(1)), 1, 2), (Get(2), 3, 4)]));
-        // One without an answer that happens before it was asked for, or twice.
+        // An operation without a response that takes effect before its call, or twice.
         assert!(!check(&[(Get(1), 1, 2), (Add(1, None), 3, 0)]));
         assert!(!check(&[(Add(1, None), 1, 0), (Get(1), 2, 3), (Get(2), 4, 5)]));
     }
 
-    /// A long history of a real number, many at once; then one answer in it is changed.
+    /// Builds a long valid history with many concurrent operations, then corrupts one result.
     #[test]
     fn one_wrong_answer_among_thousands_is_found() {
         let (mut events, mut value) = (Vec::new(), 0);
@@ -197,7 +197,7 @@ mod tests {
                     Add(1, (i % 97 != 0).then_some(value))
                 }
             };
-            // It happened at 10 * i, somewhere between its call and its answer.
+            // The operation takes effect at 10 * i, between its call and its response.
             let (called, answered) = (10 * i - (i * 7 % 40).min(10 * i), 10 * i + 1 + i * 13 % 40);
             let answered = (i % 97 != 0 || i % 3 == 0).then_some(answered);
             events.push(Event { operation, called, answered });

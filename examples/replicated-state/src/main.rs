@@ -1,8 +1,8 @@
-//! A key-value store of three processes, and clients that count in it while the processes are killed.
+//! A key-value store replicated across three processes, which are killed while clients update counters.
 //!
-//! Each second a member gets a `kill -9`, the leader more often than the others, and is started again; kill one yourself, if you
-//! like. At the end it says how long nobody was answered at worst, and checks that what all clients saw is the work of one
-//! store that did one thing after the other. Ends with an error if it is not.
+//! Every second, one member gets `kill -9` (usually the leader) and is restarted. You can also kill one
+//! yourself. At the end, the program prints the longest outage and checks that the clients' history is
+//! linearizable. It exits with an error if not.
 //!
 //! `replicated-state [SECONDS]`
 
@@ -60,7 +60,7 @@ async fn run(seconds: u64) -> Result<()> {
     while start.elapsed() < Duration::from_secs(seconds) {
         tokio::time::sleep(Duration::from_millis(700)).await;
         for id in members.revive()? {
-            println!("member {id} was killed by somebody else; it is back as process {}", members.pid(id));
+            println!("member {id} was killed externally; restarted it as process {}", members.pid(id));
         }
         let leader = client.status().await?.leader_id.clamp(1, 3) as usize;
         let victim = if kills % 3 == 2 { leader % 3 + 1 } else { leader };
@@ -81,12 +81,12 @@ async fn run(seconds: u64) -> Result<()> {
 
 fn judge(mut seen: Seen, kills: usize) -> Result<()> {
     let operations: usize = seen.histories.values().map(Vec::len).sum();
-    println!("{operations} operations, {} of them with an unknown end, {kills} kills", seen.unknown);
+    println!("{operations} operations, {} with an unknown outcome, {kills} kills", seen.unknown);
     println!("longest silence: {} ms", seen.longest_silence().as_millis());
     for (name, history) in &seen.histories {
-        ensure!(history::is_linearizable(history), "what clients saw of '{name}' is not linearizable");
+        ensure!(history::is_linearizable(history), "the history of key '{name}' is not linearizable");
     }
-    ensure!(seen.answers.len() > 20, "only {} answers", seen.answers.len());
+    ensure!(seen.answers.len() > 20, "only {} operations got a response", seen.answers.len());
     println!("linearizable: yes");
     Ok(())
 }

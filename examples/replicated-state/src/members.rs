@@ -1,4 +1,4 @@
-//! The three processes: started, killed, started again.
+//! Starting, killing and restarting the three member processes.
 
 use std::io::Read;
 use std::net::TcpListener;
@@ -11,26 +11,26 @@ use ottla_raft_grpc::{Node, Settings};
 
 use crate::store::Store;
 
-/// What a member's process does: `--member ID DIRECTORY ADDRESS ADDRESS ADDRESS`.
+/// Runs a member process: `--member ID DIRECTORY ADDRESS ADDRESS ADDRESS`.
 pub(crate) fn be_member(arguments: &[String]) -> Result<()> {
     let [id, directory, addresses @ ..] = arguments else {
         anyhow::bail!("--member ID DIRECTORY ADDRESS...")
     };
     let id: i32 = id.parse()?;
-    let address = addresses.get(id as usize - 1).context("a member's own address")?;
+    let address = addresses.get(id as usize - 1).context("no address was given for this member's id")?;
     let members = (1..).zip(addresses.iter().cloned());
     let mut settings = Settings::new("replicated-state", id, address, directory).members(members);
     settings.listener = Some(listen(address)?);
-    // Small, so that snapshots are made and loaded while you watch.
+    // A small threshold, so that a short run creates and loads snapshots.
     settings.snapshot_after_bytes = 256 * 1024;
     let node = Node::start(settings, Store::default())?;
-    // Whoever started it holds the other end: when that one is gone, so is this.
+    // The parent holds the other end of stdin, so the member exits with it.
     std::io::stdin().read_to_end(&mut Vec::new())?;
     drop(node);
     Ok(())
 }
 
-/// The address was this member's before it was killed; somebody may be passing through.
+/// Binds the member's address, retrying because another socket may hold it briefly after a kill.
 fn listen(address: &str) -> Result<TcpListener> {
     let until = Instant::now() + Duration::from_secs(5);
     loop {
@@ -77,12 +77,12 @@ impl Members {
         Ok(())
     }
 
-    /// Starts those again that are gone, whoever killed them; who that was.
+    /// Restarts the members that were killed and returns their ids.
     pub(crate) fn revive(&mut self) -> Result<Vec<usize>> {
         let mut revived = Vec::new();
         for id in 1..=self.processes.len() {
             if let Some(status) = self.processes[id - 1].try_wait()? {
-                ensure!(status.code().is_none(), "member {id} ended by itself: {status}");
+                ensure!(status.code().is_none(), "member {id} exited unexpectedly: {status}");
                 self.processes[id - 1] = self.spawn(id)?;
                 revived.push(id);
             }
@@ -94,14 +94,14 @@ impl Members {
 impl Drop for Members {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // Gone already is as good.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 }
 
-/// Below the ports that the system gives to connections: a member that is down finds its own free when it comes back.
+/// Picks ports below the ephemeral range, so that a restarted member finds its port still free.
 fn free_addresses(count: usize) -> Result<Vec<String>> {
     let first = 20_000 + std::process::id() % 10_000;
     let free = (first..32_000).map(|port| format!("127.0.0.1:{port}"));

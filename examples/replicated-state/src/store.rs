@@ -1,11 +1,11 @@
-//! The replicated state: numbers by name. All that a program has to write for `ottla-raft-grpc`.
+//! The replicated state: counters by name. This is all the code that `ottla-raft-grpc` requires of a program.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 use ottla_raft_grpc::StateMachine;
 
-/// Commands are `set NAME NUMBER` and `add NAME NUMBER`; both answer with the number that is there then. A query is a name.
+/// Commands are `set NAME NUMBER` and `add NAME NUMBER`; both return the new value. A query is a name.
 #[derive(Default)]
 pub(crate) struct Store(BTreeMap<String, i64>);
 

@@ -1,4 +1,4 @@
-//! The example in short: three members, two kills.
+//! A short run of the example: three members, two kills.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! When answers leave, and what becomes of decisions that are refused.
+//! Response ordering, and decisions whose append fails.
 
 use crate::support::Node;
 use ottla_controller::{Effect, NotCommitted, Periods};

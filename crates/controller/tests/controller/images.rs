@@ -1,4 +1,4 @@
-//! The image that is published, and when a snapshot of it is due.
+//! Image publishing and snapshot scheduling.
 
 use crate::support::Node;
 use ottla_controller::{Backlog, Periods, SnapshotRules, snapshot_id};
@@ -26,7 +26,7 @@ fn an_image_that_has_more_before_it_waits_for_that() {
     node.lead(1);
     node.controller.handle_timeout(1);
     node.carry_out();
-    // The quorum wants to read on while a batch is not let go of.
+    // The quorum tries to continue while a batch is still held.
     let events = node.hold_next();
     assert!(!node.listener.has_room());
     assert!(node.loader.publish().is_empty() && node.loader.snapshot_due(0).is_none());

@@ -1,4 +1,4 @@
-//! The controller and the image on a quorum that is a list of batches.
+//! Tests of the controller and the loader on a mock quorum.
 
 mod commits;
 mod images;

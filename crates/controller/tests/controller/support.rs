@@ -1,4 +1,4 @@
-//! A controller and an image on a quorum that is nothing but a list of batches.
+//! A controller and a loader on a mock quorum, which is a list of batches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl ConfigRules for AnyConfig {
 
 type Reply = (&'static str, Result<i64, NotCommitted>);
 
-/// A node. Batches are committed one by one, when the test says so.
+/// A node whose batches the test commits one by one.
 pub(crate) struct Node {
     pub(crate) controller: QuorumController<&'static str>,
     pub(crate) loader: MetadataLoader,
@@ -75,7 +75,7 @@ impl Node {
         }
     }
 
-    /// Hands on what the listener told, and does what the controller wants.
+    /// Delivers the listener's events and carries out the controller's effects.
     pub(crate) fn carry_out(&mut self) {
         for event in std::mem::take(&mut *self.events.lock()) {
             self.controller.handle(&event, 0);
@@ -96,7 +96,7 @@ impl Node {
         self.carry_out();
     }
 
-    /// Leads, with its first records committed.
+    /// Becomes the leader and commits the activation records.
     pub(crate) fn lead(&mut self, epoch: i32) {
         self.quorum_elects(Some(1), epoch, true);
         while self.commit_next() {}
@@ -107,7 +107,7 @@ impl Node {
         !self.hold_next().is_empty()
     }
 
-    /// Commits the next batch and keeps it from being let go of; nothing if there is none.
+    /// Commits the next batch, if any, and returns its events so that it stays in the backlog.
     pub(crate) fn hold_next(&mut self) -> Vec<QuorumEvent> {
         let Some((epoch, values)) = self.appended.pop_front() else { return Vec::new() };
         let size = values.iter().map(Bytes::len).sum();
@@ -119,7 +119,7 @@ impl Node {
         held
     }
 
-    /// Has the controller append a decision; gives the offset of its last record.
+    /// Appends a decision and returns the offset of its last record.
     pub(crate) fn decide(&mut self, decision: Decision<&'static str>) -> i64 {
         assert!(self.controller.turn(0).is_some(), "it leads");
         self.controller.append(decision);
@@ -127,7 +127,7 @@ impl Node {
         self.controller.next_offset() - 1
     }
 
-    /// Answers that have left since the last call.
+    /// Returns the responses sent since the last call.
     pub(crate) fn answers(&mut self) -> Vec<Reply> {
         std::mem::take(&mut self.answers)
     }

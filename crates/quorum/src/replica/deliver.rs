@@ -1,4 +1,5 @@
-//! What the listener is told: leadership, snapshots, committed batches; and what proposers are answered.
+//! Delivery of leadership changes, snapshots and committed batches to the listener, and completion of
+//! proposals.
 
 use ottla_raft::{LeaderAndEpoch, SnapshotId};
 use ottla_records::ids::Offset;
@@ -9,7 +10,7 @@ use crate::batches::{self, Decoded};
 use crate::handle::ProposeError;
 use crate::listener::{Committed, Leadership, Listener, Transport};
 
-/// How much of the log is read at a time: the listener is asked for room before each.
+/// The size of one log read. The listener's `has_room` is checked before each.
 const READ_BYTES: usize = 256 * 1024;
 
 impl<L: Listener, T: Transport> Replica<L, T> {
@@ -35,7 +36,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// Tells the listener that it leads, once it has seen the first record of its epoch.
+    /// Reports the leadership to the listener once it has seen the first record of the epoch.
     fn activate(&mut self) {
         if let Some(LeaderAndEpoch { leader, epoch, epoch_start: Some(start) }) = self.gaining
             && self.delivered > start
@@ -45,7 +46,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// Gives the listener everything up to the high watermark, as far as it has room, then answers the proposals in it.
+    /// Delivers batches up to the high watermark while the listener accepts them, then completes the
+    /// delivered proposals.
     pub(super) fn deliver(&mut self, high_watermark: Offset) -> Result<(), QuorumError> {
         self.load_snapshot_if_needed(high_watermark)?;
         while self.delivered < high_watermark {
@@ -94,7 +96,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             return Err(QuorumError::Gap { from: offset, start: self.log.start() });
         }
         for batch in batches {
-            // A watermark always stands between batches; the first one past it is not committed.
+            // The high watermark is always at a batch boundary, so this batch is not committed.
             if batch.last_offset >= high_watermark {
                 break;
             }

@@ -1,4 +1,4 @@
-//! Why a replica stops.
+//! The fatal errors of a replica.
 
 use std::path::PathBuf;
 
@@ -9,16 +9,16 @@ use crate::batches::MetadataError;
 use crate::snapshots::SnapshotError;
 use crate::state_file::StateFileError;
 
-/// The quorum cannot go on on this node.
+/// A fatal error of the quorum on this node.
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {
-    /// The log said no. After a failed write or fsync its content on disk is not known.
+    /// A log operation failed. After a failed write or fsync, the content on disk is unknown.
     #[error("metadata log: {0}")]
     Log(#[from] ottla_log::Error),
-    /// The log refused an append.
+    /// The log rejected an append.
     #[error("metadata log: {0}")]
     Append(#[from] ottla_log::AppendError),
-    /// The log took less than it was given.
+    /// The log appended only part of the batches.
     #[error("metadata log: {taken} of {given} bytes were appended; the log ends at {end}")]
     ShortAppend {
         /// Log end.
@@ -43,30 +43,30 @@ pub enum QuorumError {
     /// Bytes of the log are not metadata batches.
     #[error("metadata log at offset {offset}: {source}")]
     Corrupt {
-        /// Where.
+        /// The offset at which the read started.
         offset: Offset,
-        /// What is wrong.
+        /// The decoding error.
         source: MetadataError,
     },
-    /// A batch that was written once cannot be read any more.
+    /// A stored batch is corrupt.
     #[error("{} is damaged at byte {position}: {source}", file.display())]
     Damaged {
         /// The segment.
         file: PathBuf,
-        /// Where in it the batch begins.
+        /// The batch's byte position in the segment.
         position: u64,
-        /// What is wrong.
+        /// The decoding error.
         source: MetadataError,
     },
-    /// The directory contradicts itself.
+    /// The directory's state is inconsistent.
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// A committed offset is neither in the log nor in a snapshot.
     #[error("committed records from offset {from} are missing: the log starts at {start}")]
     Gap {
-        /// The next one needed.
+        /// The first missing offset.
         from: Offset,
-        /// Where the log starts.
+        /// The log start offset.
         start: Offset,
     },
     /// The thread could not be started.

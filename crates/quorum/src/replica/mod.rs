@@ -1,7 +1,7 @@
-//! One step of the quorum: feed an event to the machine, carry out its effects in order.
+//! One step of the quorum: passes an event to the Raft state machine and carries out its effects in order.
 //!
-//! This file is the only place where "persist before send" is true, and it is true because nothing here is
-//! done out of order and every step on disk is finished before the next effect is looked at.
+//! This file guarantees that state is persisted before a message that depends on it is sent: effects are
+//! never reordered, and each disk operation finishes before the next effect is polled.
 
 mod deliver;
 mod error;
@@ -30,12 +30,13 @@ use crate::state_file;
 
 pub use error::QuorumError;
 
-/// Retired snapshot files stay this long for those who have them open (a constant of Kafka).
+/// The delay before an obsolete snapshot file is deleted, for readers that have it open (a constant in
+/// Kafka).
 const DELETE_DELAY_MS: i64 = 60_000;
 /// The same notice is not logged again within this time.
 const REPEAT_NOTICE_MS: i64 = 30_000;
 
-/// Two clocks: one that only goes forward, for timeouts, and the one people read.
+/// The current time on a monotonic clock, for timeouts, and on the wall clock, for timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Time {
     /// Milliseconds since some start, never backwards.
@@ -44,21 +45,21 @@ pub struct Time {
     pub wall: TimestampMs,
 }
 
-/// What a replica is opened with.
+/// The configuration of a [`Replica`].
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
-    /// `metadata.log.dir`, in use already; the partition's directory is made inside.
+    /// The already opened `metadata.log.dir`. The partition's directory is created in it.
     pub log_dir: LogDir,
-    /// Whether the directory's last user stopped cleanly ([`LogDir::clean_shutdown`]): then the log's files
-    /// are trusted, else every batch is read and checked.
+    /// Whether the directory was shut down cleanly ([`LogDir::clean_shutdown`]). If not, every batch is read
+    /// and verified.
     pub clean: bool,
-    /// Raft's part.
+    /// The Raft configuration.
     pub raft: Config,
     /// Segment size and age.
     pub limits: LogLimits,
     /// How much history to keep.
     pub retention: Retention,
-    /// Seed of the machine's randomness.
+    /// The seed for Raft's random timeouts.
     pub seed: u64,
 }
 
@@ -68,7 +69,8 @@ struct Waiting {
     done: Done,
 }
 
-/// The machine, the log, and who listens.
+/// The Raft state machine with its log, snapshots, listener and transport. Call [`Self::settle`] after each
+/// event; it blocks on disk I/O.
 pub struct Replica<L, T> {
     node: Node,
     log: MetadataLog,
@@ -81,10 +83,11 @@ pub struct Replica<L, T> {
     retention: Retention,
     listener: L,
     transport: T,
-    /// What this node appended as leader and the listener has not seen: spares reading it back.
+    /// Batches that this node appended as the leader and has not delivered yet, kept to avoid reading them
+    /// back.
     tail: VecDeque<Decoded>,
     waiting: VecDeque<Waiting>,
-    /// Proposals whose fate is known and not told yet.
+    /// Completed proposals whose callbacks have not run yet.
     settled: Vec<(Done, Result<Proposed, ProposeError>)>,
     replies: HashMap<RequestId, ReplyTo>,
     next_request: u64,
@@ -92,14 +95,14 @@ pub struct Replica<L, T> {
     next_read: u64,
     /// Offset the listener needs next; -1 before anything was given to it.
     delivered: Offset,
-    /// The high watermark that the listener is to be brought to.
+    /// The high watermark up to which batches are to be delivered.
     committed: Offset,
-    /// Leadership that was gained but not told: the listener is not there yet.
+    /// A leadership that is not reported yet because the listener has not caught up.
     gaining: Option<LeaderAndEpoch>,
     stopped: Option<bool>,
     /// Notices that were logged, and when.
     told: HashMap<String, i64>,
-    /// Peers that answered INCONSISTENT_CLUSTER_ID.
+    /// The peers that responded with INCONSISTENT_CLUSTER_ID.
     strangers: BTreeSet<i32>,
 }
 
@@ -111,7 +114,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         let disk = log_dir.disk().clone();
         let mut log = MetadataLog::open(&log_dir, limits, clean, now.wall)?;
         let mut snapshots = SnapshotStore::recover(disk.clone(), &directory, log.start())?;
-        // A snapshot that goes beyond the log replaces it: the node stopped between the two.
+        // A snapshot beyond the log end means that the node stopped between installing it and truncating the
+        // log.
         if let Some(latest) = snapshots.latest()
             && (latest.epoch, latest.end_offset) > (log.last_epoch(), log.end())
             && latest != SnapshotId::BOOTSTRAP
@@ -155,22 +159,22 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         &self.directory
     }
 
-    /// The machine, to look at.
+    /// Returns the Raft state machine.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// The state machine.
+    /// Returns the listener.
     pub fn listener(&mut self) -> &mut L {
         &mut self.listener
     }
 
-    /// Set once a shutdown is through: was it graceful?
+    /// Returns whether the shutdown was graceful, once it has completed.
     pub fn stopped(&self) -> Option<bool> {
         self.stopped
     }
 
-    /// How things are.
+    /// Returns the current status.
     pub fn status(&self) -> Status {
         let log = self.node.log();
         Status {
@@ -189,12 +193,12 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// Time has passed.
+    /// Handles the expired timers. Follow with [`Self::settle`].
     pub fn timeout(&mut self, now: Time) {
         self.node.handle_timeout(now.monotonic);
     }
 
-    /// Appends a proposal; `done` is called when its fate is known. Follow with [`Self::settle`].
+    /// Appends a proposal. `done` is called with its outcome. Follow with [`Self::settle`].
     pub fn propose(&mut self, now: Time, epoch: Option<LeaderEpoch>, values: Vec<Bytes>, done: Done) {
         match self.try_propose(now, epoch, values) {
             Ok(proposed) if mutant::is("acknowledge-early") => self.settled.push((done, Ok(proposed))),
@@ -238,7 +242,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Ok(self.node.propose(now.monotonic, values)?)
     }
 
-    /// Asks for a linearizable read. Follow with [`Self::settle`].
+    /// Requests a linearizable read. Follow with [`Self::settle`].
     pub fn read_index(&mut self, now: Time, done: ReadDone) {
         self.next_read += 1;
         let id = ReadId(self.next_read);
@@ -254,13 +258,13 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.handle_request(now.monotonic, id, listener, request);
     }
 
-    /// An answer to a request of this node. Follow with [`Self::settle`].
+    /// Handles the response to one of this node's requests. Follow with [`Self::settle`].
     pub fn response(&mut self, now: Time, correlation: u64, mut response: Option<Response>) {
         if let Some(Response::Fetch(fetch)) = &mut response {
             match batches::describe_run(&fetch.records) {
                 Ok(metas) => fetch.batches = metas,
                 Err(error) => {
-                    tracing::warn!(%error, "fetched metadata batches are not sound; fetching again");
+                    tracing::warn!(%error, "fetched metadata batches are corrupt; fetching them again");
                     response = None;
                 }
             }
@@ -273,12 +277,12 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.handle_peer_refused(now.monotonic, peer);
     }
 
-    /// Promises a leader to elect nobody else for so long; see [`Node::promise`].
+    /// Grants a leader a read lease; see [`Node::promise`].
     pub fn promise(&mut self, now: Time, leader: i32, epoch: LeaderEpoch, for_ms: i64) -> bool {
         self.node.promise(now.monotonic, leader, epoch, for_ms)
     }
 
-    /// The voter that answers `correlation` has made such a promise; see [`Node::handle_promise`].
+    /// Records the read lease that came with the response to `correlation`; see [`Node::handle_promise`].
     pub fn promised(&mut self, correlation: u64, for_ms: i64) {
         self.node.handle_promise(correlation, for_ms);
     }
@@ -316,9 +320,10 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         )?)
     }
 
-    /// A snapshot between two halves of a batch could never be fetched on from.
+    /// Returns whether `offset` is a batch boundary. A follower could not fetch from a snapshot that ends
+    /// inside a batch.
     fn is_batch_start(&self, offset: Offset) -> bool {
-        // What was appended in this turn is known to the machine, and not in the file yet.
+        // The state machine may know of appends that are not written yet.
         if offset == self.node.log().end() || offset == self.log.end() {
             return true;
         }
@@ -328,13 +333,13 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// A snapshot of this node's making is in place.
+    /// Registers a snapshot that this node has finished writing.
     pub fn snapshot_finished(&mut self, id: SnapshotId, size: u64) {
         self.snapshots.add(id, size);
         self.node.snapshot_created(id, size);
     }
 
-    /// Drops history that the retention does not want. Kafka looks once a minute.
+    /// Deletes the snapshots and segments that exceed the retention. Kafka does this once a minute.
     pub fn clean(&mut self, now: Time) -> Result<(), QuorumError> {
         if let Some(keep) = self.snapshots.surplus(self.retention, self.log.size(), now.wall)? {
             self.log.raise_start(keep.end_offset)?;
@@ -362,7 +367,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.upgrade_kraft_version(now.monotonic, epoch, to, validate_only)
     }
 
-    /// Begins to leave.
+    /// Starts a graceful shutdown.
     pub fn shutdown(&mut self, now: Time, timeout_ms: i64) {
         self.node.shutdown(now.monotonic, timeout_ms);
     }
@@ -372,7 +377,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.fail_waiting(|_| ProposeError::Stopped(Stopped)).log.close(now.wall)
     }
 
-    /// Tells everybody that it is over.
+    /// Fails all pending proposals and reports the fatal error to the listener.
     pub fn fail(self, error: &QuorumError) {
         self.fail_waiting(|_| ProposeError::Stopped(Stopped)).listener.failed(error);
     }
@@ -385,15 +390,15 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self
     }
 
-    /// Carries out everything the machine wants, in order, and answers the proposals it settled.
+    /// Carries out all pending effects in order, then runs the callbacks of the completed proposals.
     pub fn settle(&mut self, now: Time) -> Result<(), QuorumError> {
         let worked = self.work(now);
         self.answer_proposals();
         worked
     }
 
-    /// [`Self::settle`] in two steps, for who has something to publish before proposers go on: this one
-    /// does the work, [`Self::answer_proposals`] tells them.
+    /// The first half of [`Self::settle`]: carries out the effects. The caller can then publish its state
+    /// before [`Self::answer_proposals`] notifies the proposers.
     pub fn work(&mut self, now: Time) -> Result<(), QuorumError> {
         while let Some(effect) = self.node.poll_effect() {
             self.carry_out(now, effect)?;
@@ -409,7 +414,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Ok(())
     }
 
-    /// Calls back the proposals that were committed, or lost, since the last time.
+    /// Runs the callbacks of the proposals that were committed or failed since the last call.
     pub fn answer_proposals(&mut self) {
         for (done, result) in self.settled.drain(..) {
             done(result);
@@ -462,8 +467,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Ok(())
     }
 
-    /// One line for each thing, and again when it has gone on for a while: a peer that is asked every few
-    /// milliseconds may give the same answer each time.
+    /// Logs a notice, rate-limited by its text: a peer that is retried every few milliseconds may return the
+    /// same error each time.
     fn tell(&mut self, now: Time, notice: &Notice) {
         if let Notice::UnexpectedError { peer, code } = notice
             && *code == ottla_raft::Fault::InconsistentClusterId.code()
@@ -477,8 +482,8 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// A vote that may or may not be on disk is as bad as a record that may or may not be: what this
-    /// directory holds is not known any more.
+    /// Writes `quorum-state`. A failure takes the log directory offline, as a failed append does, because the
+    /// vote on disk is then unknown.
     fn persist(&mut self, election: &Election) -> Result<(), QuorumError> {
         self.log_dir.check()?;
         let written = state_file::write(&**self.log_dir.disk(), &self.directory, election);
@@ -518,7 +523,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         let content = match checked.and_then(crate::snapshots::SnapshotReader::verify) {
             Ok(content) => content,
             Err(error) => {
-                tracing::warn!(%error, "a fetched snapshot is not sound; fetching again");
+                tracing::warn!(%error, "fetched snapshot is corrupt; fetching it again");
                 download.abandon();
                 self.node.handle_snapshot_rejected(now.monotonic);
                 return Ok(());

@@ -1,4 +1,4 @@
-//! Answers to inbound requests, with the bytes they need read from the log or a snapshot.
+//! Completes responses to inbound requests with bytes from the log or a snapshot.
 
 use ottla_raft::message::{DescribeResponse, ReplicaInfo};
 use ottla_raft::{Fault, Read, RequestId, Response};
@@ -7,7 +7,7 @@ use super::{Replica, Time};
 use crate::listener::{Listener, Transport};
 
 impl<L: Listener, T: Transport> Replica<L, T> {
-    /// Fills in what `read` names and hands the answer over.
+    /// Reads the bytes that `read` specifies into the response and sends it.
     pub(super) fn reply(
         &mut self,
         now: Time,
@@ -21,7 +21,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
                 match self.log.read(from, max_bytes.max(0) as usize) {
                     Ok(records) => fetch.records = records,
                     Err(error) => {
-                        tracing::warn!(%error, "a metadata fetch cannot be answered");
+                        tracing::warn!(%error, "failed to read the metadata log for a Fetch response");
                         fetch.error = Fault::UnknownServerError;
                     }
                 }
@@ -30,7 +30,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
                 match self.snapshots.read(id, position, max_bytes.max(0) as usize) {
                     Ok(bytes) => fetch.bytes = bytes,
                     Err(error) => {
-                        tracing::warn!(%error, "a snapshot fetch cannot be answered");
+                        tracing::warn!(%error, "failed to read a snapshot for a FetchSnapshot response");
                         fetch.error = Fault::UnknownServerError;
                     }
                 }
@@ -42,7 +42,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     }
 }
 
-/// The machine counts on its own clock; people read another.
+/// Converts the response's monotonic times to wall-clock times.
 fn to_wall_clock(report: &mut DescribeResponse, now: Time) {
     let shift = |at: &mut Option<i64>| {
         if let Some(at) = at {

@@ -22,7 +22,7 @@ pub use writer::SnapshotWriter;
 
 pub(crate) use writer::{Download, Partials, write_bootstrap, write_dynamic_bootstrap};
 
-/// What a snapshot says about itself in its first batch.
+/// The metadata in a snapshot's first batch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct SnapshotHeader {
     /// Append time of the last record that is in it; 0 for bootstrap checkpoints.
@@ -34,43 +34,43 @@ pub struct SnapshotHeader {
 /// Why a snapshot cannot be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The file system said no.
+    /// An I/O error.
     #[error("{path}: {source}")]
     Io {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// A batch in it is not sound.
+    /// A batch is corrupt.
     #[error("{path} at byte {position}: {source}")]
     Corrupt {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Where the batch starts.
+        /// The batch's byte position.
         position: u64,
-        /// What is wrong.
+        /// The decoding error.
         source: MetadataError,
     },
-    /// The order of batches is not that of a snapshot.
+    /// The file does not have the structure of a snapshot.
     #[error("{path} at byte {position}: {why}")]
     Malformed {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Where.
+        /// The byte position.
         position: u64,
-        /// What is wrong.
+        /// The reason.
         why: &'static str,
     },
-    /// A record that fits into no batch.
-    #[error("a metadata record of {size} bytes is larger than a batch may be")]
+    /// A record exceeds the maximum batch size.
+    #[error("a metadata record of {size} bytes exceeds the maximum batch size")]
     RecordTooLarge {
         /// Its size.
         size: usize,
     },
 }
 
-/// What a file name says.
+/// The state of a snapshot file, from its suffix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Stage {
     Complete,
@@ -110,7 +110,7 @@ pub(crate) fn parse_file_name(name: &str) -> Option<(SnapshotId, Stage)> {
 mod tests {
     use super::*;
 
-    /// Invariant 44: nothing of a process is in the name, or two runs of one seed would differ in it.
+    /// Invariant 44: the name must not depend on the process, or two runs of one seed would differ.
     #[test]
     fn partial_files_are_numbered_for_each_replica() {
         let id = SnapshotId { epoch: 7, end_offset: 1234 };

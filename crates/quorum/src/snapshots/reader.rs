@@ -25,8 +25,8 @@ pub struct SnapshotBatch {
     pub size: usize,
 }
 
-/// A snapshot file being read. The header is there once it is open; the footer is insisted on at the end. A clone goes on
-/// by itself from where it was made, on another thread if need be, also when the file has lost its name meanwhile.
+/// A snapshot reader. Opening reads the header, and reaching the end checks the footer. A clone continues
+/// independently from the same position, on any thread, even after the file is renamed or deleted.
 #[derive(Clone, Debug)]
 pub struct SnapshotReader {
     path: PathBuf,
@@ -58,7 +58,7 @@ impl SnapshotReader {
         Ok(reader)
     }
 
-    /// What the snapshot says about itself.
+    /// Returns the snapshot's header.
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
@@ -92,7 +92,7 @@ impl SnapshotReader {
         }
     }
 
-    /// Reads to the end, checking everything; the control state that was found on the way.
+    /// Verifies the rest of the file and returns the control state in it.
     pub fn verify(mut self) -> Result<SnapshotContent, SnapshotError> {
         while self.next_batch()?.is_some() {}
         Ok(self.header.content)
@@ -215,7 +215,7 @@ mod tests {
             bad[at] ^= 0x40;
             std::fs::write(&path, &bad).expect("writable");
             let outcome = SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify);
-            // The leader epoch is not covered by a checksum, and means nothing in here.
+            // The checksum does not cover the leader epoch, which snapshots do not use.
             let covered = ![12usize, 13, 14, 15].iter().any(|field| is_epoch_byte(&whole, at, *field));
             assert_eq!(outcome.is_err(), covered, "byte {at}");
         }
@@ -223,7 +223,8 @@ mod tests {
         assert!(SnapshotReader::open(&RealDisk, &path).and_then(SnapshotReader::verify).is_err(), "twice");
     }
 
-    /// Does `at` fall on byte `field` of one of the batches, or on its base offset (not covered either)?
+    /// Returns whether `at` is byte `field` of a batch, or in its base offset, which the checksum does not
+    /// cover either.
     fn is_epoch_byte(whole: &[u8], at: usize, field: usize) -> bool {
         let mut start = 0;
         while start < whole.len() {

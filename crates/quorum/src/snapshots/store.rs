@@ -37,8 +37,8 @@ pub struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Looks through the directory. Partial and deleted files are removed, and so are snapshots that end
-    /// before the log starts.
+    /// Scans the directory. Removes partial and deleted files, and snapshots that end before the log start
+    /// offset.
     pub fn recover(disk: Arc<dyn Disk>, directory: &Path, log_start: Offset) -> Result<Self, SnapshotError> {
         let io = |source| SnapshotError::Io { path: directory.to_owned(), source };
         let names = disk.list(directory).map_err(io)?;
@@ -51,7 +51,7 @@ impl SnapshotStore {
                 let size = store.disk.stat(&path).map_err(io)?.map_or(0, |stat| stat.len);
                 store.known.insert(id, size);
             } else {
-                tracing::info!(file = %path.display(), "removing a snapshot file that is not needed");
+                tracing::info!(file = %path.display(), "removing an obsolete snapshot file");
                 store.disk.remove(&path).map_err(|source| SnapshotError::Io { path, source })?;
             }
         }
@@ -63,17 +63,17 @@ impl SnapshotStore {
         &self.known
     }
 
-    /// The newest.
+    /// Returns the latest snapshot's id.
     pub fn latest(&self) -> Option<SnapshotId> {
         self.known.last_key_value().map(|(id, _)| *id)
     }
 
-    /// Opens one.
+    /// Opens a snapshot.
     pub fn open(&self, id: SnapshotId) -> Result<SnapshotReader, SnapshotError> {
         SnapshotReader::open(&*self.disk, &path(&self.directory, id))
     }
 
-    /// Bytes out of one, for a follower.
+    /// Reads a byte range of a snapshot for FetchSnapshot.
     pub fn read(&self, id: SnapshotId, position: u64, max_bytes: usize) -> Result<Bytes, SnapshotError> {
         let path = path(&self.directory, id);
         let io = |source| SnapshotError::Io { path: path.clone(), source };
@@ -85,12 +85,12 @@ impl SnapshotStore {
         Ok(bytes.into())
     }
 
-    /// A file got its final name.
+    /// Registers a finished snapshot.
     pub(crate) fn add(&mut self, id: SnapshotId, size: u64) {
         self.known.insert(id, size);
     }
 
-    /// The snapshot up to which history may go: every older one breaks a limit. `log_size` is in bytes.
+    /// Returns the oldest snapshot to keep, if older ones exceed the retention. `log_size` is in bytes.
     pub(crate) fn surplus(
         &self,
         retention: Retention,
@@ -112,7 +112,7 @@ impl SnapshotStore {
         Ok(keep)
     }
 
-    /// Takes snapshots older than `keep` out of use; their files go at [`Self::sweep`].
+    /// Marks the snapshots older than `keep` as deleted. [`Self::sweep`] removes their files.
     pub(crate) fn retire_before(&mut self, keep: SnapshotId, now: TimestampMs) -> Result<(), SnapshotError> {
         let newer = self.known.split_off(&keep);
         for id in std::mem::replace(&mut self.known, newer).into_keys() {
@@ -137,7 +137,7 @@ impl SnapshotStore {
                 return true;
             }
             if let Err(error) = disk.remove(path) {
-                tracing::warn!(path = %path.display(), %error, "deleted snapshot stays until the next start");
+                tracing::warn!(path = %path.display(), %error, "failed to delete an obsolete snapshot; the next start will remove it");
             }
             false
         });

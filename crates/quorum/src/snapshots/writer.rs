@@ -1,4 +1,4 @@
-//! Writing snapshots: of this node's own state, of a leader's bytes, and the checkpoints of formatting.
+//! Writing snapshots: local ones, downloads from the leader, and the bootstrap checkpoints.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -19,12 +19,12 @@ use crate::snapshots::{SnapshotError, SnapshotHeader, path};
 const RECORDS_PER_BATCH: usize = 1024;
 /// A batch is at most this large.
 pub(crate) const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
-/// What a record adds to its value at most, and a batch to its records.
+/// Upper bounds on the framing overhead of a record and of a batch.
 const RECORD_OVERHEAD: usize = 32;
 const BATCH_OVERHEAD: usize = 61;
 
-/// Numbers the partial files of one open replica: two of one snapshot, the node's own and the leader's, never share a name.
-/// What an earlier life left is removed when the directory is opened, so that the numbers begin anew.
+/// Numbers a replica's partial files, so that a local snapshot and a download with the same id have different
+/// names. Leftover files are removed at startup, so the numbering can restart.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Partials(Arc<AtomicU64>);
 
@@ -37,8 +37,8 @@ impl Partials {
     }
 }
 
-/// A snapshot of this node's own state in the making. Dropped before [`Self::finish`], it leaves a partial
-/// file that the next start removes.
+/// A writer of a local snapshot. If it is dropped before [`Self::finish`], it leaves a partial file that the
+/// next start removes.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     id: SnapshotId,
@@ -51,7 +51,7 @@ pub struct SnapshotWriter {
     timestamp: TimestampMs,
     pending: Vec<Bytes>,
     pending_bytes: usize,
-    /// Snapshots are; the file that formatting leaves beside the log is not.
+    /// True for snapshots, false for `bootstrap.checkpoint`.
     read_only: bool,
 }
 
@@ -105,7 +105,7 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// The snapshot's name.
+    /// Returns the snapshot's id.
     pub fn id(&self) -> SnapshotId {
         self.id
     }
@@ -125,7 +125,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Writes the footer, makes the file durable and gives it its name. Returns its size in bytes.
+    /// Writes the footer, fsyncs the file and renames it to its final name. Returns its size in bytes.
     pub fn finish(mut self) -> Result<u64, SnapshotError> {
         self.put_pending()?;
         self.put_control(&[ControlRecord::SnapshotFooter(control::SnapshotFooter { version: 0 })])?;
@@ -197,7 +197,7 @@ impl Download {
         Ok(())
     }
 
-    /// Where the bytes are until [`Self::finish`].
+    /// Returns the path of the partial file.
     pub(crate) fn temporary(&self) -> &Path {
         &self.temporary
     }
@@ -214,7 +214,7 @@ impl Download {
 
     pub(crate) fn abandon(self) {
         if let Err(error) = self.disk.remove(&self.temporary) {
-            tracing::warn!(path = %self.temporary.display(), %error, "partial snapshot stays until the next start");
+            tracing::warn!(path = %self.temporary.display(), %error, "failed to delete a partial snapshot; the next start will remove it");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The power is cut at every single write, sync, rename and removal of a short life, one after the other.
-//! Whatever the disk makes of it, the node comes back with all it had promised.
+//! Simulates a power loss at each write, sync, rename and removal of a short run. The node must recover
+//! everything that it acknowledged.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -45,14 +45,14 @@ fn config_on_any(tick: i64) -> ReplicaConfig {
     }
 }
 
-/// What was asked for and what was promised, in order.
+/// The proposed and the acknowledged values, in order.
 #[derive(Default)]
 struct Ledger {
     proposed: Vec<String>,
     promised: Arc<Mutex<Vec<String>>>,
 }
 
-/// Proposes, makes a snapshot, cleans up, proposes on; stops where the power does.
+/// Proposes, writes a snapshot, applies retention and proposes again, until the power fails.
 fn live(replica: &mut Life, recorder: &Recorder, ledger: &Rc<RefCell<Ledger>>) -> Option<()> {
     for round in 0..6i64 {
         for i in 0..2 {
@@ -87,8 +87,8 @@ fn texts(recorder: &Recorder) -> Vec<String> {
     recorder.0.lock().values.iter().map(|value| String::from_utf8_lossy(value).into_owned()).collect()
 }
 
-/// One life with the power cut at call `cut`, or at its end if that call has no effect. Returns how many
-/// calls the life took.
+/// Runs once with a power loss at disk call `cut`, or at the end if that call has no effect. Returns the
+/// number of calls.
 fn cut_at(cut: u64, seed: u64) -> u64 {
     let disk = SimDisk::new();
     disk.create_dir(Path::new("/d")).expect("made");
@@ -108,7 +108,7 @@ fn cut_at(cut: u64, seed: u64) -> u64 {
     assert!(found.len() >= promised.len(), "{place}: {promised:?} was promised, {found:?} is there");
     assert_eq!(found[..promised.len()], promised[..], "{place}");
     assert!(ledger.proposed.starts_with(&found), "{place}: {found:?} was never proposed like this");
-    // And it goes on from there.
+    // The node must keep working after recovery.
     let (more, done) = (Arc::new(Mutex::new(None)), Bytes::from_static(b"more"));
     let outcome = more.clone();
     replica.propose(now(101), None, vec![done], Box::new(move |result| *outcome.lock() = Some(result)));
@@ -128,8 +128,8 @@ fn every_promise_survives_a_power_cut_at_any_point() {
     }
 }
 
-/// The process is killed after it wrote and before it synced; the system goes on. The next process finds the
-/// records and may count them, so they, and the directory they are in, must be durable before it says anything.
+/// The process is killed between a write and its sync. The next process finds the records and counts them, so
+/// it must make them and their directory durable before it sends anything.
 #[test]
 fn what_a_killed_process_left_is_durable_before_it_counts() {
     let disk = SimDisk::new();
@@ -137,7 +137,7 @@ fn what_a_killed_process_left_is_durable_before_it_counts() {
     disk.sync_dir(Path::new("/")).expect("synced");
     let (mut replica, _) = open(&disk, 0).expect("opens");
     replica.propose(now(1), None, vec![Bytes::from_static(b"unsynced")], Box::new(|_| ()));
-    // Killed before the step was through: the batch is written at the next call, the sync never comes.
+    // Killed mid-step: the batch is written by the next call, but never synced.
     disk.fail_at(disk.calls() + 1, Fault::Error(std::io::ErrorKind::Other));
     replica.settle(now(1)).expect_err("the disk fails");
     drop(replica);
@@ -151,8 +151,8 @@ fn what_a_killed_process_left_is_durable_before_it_counts() {
     drop(replica);
 }
 
-/// A vote is a promise, too. A node that votes before its log has anything to flush keeps the vote: the directory
-/// that holds it was made a moment ago.
+/// A vote must be durable even before the log has anything to flush, when its directory has only just been
+/// created.
 #[test]
 fn a_vote_in_a_new_directory_is_durable() {
     let disk = SimDisk::new();

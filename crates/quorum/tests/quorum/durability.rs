@@ -1,4 +1,4 @@
-//! What the disk holds when something was promised, and what happens when it does not hold.
+//! Durability of acknowledged records, and disk failures.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -11,7 +11,7 @@ use ottla_quorum::ProposeError;
 
 use crate::node::{Node, eventually, fixed};
 
-/// The real file system, counting syncs of log segments, and refusing them on demand.
+/// The real file system, which counts syncs of log segments and can fail them.
 #[derive(Debug, Default)]
 struct Watched {
     syncs: Arc<AtomicU64>,

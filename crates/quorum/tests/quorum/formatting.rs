@@ -1,5 +1,5 @@
-//! Our formatted files beside those of Kafka's own `kafka-storage format` (4.3.1): the same to the byte,
-//! but for the moments they were made at.
+//! Compares the formatted files with those of Kafka 4.3.1's `kafka-storage format`. They are identical except
+//! for timestamps.
 
 use std::sync::Arc;
 

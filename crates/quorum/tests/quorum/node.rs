@@ -1,4 +1,4 @@
-//! A node with a listener that remembers everything it was told.
+//! A test node whose listener records everything.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -26,7 +26,7 @@ pub struct Seen {
     pub snapshots: Vec<i64>,
     pub leadership: Vec<Leadership>,
     pub failure: Option<String>,
-    /// With so many batches it has no room for more.
+    /// The number of batches after which it applies backpressure.
     pub most: Option<usize>,
 }
 
@@ -73,7 +73,7 @@ impl Listener for Recorder {
     }
 }
 
-/// Routes requests to other handles in this process; a cut link answers nothing.
+/// Routes requests to other handles in this process. Requests over a cut link fail.
 #[derive(Clone, Default)]
 pub struct Network(Arc<Mutex<HashMap<u16, Handle>>>);
 

@@ -67,7 +67,7 @@ fn a_listener_without_room_is_given_more_when_it_has_some() {
     assert!(!node.is_active(), "it has not seen all that was committed before");
     let (sender, outcome) = std::sync::mpsc::channel();
     node.handle.propose(None, vec![Bytes::from_static(b"last")], move |result| _ = sender.send(result));
-    // Every step looks again.
+    // Each iteration checks again.
     assert!(node.handle.request_and_wait("CONTROLLER", Request::DescribeQuorum).is_ok());
     assert_eq!(node.texts().len(), first, "still no room");
     assert!(outcome.try_recv().is_err(), "an answer follows what the listener has seen");
@@ -182,7 +182,7 @@ fn a_snapshot_begins_in_the_turn_of_the_next_proposal() {
     node.stop();
 }
 
-/// `metadata.max.retention.*`: with a newer snapshot the older one and the log before it go.
+/// `metadata.max.retention.*`: a newer snapshot lets the older one and the log before it be deleted.
 #[test]
 fn surplus_history_goes_and_what_is_left_is_enough() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -210,7 +210,7 @@ fn surplus_history_goes_and_what_is_left_is_enough() {
     };
     assert_eq!(checkpoints(), 3);
 
-    // The cleaning pass of the driver comes once a minute; here it is asked for directly.
+    // The driver applies retention once a minute; this calls it directly.
     let recorder = crate::node::Recorder::default();
     let mut replica = ottla_quorum::Replica::open(config(), recorder, Nowhere, wall(10)).expect("opens");
     replica.clean(wall(20)).expect("cleaned");
@@ -228,7 +228,7 @@ impl ottla_quorum::Transport for Nowhere {
     fn send(&mut self, _: ottla_raft::Destination, _: u64, _: Request) {}
 }
 
-/// Says what happened to its two values, in order.
+/// Reports the callbacks for its two values, in order.
 struct Two(Sender<String>);
 
 impl Gather for Two {

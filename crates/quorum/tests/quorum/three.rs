@@ -120,7 +120,7 @@ fn a_node_that_missed_everything_gets_a_snapshot() {
     for i in 0..50 {
         last = trio.node(leader).propose(&[&format!("record {i} {}", "x".repeat(2000))]);
     }
-    // Both write it: on a busy machine the lead may move, and either can be asked for it.
+    // Both write it, because the leader may change on a busy machine.
     let id = SnapshotId { epoch: last.epoch, end_offset: last.last_offset + 1 };
     let texts = trio.node(leader).texts();
     for node in trio.nodes.iter().flatten() {
@@ -141,7 +141,7 @@ fn a_node_that_missed_everything_gets_a_snapshot() {
     assert_eq!(trio.node(outsider).handle.status().log_start, id.end_offset);
 }
 
-/// Proposals of a leader that is cut off are never answered with success.
+/// A partitioned leader never acknowledges a proposal.
 #[test]
 fn a_cut_off_leader_commits_nothing() {
     let trio = Trio::start();
@@ -149,7 +149,7 @@ fn a_cut_off_leader_commits_nothing() {
     trio.node(first).propose(&["a"]);
     trio.everybody_has(&["a"]);
     let (sender, outcome) = std::sync::mpsc::channel();
-    // The others do not hear it, and it does not hear them.
+    // Partition it in both directions.
     for id in 1..=3 {
         trio.network.cut(id);
     }
@@ -162,7 +162,7 @@ fn a_cut_off_leader_commits_nothing() {
     assert_eq!(trio.node(first).texts(), ["a"]);
 }
 
-/// A leader names what it has committed once the others confirm it; one that is cut off names nothing.
+/// A leader returns a read index once a majority confirms it. A partitioned leader returns none.
 #[test]
 fn a_linearizable_read_needs_a_majority() {
     let trio = Trio::start();
@@ -173,7 +173,7 @@ fn a_linearizable_read_needs_a_majority() {
         answer.recv_timeout(std::time::Duration::from_secs(10)).expect("an answer")
     };
     let last = trio.node(leader).propose(&["a"]).last_offset;
-    // On a busy machine the lead may move.
+    // The leader may change on a busy machine.
     if let Ok(index) = read(leader) {
         assert!(index > last, "{index} does not hold offset {last}");
     }

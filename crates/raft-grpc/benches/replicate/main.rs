@@ -1,10 +1,10 @@
-//! Three members on this machine: writes per second, how long one in a hundred takes, and how long a lost leader is missed. Every write
-//! is in an fsynced log of two members before it counts.
+//! Benchmarks three members on this machine: writes per second, p99 latency and failover time. A write counts
+//! once two members have fsynced it.
 //!
 //!   cargo bench -p ottla-raft-grpc
 //!
-//! `OTTLA_BENCH_SECONDS` is the time for each load (5). `TMPDIR` is where the logs are: not in memory, or they cost nothing.
-//! `comparison` has openraft, raft-rs and etcd under the same load.
+//! `OTTLA_BENCH_SECONDS` is the duration of each load (default 5). The logs are in `TMPDIR`, which must be on
+//! a real disk. `comparison` runs openraft, raft-rs and etcd under the same load.
 
 #![allow(missing_docs, unreachable_pub)]
 

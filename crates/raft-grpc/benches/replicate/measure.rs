@@ -1,4 +1,4 @@
-//! The load that every system gets, and the row that it leaves in the table.
+//! The load for every system, and its row in the results table.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ pub type Done<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Bytes of a command.
 pub const COMMAND_BYTES: usize = 100;
-/// How often a leader is lost.
+/// The number of failovers to measure.
 const FAILOVERS: usize = 5;
 
 /// Three members with their logs on this disk.
@@ -14,11 +14,11 @@ pub trait Cluster {
     /// Writes to the leader.
     type Writer: Writer;
 
-    /// A way to the present leader, once there is one.
+    /// Returns a writer for the current leader, once there is one.
     fn writer(&mut self) -> impl Future<Output = Done<Self::Writer>>;
-    /// The leader is gone, and nobody is told.
+    /// Stops the leader without a handover.
     fn lose_leader(&mut self) -> impl Future<Output = Done>;
-    /// It comes back, and has caught up.
+    /// Restarts the stopped member and waits until it has caught up.
     fn restore(&mut self) -> impl Future<Output = Done>;
 }
 
@@ -53,7 +53,7 @@ pub async fn row(name: &str, mut cluster: impl Cluster) -> Done {
         cluster.writer().await?.write(vec![b'x'; COMMAND_BYTES]).await?;
         let since = Instant::now();
         cluster.lose_leader().await?;
-        // The next one may be lost on its way to a leader that is none yet.
+        // The next write may go to a leader that is not ready yet and be lost.
         while cluster.writer().await?.write(vec![b'x'; COMMAND_BYTES]).await.is_err() {}
         missed.push(since.elapsed().as_millis());
         cluster.restore().await?;
@@ -64,7 +64,7 @@ pub async fn row(name: &str, mut cluster: impl Cluster) -> Done {
     Ok(())
 }
 
-/// How many writes there were, and how long one in a hundred took, in milliseconds.
+/// Returns the number of writes and their p99 latency in milliseconds.
 async fn load(writer: &impl Writer, writers: usize, time: Duration) -> Done<(usize, f64)> {
     let until = Instant::now() + time;
     let write = |_| {

@@ -1,4 +1,4 @@
-//! etcd: three processes, asked over gRPC at their leader.
+//! etcd: three processes, with writes sent to the leader over gRPC.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -50,7 +50,7 @@ pub struct Cluster(Vec<Member>);
 impl Drop for Cluster {
     fn drop(&mut self) {
         for process in self.0.iter_mut().filter_map(|member| member.process.as_mut()) {
-            // Gone already is as good.
+            // The process may have exited already.
             let _ = process.kill();
             let _ = process.wait();
         }

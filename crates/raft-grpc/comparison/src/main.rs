@@ -1,9 +1,11 @@
 //! `ottla-raft-grpc`, openraft, raft-rs and etcd in turn, each with three members on this machine whose votes and logs are on the disk.
 //!
-//! openraft and raft-rs are libraries: what they need around them is here as lean as it gets. One file for votes and log, with
-//! one fsync for all that came while the one before was under way; messages over TCP, nothing encrypted; a state machine that does
-//! nothing; a client in the leader's own process. Time-outs are those of their own examples. `ETCD` names etcd, if it is not on the
-//! PATH; `OTTLA_BENCH_SECONDS` is the time for each load (5), and `TMPDIR` where the logs are.
+//! openraft and raft-rs are libraries, so they get a minimal host: one file for votes and log with group
+//! commit, plaintext TCP, a no-op state machine, and a client in the leader's process. Their timeouts come
+//! from their own examples.
+//!
+//! `ETCD` is the path of etcd if it is not on the PATH. `OTTLA_BENCH_SECONDS` is the duration of each load
+//! (default 5). The logs are in `TMPDIR`.
 
 mod etcd;
 #[path = "../../benches/replicate/measure.rs"]

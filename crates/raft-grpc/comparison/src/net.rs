@@ -1,4 +1,4 @@
-//! Messages over TCP, each behind its length.
+//! Length-prefixed messages over TCP.
 
 use std::io;
 

@@ -48,7 +48,7 @@ impl RaftNetworkFactory<Types> for Connections {
 
 impl Connection {
     async fn exchange<T: DeserializeOwned>(&mut self, ask: &Ask) -> std::io::Result<T> {
-        // Taken: after a mistake the next call begins anew.
+        // Take the stream, so that the next call reconnects after an error.
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => net::connect(self.port).await?,
@@ -102,7 +102,7 @@ async fn serve(listener: TcpListener, raft: Raft<Types>) {
             stream.get_ref().set_nodelay(true)?;
             loop {
                 let ask = net::receive(&mut stream).await?;
-                // Without an answer the other end asks again.
+                // Without a response, the peer retries.
                 let answer = match postcard::from_bytes(&ask).map_err(std::io::Error::other)? {
                     Ask::Append(request) => {
                         raft.append_entries(request).await.map(|answer| encode(&answer)).ok()

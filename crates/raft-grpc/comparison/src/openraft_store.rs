@@ -1,4 +1,4 @@
-//! What openraft asks its users for: a log on the disk, and a state machine.
+//! The log storage and state machine that openraft requires.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

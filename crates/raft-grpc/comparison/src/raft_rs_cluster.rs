@@ -60,7 +60,7 @@ pub fn start(place: &Path) -> Done<Cluster> {
     Ok(cluster)
 }
 
-/// Sends messages to a member, and loses what cannot be sent: Raft repeats itself.
+/// Sends messages to a member and drops those that fail, because Raft retries.
 async fn send(port: u16, mut messages: mpsc::UnboundedReceiver<Message>) {
     let mut stream = None;
     while let Some(message) = messages.recv().await {
@@ -168,7 +168,7 @@ impl Run {
     fn take(&mut self, input: Input) {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         match input {
-            // One that makes no sense any more is refused, which changes nothing.
+            // A stale message is rejected without effect.
             Input::Message(message) => _ = self.node.step(message),
             Input::Write(command, done) => {
                 let number = NEXT.fetch_add(1, Ordering::Relaxed);

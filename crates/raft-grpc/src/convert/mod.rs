@@ -1,4 +1,5 @@
-//! Raft's messages as they travel. What comes in is checked here: nothing of it is believed to make sense.
+//! Conversion between Raft's messages and their protobuf form. Incoming messages are untrusted and validated
+//! here.
 
 mod request;
 mod response;
@@ -12,7 +13,7 @@ use crate::messages as wire;
 pub(crate) use request::{request_from_wire, request_to_wire};
 pub(crate) use response::{promised_ms, response_from_wire, response_to_wire};
 
-/// A message that no member of ours would send, with what is wrong.
+/// An invalid message, with the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Malformed(&'static str);
@@ -31,7 +32,7 @@ fn key_from_wire(key: &wire::ReplicaKey) -> Result<ReplicaKey, Malformed> {
 }
 
 fn needed_key(key: Option<&wire::ReplicaKey>) -> Result<ReplicaKey, Malformed> {
-    key_from_wire(key.ok_or(Malformed("a replica is not named"))?)
+    key_from_wire(key.ok_or(Malformed("the replica key is missing"))?)
 }
 
 pub(crate) fn address_to_wire(at: &HostPort) -> wire::Address {

@@ -13,7 +13,7 @@ use super::{
 use crate::messages as wire;
 use crate::messages::raft_request::Body;
 
-/// A request for a member of this cluster; `None` for what members do not ask each other.
+/// Encodes a request to another member. Returns `None` for requests that members never exchange.
 pub(crate) fn request_to_wire(cluster_id: &str, request: Request) -> Option<wire::RaftRequest> {
     let body = match request {
         Request::Vote(vote) => Body::Vote(wire::VoteRequest {
@@ -74,10 +74,10 @@ pub(crate) fn request_to_wire(cluster_id: &str, request: Request) -> Option<wire
     Some(wire::RaftRequest { cluster_id: cluster_id.to_owned(), body: Some(body) })
 }
 
-/// A request of another member, whose cluster the machine checks.
+/// Decodes a request from another member. The Raft state machine checks its cluster id.
 pub(crate) fn request_from_wire(request: wire::RaftRequest) -> Result<Request, Malformed> {
     let cluster_id = Some(request.cluster_id);
-    Ok(match request.body.ok_or(Malformed("a request of no kind that this version knows"))? {
+    Ok(match request.body.ok_or(Malformed("unknown request type"))? {
         Body::Vote(vote) => Request::Vote(VoteRequest {
             cluster_id,
             voter: vote.voter.as_ref().map(key_from_wire).transpose()?,
@@ -115,7 +115,7 @@ pub(crate) fn request_from_wire(request: wire::RaftRequest) -> Result<Request, M
             cluster_id,
             replica: needed_key(fetch.replica.as_ref())?,
             epoch: fetch.epoch,
-            snapshot: snapshot_from_wire(fetch.snapshot.ok_or(Malformed("no snapshot is named"))?),
+            snapshot: snapshot_from_wire(fetch.snapshot.ok_or(Malformed("the snapshot id is missing"))?),
             position: fetch.position,
             max_bytes: fetch.max_bytes,
         }),

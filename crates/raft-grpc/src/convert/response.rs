@@ -1,4 +1,4 @@
-//! Answers between members.
+//! Responses between members.
 
 use ottla_raft::message::{
     ApiVersionsResponse, ChangeResponse, EpochResponse, FetchResponse, FetchSnapshotResponse, Leader,
@@ -12,7 +12,7 @@ use super::{
 use crate::messages as wire;
 use crate::messages::raft_response::Body;
 
-/// An answer to a member; `None` for what members are not told.
+/// Encodes a response to another member. Returns `None` for responses that members never exchange.
 pub(crate) fn response_to_wire(response: Response) -> Option<wire::RaftResponse> {
     let (error, leader, body) = match response {
         Response::Refused(error) => (error, None, Body::Refused(wire::RefusedResponse {})),
@@ -71,7 +71,7 @@ fn change_to_wire(message: Option<String>) -> wire::ChangeResponse {
     wire::ChangeResponse { message: message.unwrap_or_default() }
 }
 
-/// For how long the member that answers has promised to elect nobody else.
+/// Returns the read lease that the responding member granted, in milliseconds.
 pub(crate) fn promised_ms(response: &wire::RaftResponse) -> i64 {
     match &response.body {
         Some(Body::BeginEpoch(begun)) => begun.promised_ms,
@@ -79,7 +79,7 @@ pub(crate) fn promised_ms(response: &wire::RaftResponse) -> i64 {
     }
 }
 
-/// The answer of another member.
+/// Decodes a response from another member.
 pub(crate) fn response_from_wire(response: wire::RaftResponse) -> Result<Response, Malformed> {
     let error = Fault::from_code(i16::try_from(response.error).unwrap_or(i16::MIN));
     let leader = match &response.leader {
@@ -88,13 +88,13 @@ pub(crate) fn response_from_wire(response: wire::RaftResponse) -> Result<Respons
             epoch: leader.epoch,
             at: leader.at.as_ref().map(address_from_wire).transpose()?,
         }),
-        None => Err(Malformed("an answer does not say who leads")),
+        None => Err(Malformed("the response has no leader field")),
     };
     let change = |change: wire::ChangeResponse| ChangeResponse {
         error,
         message: (!change.message.is_empty()).then_some(change.message),
     };
-    Ok(match response.body.ok_or(Malformed("an answer of no kind that this version knows"))? {
+    Ok(match response.body.ok_or(Malformed("unknown response type"))? {
         Body::Refused(_) => Response::Refused(error),
         Body::Vote(vote) => Response::Vote(VoteResponse { error, leader: leader?, granted: vote.granted }),
         Body::BeginEpoch(_) => Response::BeginQuorumEpoch(EpochResponse { error, leader: leader? }),
@@ -107,7 +107,7 @@ pub(crate) fn response_from_wire(response: wire::RaftResponse) -> Result<Respons
             diverging: fetch.diverging.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset }),
             snapshot: fetch.snapshot.map(snapshot_from_wire),
             records: fetch.records,
-            // The quorum looks for itself, and checks every batch.
+            // The quorum decodes and verifies the batches itself.
             batches: Vec::new(),
         }),
         Body::FetchSnapshot(fetch) => Response::FetchSnapshot(FetchSnapshotResponse {

@@ -1,4 +1,4 @@
-//! Who uses the cluster, and what they saw.
+//! The simulated clients and their history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::history::{Event, Operation, is_linearizable};
 use super::host::Host;
 use crate::Error;
 
-/// What all clients saw, in the order in which it happened.
+/// The history of all clients, in order.
 #[derive(Default)]
 pub(super) struct Seen {
     events: Mutex<Vec<Event>>,
@@ -34,7 +34,7 @@ impl Seen {
         }
     }
 
-    /// How many answers each client has had.
+    /// Returns the number of responses for each client.
     pub(super) fn answers(&self) -> BTreeMap<i32, usize> {
         self.answers.lock().clone()
     }
@@ -53,7 +53,7 @@ impl Seen {
     }
 }
 
-/// Adds and reads at one member, whenever it runs, until it is told to stop.
+/// Adds and reads on one member while it is up, until the run stops.
 pub(super) async fn count(host: Arc<Host>, seen: Arc<Seen>, seed: u64) {
     let mut random = Random::new(seed);
     while !seen.is_over.load(Ordering::Relaxed) {
@@ -71,11 +71,11 @@ pub(super) async fn count(host: Arc<Host>, seen: Arc<Seen>, seed: u64) {
         match member.propose("+".into()).await {
             Ok(sum) => {
                 let sum = std::str::from_utf8(&sum).ok().and_then(|text| text.parse().ok());
-                let sum = Some(sum.expect("a number is answered"));
+                let sum = Some(sum.expect("the result is a number"));
                 seen.add(host.id, Operation::Add(1, sum), called, Some(seen.moment()));
             }
             Err(Error::Unknown) => seen.add(host.id, Operation::Add(1, None), called, None),
-            // It was not done: should it show all the same, the history does not fit.
+            // Definitely not applied. If it shows up anyway, the linearizability check fails.
             Err(Error::NoLeader | Error::Busy | Error::Stopped(_)) => {}
             Err(error) => panic!("{error}"),
         }

@@ -1,4 +1,4 @@
-//! One member: its disk, its clock, and a process that comes and goes.
+//! A simulated host: a disk, a clock, and a process that is killed and restarted.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -58,15 +58,15 @@ pub(super) struct Host {
     pub(super) plan: Plan,
     net: Arc<Net>,
     start: Instant,
-    /// Thousandths of a millisecond that its clock counts in each.
+    /// The clock rate, in thousandths of real time.
     rate: i64,
     disk: Mutex<SimDisk>,
     random: Mutex<Random>,
     process: Mutex<Option<Process>>,
     task: Mutex<Option<JoinHandle<Result<(), Error>>>>,
-    /// Each turn takes up to so long.
+    /// The maximum delay of each iteration.
     slow_ms: Mutex<i64>,
-    /// The next turn takes so long.
+    /// A one-time delay for the next iteration.
     pause: Mutex<Duration>,
 }
 
@@ -91,7 +91,7 @@ impl Host {
         host
     }
 
-    /// An empty disk, but for who this member is.
+    /// Installs a disk that is empty except for `meta.properties`.
     pub(super) fn replace_disk(&self) {
         let disk = SimDisk::new();
         disk.create_dir(Path::new(DIRECTORY)).expect("an empty disk");
@@ -134,7 +134,7 @@ impl Host {
         self.task.lock().as_ref().is_some_and(|task| !task.is_finished())
     }
 
-    /// A process ends when it is killed, not by itself.
+    /// Panics if the process ended without being killed.
     pub(super) async fn check(&self) {
         let ended = self.task.lock().take_if(|task| task.is_finished());
         if let Some(task) = ended {
@@ -159,7 +159,7 @@ impl Host {
         *self.task.lock() = Some(tokio::spawn(async move { host.live().await }));
     }
 
-    /// The process is gone from one moment to the next.
+    /// Kills the process.
     pub(super) async fn kill(&self) {
         self.net.hang_up(self.id);
         let process = self.process.lock().take();
@@ -173,13 +173,13 @@ impl Host {
             }
         }
         if let Some((member, _)) = process {
-            // Clients live on here, and learn what those learn whose connection breaks.
+            // The simulated clients survive and see what a broken connection would show.
             member.progress.end(stopped());
             member.progress.finish();
         }
     }
 
-    /// The same, and what was not synced is lost.
+    /// Kills the process and loses all unsynced data.
     pub(super) async fn cut_power(&self) {
         let disk = self.disk.lock().clone();
         disk.power_off();
@@ -187,7 +187,7 @@ impl Host {
         disk.power_on(self.random.lock().bits());
     }
 
-    /// What [`crate::Node`] does, with time, network and disk from here.
+    /// The equivalent of [`crate::Node`] on simulated time, network and disk.
     async fn live(&self) -> Result<(), Error> {
         let settings = self.settings();
         let members = settings.check()?;
@@ -233,7 +233,7 @@ impl Host {
                     return ended.map_err(|error| Error::Stopped(error.to_string()));
                 }
             }
-            // The state machine is behind now and then.
+            // Let the state machine lag occasionally.
             if self.random.lock().below(4) > 0 {
                 apply(&mut applier, &mut due)?;
             }
@@ -241,7 +241,7 @@ impl Host {
         }
     }
 
-    /// The disk is slow, or the process was stopped: in the middle of a turn.
+    /// Simulates a slow disk or a process pause in the middle of an iteration.
     async fn take_time(&self) {
         let pause = std::mem::take(&mut *self.pause.lock());
         let slow_ms = *self.slow_ms.lock();
@@ -253,7 +253,7 @@ impl Host {
     }
 }
 
-/// Applies what there is.
+/// Applies all queued events.
 fn apply(applier: &mut Applier<Number>, due: &mut Option<Due>) -> Result<(), Error> {
     loop {
         if let Some(snapshot) = due.take() {

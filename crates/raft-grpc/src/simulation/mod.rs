@@ -1,11 +1,12 @@
-//! Members on simulated time, network and disks, each run from a seed.
+//! Seeded simulation of members on simulated time, network and disks.
 //!
-//! What runs is what runs in earnest, but for sockets and threads: the quorum's turns, the queue of commands, the state machine's side,
-//! the services, the search for a leader. Members are killed, lose power, are cut off, said to be gone, stopped for a while, replaced
-//! and taken out, and their clocks run apart. Clients add to a number and read it, and what they saw has to be the work of one number.
+//! It runs the production code except for sockets and threads: the quorum, the command queue, the applier,
+//! the services and the leader lookup. Members are killed, lose power, are partitioned, falsely reported
+//! dead, paused, replaced and removed, and their clocks drift. Clients increment and read a counter, and
+//! their history must be linearizable.
 //!
-//! A seed decides everything but the order in which tasks go on that wait for the same news: that is tokio's. So the same seed
-//! mostly gives the same run; one that failed may have to be run a few times.
+//! The seed decides everything except the order in which tokio wakes tasks that wait for the same event. A
+//! failing seed may therefore need a few runs to reproduce.
 
 mod clients;
 #[path = "../../../../examples/replicated-state/src/history.rs"]
@@ -26,26 +27,26 @@ use net::Net;
 use ottla_base::random::Random;
 use troubles::Troubles;
 
-/// How long there is trouble.
+/// How long faults are injected.
 const TROUBLE: Duration = Duration::from_secs(8);
-/// When it is over, everybody has to be served again within this time.
+/// The simulated time within which every client must be served after the faults end.
 const RECOVERY: Duration = Duration::from_secs(20);
 
-/// What a seed is run with.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug, Default)]
 struct Plan {
     lease_ms: u64,
-    /// Clocks are wrong by so many thousandths at most.
+    /// The maximum clock drift, in thousandths.
     drift: i64,
-    /// Disks are lost and members taken out, and little else happens.
+    /// Injects mostly disk losses and member removals.
     shrinks: bool,
-    /// From here on they are bugs. Reads do not ask whether what this member knows is the latest.
+    /// Injected bug, like the fields below: reads skip the read index.
     reads_unasked: bool,
-    /// Members take part again right after a crash, whatever they have promised.
+    /// Members rejoin right after a crash, ignoring the leases they granted.
     forgets_promises: bool,
-    /// A turn's time is read before its questions.
+    /// The clock is read before the commands are taken.
     looks_early: bool,
-    /// Members are taken out without a look at who is left.
+    /// Members are removed without the majority check.
     removes_blindly: bool,
 }
 
@@ -92,12 +93,12 @@ fn run(seed: u64, plan: Plan) {
     });
 }
 
-/// Does any of these seeds show the bug?
+/// Returns whether any of these seeds detects the bug.
 fn is_found(seeds: std::ops::Range<u64>, plan: Plan) -> bool {
     seeds.into_iter().any(|seed| catch_unwind(AssertUnwindSafe(|| run(seed, plan))).is_err())
 }
 
-/// `OTTLA_SIM_FACTOR` times as many seeds, for a night on a spare machine.
+/// Returns `count` seeds, multiplied by `OTTLA_SIM_FACTOR` for long runs.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let factor = std::env::var("OTTLA_SIM_FACTOR").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     0..count * factor

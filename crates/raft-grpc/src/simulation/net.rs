@@ -1,4 +1,4 @@
-//! The way from member to member: calls take time, get lost, and find nobody.
+//! The simulated network: calls are delayed, lost or refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,7 +20,7 @@ use crate::server::Routes;
 
 /// Members listen on this port and those after it, by their numbers.
 pub(super) const PORT: u16 = 7000;
-/// After so long a connection without a sign of life is given up.
+/// The time after which a silent connection fails.
 const GIVEN_UP: Duration = Duration::from_millis(900);
 
 /// A process that listens.
@@ -42,7 +42,7 @@ struct Links {
     longest_ms: i64,
 }
 
-/// A message on a network without trouble takes so long at most.
+/// The maximum latency of a healthy network.
 const QUIET_MS: i64 = 3;
 
 impl Net {
@@ -67,7 +67,7 @@ impl Net {
         self.0.lock().cut.insert((from, to));
     }
 
-    /// Nobody gets through to this member, and all are told so at once; it reaches nobody.
+    /// Refuses all connections to this member and drops its outgoing messages.
     pub(super) fn refuse(&self, id: i32, others: impl Iterator<Item = i32>) {
         let mut links = self.0.lock();
         links.refused.insert(id);
@@ -122,7 +122,7 @@ impl Net {
     }
 }
 
-/// What a member sees of it.
+/// One member's view of the network.
 pub(super) struct View {
     pub(super) net: Arc<Net>,
     pub(super) from: i32,

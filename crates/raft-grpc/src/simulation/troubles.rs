@@ -1,4 +1,4 @@
-//! What happens to members.
+//! Fault injection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,11 @@ pub(super) struct Troubles {
     loss: Loss,
 }
 
-/// What the cluster is short of. One disk may be lost for good: the next one might hold the last copy. Members may be taken out after that,
-/// also while the lost one is still counted: it is the cluster that refuses what would leave no majority. Not before it: a change that is
-/// half done when a disk is lost may need that very one.
+/// The permanent loss injected so far.
+///
+/// At most one disk is lost, because a second might hold the last copy. Members may be removed afterwards,
+/// even while the lost one is still a voter: the cluster itself rejects a removal that leaves no majority. No
+/// disk is lost after a removal, because a half-finished change may need that disk.
 #[derive(Clone, Copy, PartialEq)]
 enum Loss {
     Nothing,
@@ -51,7 +53,7 @@ impl Troubles {
         (1..=self.hosts.len() as i32).filter(move |other| *other != id)
     }
 
-    /// One thing after a little while.
+    /// Injects one fault after a short delay.
     pub(super) async fn next(&mut self) {
         sleep(ms(50 + self.random.below(400))).await;
         self.check().await;
@@ -77,7 +79,7 @@ impl Troubles {
             }
             5 => self.net.refuse(victim.id, self.others(victim.id)),
             6 => {
-                // As long as it is stopped, the others are told that it is gone.
+                // While it is paused, the others see it as dead.
                 victim.pause(ms(300 + self.random.below(900)));
                 self.net.refuse(victim.id, self.others(victim.id));
             }
@@ -100,7 +102,7 @@ impl Troubles {
         }
     }
 
-    /// Everybody else begins again, and cannot reach this one.
+    /// Restarts all other members and makes this one unreachable.
     async fn restart_all_but(&mut self, victim: Arc<Host>) {
         self.net.refuse(victim.id, self.others(victim.id));
         for host in self.hosts.iter().filter(|host| host.id != victim.id) {
@@ -113,14 +115,14 @@ impl Troubles {
     /// A member leaves the cluster, and comes back.
     async fn take_out(&mut self, victim: Arc<Host>) {
         if let Some((member, _)) = self.any().process() {
-            // It may fail: nobody may lead, another change be under way, or too many others be gone.
+            // This may fail: no leader, another change in progress, or too many members down.
             let _ = member.remove(victim.id, victim.plan.removes_blindly).await;
         }
         victim.kill().await;
         victim.begin();
     }
 
-    /// Trouble ends, and all processes run.
+    /// Ends all faults and starts all processes.
     fn mend(&mut self) {
         self.net.heal();
         for host in &self.hosts {

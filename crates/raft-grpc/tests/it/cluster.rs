@@ -1,4 +1,4 @@
-//! Three members with a journal, each on a port that the system gave.
+//! A test cluster whose members keep a journal and listen on ephemeral ports.
 
 use std::io::{self, Read, Write};
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ottla_raft_grpc::{Node, Settings, StateMachine};
 use tempfile::TempDir;
 
-/// Remembers every command; answers how many there are.
+/// Records every command and returns their count.
 #[derive(Default)]
 pub struct Journal(pub Vec<String>);
 
@@ -44,7 +44,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Addresses for so many members, none of them started.
+    /// Reserves addresses for `count` members without starting them.
     pub fn new(count: i32) -> Cluster {
         let listen = |_| TcpListener::bind("127.0.0.1:0").expect("a port");
         let listeners: Vec<TcpListener> = (0..count).map(listen).collect();
@@ -91,7 +91,7 @@ impl Cluster {
         self.nodes[id as usize - 1].as_ref().expect("up")
     }
 
-    /// Lets go of a member: it stops without a word.
+    /// Drops a member, which stops it without a handover.
     pub fn drop(&mut self, id: i32) {
         self.nodes[id as usize - 1] = None;
     }

@@ -1,4 +1,4 @@
-//! What both the generator and the test that looks after it need: FNV-1a, 64 bits.
+//! FNV-1a (64 bits), shared by the generator and the test of its output.
 
 pub(super) fn digest(bytes: &[u8]) -> u64 {
     bytes

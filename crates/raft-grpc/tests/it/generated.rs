@@ -1,4 +1,4 @@
-//! Is `src/messages` what the generator makes of `proto`?
+//! Checks that `src/messages` matches the files in `proto`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Members in one process, over real sockets and real disks; and what the crate carries that a generator wrote.
+//! Tests of members in one process with real sockets and disks, and of the generated code.
 
 #![allow(unreachable_pub)]
 

@@ -1,4 +1,4 @@
-//! Members that come, go, and come back.
+//! Adding, removing and replacing members.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn the_rest_goes_on_without_its_leader_and_an_empty_directory_replaces_it(
     std::fs::remove_dir_all(cluster.directory(leader)).expect("removed");
     cluster.up(leader);
     cluster.everybody_has(&["a", "b"]).await;
-    // It has a vote again: it will do for a majority with one of the others.
+    // It is a voter again, so it forms a majority with one other member.
     eventually("the lost member is replaced", || {
         let metrics = cluster.node(leader).metrics();
         metrics.members.len() == 3 && metrics.votes
@@ -48,7 +48,7 @@ async fn the_rest_goes_on_without_its_leader_and_an_empty_directory_replaces_it(
     cluster.everybody_has(&["a", "b", "c"]).await;
 }
 
-/// Whoever is asked, and whoever is to go.
+/// Covers every combination of calling and removed member.
 #[tokio::test]
 async fn a_member_that_a_majority_needs_is_not_taken_out() {
     let mut cluster = Cluster::start(3);
@@ -61,14 +61,14 @@ async fn a_member_that_a_majority_needs_is_not_taken_out() {
             let refused = cluster.node(asked).remove(id).await.expect_err("two members, one of them dead");
             assert_eq!(refused, Error::NoMajority { id, left: 2, silent: vec![dead] }, "asked at {asked}");
             let text = refused.to_string();
-            assert!(text.contains("2 of the 2 members left would have to answer"), "{text}");
-            assert!(text.contains(&format!("these do not: {dead}. Start them again, or remove")), "{text}");
+            assert!(text.contains("2 of the 2 remaining members must be reachable"), "{text}");
+            assert!(text.contains(&format!("these are not: {dead}. Restart them, or remove")), "{text}");
         }
     }
     assert!(matches!(cluster.node(other).leave().await, Err(Error::NoMajority { .. })));
     cluster.node(other).propose("b").await.expect("it goes on");
 
-    // As the error says.
+    // Follow the error's advice.
     cluster.node(other).remove(dead).await.expect("the dead one first");
     cluster.node(leader).remove(other).await.expect("then the other");
     cluster.drop(other);
@@ -125,7 +125,7 @@ async fn a_newcomer_begins_with_a_snapshot_and_a_member_leaves() {
     eventually("two members", || rest.iter().all(|id| cluster.node(*id).metrics().members.len() == 2));
 }
 
-/// A piece has 1 MiB.
+/// Each FetchSnapshot response carries 1 MiB.
 #[tokio::test]
 async fn a_large_snapshot_comes_in_pieces() {
     let mut cluster = Cluster::new(2);

@@ -1,4 +1,4 @@
-//! What programs in other languages meet: commands and queries over gRPC, health, reflection, TLS.
+//! The gRPC interface: commands, queries, health, reflection and TLS.
 
 use ottla_raft_grpc::{Client, Error, Node, Tls};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
@@ -22,7 +22,7 @@ async fn programs_elsewhere_propose_and_ask() {
     assert_eq!(client.query("last").await.expect("answered"), "a");
     assert_eq!(client.query("what?").await, Err(Error::NoQueries));
     assert_eq!(client.propose("panic").await, Err(Error::Panicked("as it was told".to_owned())));
-    // The one that was asked is gone: the client turns to the next.
+    // The client's current member is gone, so it fails over.
     cluster.drop(1);
     let answer = client.propose("b").await;
     assert!(matches!(&answer, Ok(text) if text == "2") || answer == Err(Error::Unknown), "{answer:?}");
@@ -34,7 +34,7 @@ async fn a_command_of_any_size_above_the_limit_is_too_large() {
     let cluster = Cluster::start(1);
     let client = Client::new([&cluster.members[0].1]).expect("an address");
     let limit = 1 << 20;
-    // The last is more than may be on its way at once.
+    // The last size exceeds the flow control window.
     for size in [limit + 1, 2 * limit, 10 * limit] {
         assert_eq!(client.propose(vec![b'x'; size]).await, Err(Error::TooLarge { size, limit }));
     }
@@ -51,7 +51,7 @@ async fn health_and_reflection_are_served() {
     for service in ["", "ottla.raft.v1.StateMachine"] {
         let request = HealthCheckRequest { service: service.to_owned() };
         let mut news = health.watch(request).await.expect("watched").into_inner();
-        // 1 is SERVING: it may be told a moment after the leader is known.
+        // 1 is SERVING. It may be reported shortly after the leader is known.
         while news.message().await.expect("read").expect("it goes on").status != 1 {}
     }
     let ask = MessageRequest::ListServices(String::new());
@@ -76,7 +76,7 @@ async fn health_and_reflection_are_served() {
     assert_eq!(refused.expect_err("there is no such service").code(), Code::Unimplemented);
 }
 
-/// An authority, and certificates that it signed.
+/// A CA that issues certificates.
 struct Authority {
     certificate: String,
     issuer: Issuer<'static, KeyPair>,

@@ -1,4 +1,4 @@
-//! What goes wrong is a typed error; the rest goes on, and nothing that was acknowledged is lost.
+//! Failures return typed errors, the cluster continues, and no acknowledged command is lost.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ async fn a_member_whose_disk_fails_stops_and_the_others_go_on() {
     cluster.node(1).propose("a").await.expect("applied");
     let leader = cluster.leader();
     disks[leader as usize - 1].power_off();
-    // It may have been written elsewhere before the disk said no.
+    // It may have been replicated before the disk failed.
     let lost = cluster.node(leader).propose("b").await;
     assert!(matches!(lost, Err(Error::Unknown | Error::Stopped(_))), "{lost:?}");
     eventually("it knows that it has stopped", || cluster.node(leader).metrics().role == "Stopped");
@@ -123,7 +123,8 @@ async fn a_directory_of_another_is_refused() {
     assert!(member.contains("belongs to member 1, not to 2"), "{member}");
 }
 
-/// The members of one cluster have the address of another's in their list: they say so, and begin nothing with it.
+/// The member list contains an address of another cluster. The members report that and do not bootstrap with
+/// it.
 #[tokio::test]
 async fn a_member_of_another_cluster_is_not_taken_in() {
     let mut cluster = Cluster::new(2);
@@ -151,12 +152,12 @@ async fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
     }
     std::fs::write(cluster.directory(2).join("letter.txt"), "mine").expect("written");
     let refused = Node::start(cluster.settings(2), Journal::default()).expect_err("it is somebody else's");
-    assert!(matches!(&refused, Error::Directory(why) if why.contains("holds 'letter.txt'")), "{refused}");
+    assert!(matches!(&refused, Error::Directory(why) if why.contains("contains 'letter.txt'")), "{refused}");
     assert_eq!(std::fs::read_dir(cluster.directory(2)).expect("listed").count(), 3);
     cluster.up(1);
 }
 
-/// Something else has the port of a member for a while.
+/// An unrelated service holds a member's port for a while.
 #[tokio::test]
 async fn a_peer_that_speaks_another_protocol_is_told_of_and_waited_for() {
     let web = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n".to_vec();
@@ -170,7 +171,7 @@ async fn a_peer_that_speaks_another_protocol_is_told_of_and_waited_for() {
         let stranger = std::thread::spawn({
             let shared = shared.clone();
             move || {
-                // They stay open: it is the answer that is wrong.
+                // Keep the connections open: the fault is the invalid response.
                 let mut connections = Vec::new();
                 while !shared.0.load(Ordering::Relaxed) {
                     if let Ok((mut connection, _)) = listener.accept() {

@@ -1,4 +1,4 @@
-//! Answers to Vote, BeginQuorumEpoch and EndQuorumEpoch.
+//! Responses to Vote, BeginQuorumEpoch and EndQuorumEpoch.
 
 use super::Common;
 use crate::Millis;

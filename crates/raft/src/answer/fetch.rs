@@ -1,4 +1,4 @@
-//! Answers to Fetch: append, cut back, or load a snapshot.
+//! Fetch responses: append, truncate or download a snapshot.
 
 use ottla_base::ids::Offset;
 use ottla_base::mutant;
@@ -34,7 +34,7 @@ impl Node {
         well
     }
 
-    /// The leader is alive and useful: give it another fetch timeout.
+    /// Resets the fetch timeout after a successful response from the leader.
     pub(crate) fn fetch_succeeded(&mut self, now: Millis) {
         let timeout = self.config.fetch_timeout_ms;
         if let Role::Follower(role) = &mut self.role {
@@ -43,8 +43,8 @@ impl Node {
         }
     }
 
-    /// The high watermark is the leader's, as far as this log reaches. It never goes back, whatever a
-    /// leader that does not know its own yet may say.
+    /// Advances the high watermark to the leader's, capped at the log end offset. It never decreases, even if
+    /// a new leader does not know its own yet.
     pub(crate) fn follow_watermark(&mut self, told: Offset) {
         let reached = told.min(self.log.end());
         if reached >= 0 && self.high_watermark.is_none_or(|known| reached > known) {
@@ -63,7 +63,7 @@ impl Node {
         if let Some(high_watermark) = self.high_watermark
             && (to < high_watermark || theirs.end_offset < high_watermark)
         {
-            // Someone lost committed records. It is not going to be this node as well.
+            // The leader lacks committed records. Do not discard them here too.
             let to = to.min(theirs.end_offset);
             self.notice(Notice::TruncationBelowWatermark { to, high_watermark });
             return false;
@@ -90,7 +90,7 @@ impl Node {
         true
     }
 
-    /// Takes the batches that continue this log and are not from the future; drops the rest.
+    /// Appends the batches that continue the log and are not from a later epoch, and drops the rest.
     fn append_fetched(&mut self, fetch: &FetchResponse) -> bool {
         let base_offset = self.log.end();
         let (mut taken, mut well) = (0, true);

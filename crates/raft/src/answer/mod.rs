@@ -1,4 +1,4 @@
-//! Answers to this node's own requests, one file per family.
+//! Handling of responses to this node's requests, one file per API family.
 
 mod election;
 mod fetch;
@@ -9,17 +9,17 @@ use crate::message::Leader;
 use crate::node::Node;
 use crate::{Endpoints, Fault, Millis, Notice, Response};
 
-/// What the common rules leave to do with an answer.
+/// The outcome of the checks common to all responses (Kafka's `maybeHandleCommonResponse`).
 pub(crate) enum Common {
-    /// Nothing more; the flag says whether the peer behaved (else it gets a pause).
+    /// Fully handled. The flag is `false` if requests to the peer should back off.
     Done(bool),
-    /// The answer itself is to be looked at.
+    /// The API-specific handler continues.
     Continue,
 }
 
 impl Node {
-    /// The answer to an [`crate::Effect::Send`], or `None` when none came (refused connection, broken
-    /// connection, no API in common). Answers that are no longer waited for are ignored.
+    /// Handles the response to an [`crate::Effect::Send`]. Pass `None` if there was none: a refused or broken
+    /// connection, or no common API version. Responses that are no longer expected are ignored.
     pub fn handle_response(&mut self, now: Millis, correlation: u64, response: Option<Response>) {
         if let Some(peer) = self.connections.expected_from(correlation) {
             let confirms = matches!(&response, Some(Response::BeginQuorumEpoch(begun))
@@ -55,7 +55,7 @@ impl Node {
 
     fn refused(&mut self, now: Millis, peer: i32, fault: Fault) -> bool {
         match fault {
-            // A voter older than pre-votes: run at once, as before KIP-996.
+            // The voter does not support pre-vote, so become a candidate as before KIP-996.
             Fault::UnsupportedVersion if matches!(self.role, crate::Role::Prospective(_)) => {
                 self.become_candidate(now);
                 true
@@ -70,7 +70,7 @@ impl Node {
         false
     }
 
-    /// What every answer may bring: news of an epoch or a leader, or a reason to stop here.
+    /// Handles what any response may carry: a newer epoch, a leader, or an error that ends its processing.
     pub(crate) fn common(&mut self, now: Millis, peer: i32, error: Fault, leader: &Leader) -> Common {
         let endpoints = match (leader.id, &leader.at) {
             (Some(_), Some(at)) => Endpoints::single(&self.config.listener, at.clone()),
@@ -86,14 +86,14 @@ impl Node {
         if news || finds_leader {
             return match self.adopt(now, leader.id, leader.epoch, endpoints) {
                 Ok(_) if !news && error.is_none() => Common::Continue,
-                // A node that is not the leader and knows no better is not asked again at once.
+                // Back off from a node that is not the leader and has no newer information.
                 Ok(changed) => Common::Done(changed),
                 Err(_) => Common::Done(false),
             };
         }
         match error {
             Fault::BrokerNotAvailable => Common::Done(false),
-            // The voter set is behind, or two nodes share an id: there is nobody else to send to.
+            // The voter set is stale, or two nodes share an id. There is no other address to try.
             Fault::InvalidVoterKey => Common::Done(false),
             Fault::InvalidRequest => Common::Done(self.unexpected(peer, error)),
             _ => Common::Continue,

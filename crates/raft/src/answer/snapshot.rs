@@ -1,4 +1,4 @@
-//! Answers to FetchSnapshot, and the end of a download.
+//! FetchSnapshot responses and the completion of a download.
 
 use super::Common;
 use crate::message::FetchSnapshotResponse;
@@ -22,7 +22,7 @@ impl Node {
         let Some(download) = &mut role.download else { return true };
         let Download { id, position, .. } = *download;
         if answer.error == Fault::SnapshotNotFound {
-            // It was replaced by a newer one: the next Fetch will name that.
+            // A newer snapshot replaced it. The next Fetch response will name that one.
             role.download = None;
             self.effects.push_back(Effect::AbandonSnapshot { id });
             self.fetch_succeeded(now);
@@ -53,7 +53,7 @@ impl Node {
         true
     }
 
-    /// The snapshot of [`Effect::InstallSnapshot`] is in place and the log starts after it.
+    /// Reports that [`Effect::InstallSnapshot`] succeeded and the log now starts at the snapshot's end.
     pub fn handle_snapshot_installed(
         &mut self,
         now: Millis,
@@ -69,7 +69,7 @@ impl Node {
         self.drive(now);
     }
 
-    /// What arrived is not a valid snapshot; nothing was changed. It is fetched again.
+    /// Reports that the downloaded snapshot was invalid and nothing changed. It will be fetched again.
     pub fn handle_snapshot_rejected(&mut self, now: Millis) {
         if let Role::Follower(role) = &mut self.role {
             role.download = None;

@@ -1,4 +1,4 @@
-//! Answers to UpdateRaftVoter, and to the Add / RemoveRaftVoter of a controller that joins by itself.
+//! Responses to UpdateRaftVoter, and to the AddRaftVoter and RemoveRaftVoter requests of auto-join.
 
 use super::Common;
 use crate::message::{ChangeResponse, UpdateVoterResponse};
@@ -8,7 +8,7 @@ use crate::{Fault, Millis};
 
 impl Node {
     pub(super) fn update_answered(&mut self, now: Millis, peer: i32, update: UpdateVoterResponse) -> bool {
-        // An old leader does not know this API and says nothing about itself.
+        // A leader of an older version does not support this API and returns no leader information.
         if update.error != Fault::UnsupportedVersion {
             match self.common(now, peer, update.error, &update.leader) {
                 Common::Done(well) => return well,

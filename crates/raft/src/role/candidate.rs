@@ -1,16 +1,16 @@
-//! Candidate: has raised the epoch, voted for itself, and asks the others.
+//! Candidate: has incremented the epoch and voted for itself, and requests votes from the others.
 
 use crate::message::VoteRequest;
 use crate::node::Node;
 use crate::role::{Role, Tally};
 use crate::{Millis, NEVER, Request};
 
-/// What a candidate remembers.
+/// A candidate's state (Kafka's `CandidateState`).
 #[derive(Clone, Debug)]
 pub struct Candidate {
     /// Votes.
     pub tally: Tally,
-    /// When the election is void. A lost candidate waits for it too: that is the back-off.
+    /// The election timeout. A candidate that has lost also waits for it, as a backoff.
     pub election_at: Millis,
 }
 
@@ -28,7 +28,7 @@ impl Node {
         self.ask_for_votes(now, &tally, false).min(election_at)
     }
 
-    /// Sends Vote to every voter that has not answered. Returns when to try again.
+    /// Sends Vote to every voter that has not responded. Returns when to try again.
     pub(crate) fn ask_for_votes(&mut self, now: Millis, tally: &Tally, pre_vote: bool) -> Millis {
         if tally.is_lost() {
             return NEVER;

@@ -1,4 +1,4 @@
-//! Follower: knows the leader and fetches from it. As a voter it runs when fetching stops working.
+//! Follower: fetches from a known leader. A voter starts an election when its fetch timeout expires.
 
 use crate::message::{
     AddVoterRequest, FetchRequest, FetchSnapshotRequest, RemoveVoterRequest, UpdateVoterRequest,
@@ -7,47 +7,48 @@ use crate::node::Node;
 use crate::role::Role;
 use crate::{Destination, Endpoints, Millis, NEVER, ReplicaKey, Request, SnapshotId};
 
-/// Between the early runs of two voters whose leader is gone: a pre-vote and a vote with their writes fit in.
+/// The stagger between two voters' early elections: enough for a pre-vote and a vote, including their disk
+/// writes.
 pub(crate) const EARLY_STEP_MS: Millis = 40;
 
-/// A snapshot on its way here.
+/// A snapshot download in progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Download {
-    /// Which.
+    /// The snapshot's id.
     pub id: SnapshotId,
-    /// Bytes that are here.
+    /// The number of bytes received.
     pub position: u64,
-    /// All bytes are here and the runner is putting it in place.
+    /// Whether the download is complete and the caller is installing it.
     pub installing: bool,
 }
 
-/// What a follower remembers.
+/// A follower's state (Kafka's `FollowerState`).
 #[derive(Clone, Debug)]
 pub struct Follower {
     /// The leader.
     pub leader: i32,
-    /// Where it is.
+    /// The leader's endpoints.
     pub endpoints: Endpoints,
-    /// Whom this node voted for in the epoch.
+    /// The candidate that this node voted for in this epoch.
     pub voted: Option<ReplicaKey>,
-    /// When it gives the leader up.
+    /// The expiry of the fetch timeout.
     pub fetch_until: Millis,
-    /// When it next looks whether its own voter entry is right.
+    /// The next time to check whether this node's voter entry needs an update.
     pub update_voter_at: Millis,
-    /// Has a fetch from this leader succeeded?
+    /// Whether a fetch from this leader has succeeded.
     pub has_fetched: bool,
-    /// Has this leader been told our directory and versions (`kraft.version` 0)?
+    /// Whether this leader has been sent this node's directory id and versions (`kraft.version` 0).
     pub has_updated_leader: bool,
     /// Snapshot being fetched.
     pub download: Option<Download>,
 }
 
 impl Node {
-    /// A peer's endpoint refuses connections: its process is gone, or not there yet. A follower of that peer
-    /// stops hearing from it (so it grants pre-votes) and runs soon instead of waiting for the fetch
-    /// timeout. The voters do so one after the other, in the order of their ids, each a little at random, so
-    /// that they do not split the votes. It is only a hint: should the leader live, the pre-vote of the
-    /// others, who hear from it, keeps everything as it is.
+    /// Reports that a peer refuses connections, so its process is probably down.
+    ///
+    /// A follower of that peer then grants pre-votes and starts an election soon, without waiting for the
+    /// fetch timeout. Voters do so in id order with some jitter, to avoid a split vote. The report is only a
+    /// hint: if the leader is alive, the voters in contact with it reject the pre-vote.
     pub fn handle_peer_refused(&mut self, now: Millis, peer: i32) {
         let wait = self.early_turn(Some(peer));
         let from = now.max(self.free_to_vote_at());
@@ -57,7 +58,7 @@ impl Node {
             && role.leader == peer
         {
             role.has_fetched = false;
-            // Hints that follow on the first do not put it off, nor bring it forward.
+            // Repeated hints do not move the deadline.
             if role.fetch_until > from + longest {
                 role.fetch_until = from + wait;
             }
@@ -65,7 +66,7 @@ impl Node {
         self.drive(now);
     }
 
-    /// How long this voter lets those with lower ids run first; `gone` does not.
+    /// Returns this voter's delay before an early election, which lets lower ids (except `gone`) go first.
     pub(crate) fn early_turn(&mut self, gone: Option<i32>) -> Millis {
         let own = self.config.node_id;
         let rank = self.voters().ids().filter(|id| Some(*id) != gone && *id < own).count() as Millis;
@@ -102,7 +103,7 @@ impl Node {
         wake.min(fetch_until)
     }
 
-    /// UpdateRaftVoter, if the leader should hear how this voter really is.
+    /// Returns an UpdateRaftVoter request if the leader's entry for this voter may be outdated.
     fn update_request(&self) -> Option<Request> {
         let Role::Follower(role) = &self.role else { return None };
         let own = self.config.voter();
@@ -120,14 +121,14 @@ impl Node {
         })
     }
 
-    /// AddRaftVoter or RemoveRaftVoter, if this observer has to become a voter by itself.
+    /// Returns the AddRaftVoter or RemoveRaftVoter request that auto-join needs next, if any.
     fn join_request(&self) -> Option<Request> {
         if !self.config.auto_join || !self.config.can_become_voter || self.kraft_version() < 1 {
             return None;
         }
         let cluster_id = Some(self.config.cluster_id.clone());
         Some(match self.voters().get(self.config.node_id) {
-            // The same node with the directory it had before: that one has to go first.
+            // The voter with this node id and its previous directory id must be removed first.
             Some(old) => Request::RemoveVoter(RemoveVoterRequest { cluster_id, voter: old.key }),
             None => Request::AddVoter(AddVoterRequest {
                 cluster_id,
@@ -161,10 +162,10 @@ impl Node {
         Some(Destination { id: role.leader, at: at.clone() })
     }
 
-    /// Fetches from the leader; from anyone else when the leader does not answer.
+    /// Fetches from the leader, or from a bootstrap server if the leader does not respond.
     fn fetch_from_best(&mut self, now: Millis) -> Millis {
-        // What was fetched last must be on disk, and a whole snapshot in place, before we say that we
-        // have it: the offset in a Fetch is a promise.
+        // The leader treats a fetch offset as durable, so fetched records must be flushed, and a snapshot
+        // installed, before the next fetch.
         let Role::Follower(role) = &self.role else { return now };
         if role.download.is_some_and(|download| download.installing) || self.is_flush_owed() {
             return NEVER;
@@ -184,7 +185,7 @@ impl Node {
         wake
     }
 
-    /// Asks one of the bootstrap servers: its answer, even an error, names the leader.
+    /// Fetches from a bootstrap server. Even an error response names the leader.
     pub(crate) fn fetch_from_bootstrap(&mut self, now: Millis) -> Millis {
         if self.is_flush_owed() {
             return NEVER;

@@ -1,4 +1,4 @@
-//! Leader: appends, answers fetches, moves the high watermark, and steps down when the quorum is silent.
+//! Leader: appends, serves fetches, advances the high watermark, and resigns when a majority stops fetching.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,73 +16,74 @@ const OBSERVER_SESSION_MS: Millis = 300_000;
 /// A would-be voter must have fetched within this time.
 const CAUGHT_UP_WITHIN_MS: Millis = 3_600_000;
 
-/// A Fetch that waits for something to answer with.
+/// A Fetch request that waits for data (in Kafka's fetch purgatory).
 #[derive(Clone, Debug)]
 pub struct ParkedFetch {
-    /// Whom to answer.
+    /// The request's id.
     pub request: RequestId,
     /// Listener it came in on.
     pub listener: String,
-    /// What was asked.
+    /// The request.
     pub fetch: FetchRequest,
-    /// When an empty answer is due.
+    /// The deadline for an empty response.
     pub until: Millis,
 }
 
-/// AddRaftVoter under way.
+/// An AddRaftVoter request in progress.
 #[derive(Clone, Debug)]
 pub struct Adding {
-    /// Whom to answer; `None` once answered.
+    /// The request's id, or `None` once the response is sent.
     pub request: Option<RequestId>,
     /// The new voter.
     pub voter: ReplicaKey,
-    /// Where it listens.
+    /// The new voter's endpoints.
     pub endpoints: Endpoints,
-    /// Answer after commit?
+    /// Whether to respond only after the commit.
     pub ack_when_committed: bool,
     /// Offset of the voters record, once appended.
     pub appended: Option<Offset>,
-    /// When to give up.
+    /// The request's deadline.
     pub until: Millis,
 }
 
-/// RemoveRaftVoter under way.
+/// A RemoveRaftVoter request in progress.
 #[derive(Clone, Debug)]
 pub struct Removing {
-    /// Whom to answer.
+    /// The request's id.
     pub request: RequestId,
     /// Offset of the voters record.
     pub appended: Offset,
-    /// When to give up.
+    /// The request's deadline.
     pub until: Millis,
 }
 
-/// What a leader remembers.
+/// A leader's state (Kafka's `LeaderState`).
 #[derive(Clone, Debug)]
 pub struct Leader {
     /// Offset of this epoch's first record.
     pub epoch_start: Offset,
     /// Voters that elected it.
     pub granting: Vec<i32>,
-    /// Unknown until a record of this epoch is committed.
+    /// The high watermark, unknown until a record of this epoch is committed.
     pub high_watermark: Option<Offset>,
     /// Voters by id, itself included while it is one.
     pub voters: BTreeMap<i32, Progress>,
-    /// Everybody else who fetches.
+    /// The non-voters that fetch.
     pub observers: BTreeMap<ReplicaKey, Progress>,
-    /// Voters heard of since the check-quorum timer started.
+    /// The voters that have fetched since the check-quorum timer started.
     pub(crate) heard: BTreeSet<i32>,
     pub(crate) check_quorum_at: Millis,
     pub(crate) begin_at: Millis,
-    /// One voter change at a time.
+    /// The voter addition in progress. Only one voter change runs at a time.
     pub adding: Option<Adding>,
-    /// One voter change at a time.
+    /// The voter removal in progress.
     pub removing: Option<Removing>,
-    /// At `kraft.version` 0: the static voters with what they said of themselves, needed to upgrade.
+    /// At `kraft.version` 0, the static voters with the directory ids and versions that they reported. An
+    /// upgrade needs them.
     pub volatile_voters: Option<VoterSet>,
     /// An upgrade of `kraft.version` was appended.
     pub upgrading: Option<i16>,
-    /// Steps down at the next occasion.
+    /// Whether to resign at the next poll.
     pub resign_requested: bool,
     pub(crate) parked: Vec<ParkedFetch>,
     pub(crate) reads: Reads,
@@ -101,8 +102,7 @@ impl Leader {
         self.voters.get(&key.id).is_some_and(|voter| voter.key.covers(key))
     }
 
-    /// Follows a change of the voter set: voters become observers and the other way round, with what is
-    /// known of them.
+    /// Applies a new voter set. Replicas keep their progress as they move between voters and observers.
     pub(crate) fn sync_voters(&mut self, set: &VoterSet) {
         let mut old = std::mem::take(&mut self.voters);
         for voter in set.iter() {
@@ -121,7 +121,7 @@ impl Leader {
         }
     }
 
-    /// A voter fetched validly: the quorum is alive once a majority did.
+    /// Records a valid fetch, and resets the check-quorum timer once a majority has fetched.
     pub(crate) fn heard_from(&mut self, key: &ReplicaKey, local: i32, now: Millis, timeout: Millis) {
         if key.id != local && self.is_voter(key) {
             self.heard.insert(key.id);
@@ -139,7 +139,7 @@ impl Leader {
         });
     }
 
-    /// Has this observer been caught up once, and fetched within the hour?
+    /// Returns whether this observer has caught up at least once and has fetched within the last hour.
     pub(crate) fn is_caught_up(&self, key: &ReplicaKey, now: Millis) -> bool {
         self.observers.get(key).is_some_and(|progress| {
             progress.last_caught_up.is_some()
@@ -147,7 +147,7 @@ impl Leader {
         })
     }
 
-    /// Voters other than `local`, best log first.
+    /// Returns the voters other than `local`, most up to date first.
     pub(crate) fn successors(&self, local: ReplicaKey) -> Vec<ReplicaKey> {
         let mut others: Vec<&Progress> =
             self.voters.values().filter(|voter| !voter.key.covers(&local)).collect();
@@ -231,8 +231,8 @@ impl Node {
         if mutant::is("commit-before-majority") {
             reached = role.voters.values().filter_map(|voter| voter.end_offset).max().unwrap_or(reached);
         }
-        // A record of this very epoch must be among the committed ones (Raft, 5.4.2). Falling values come
-        // from changes of the voter set and mean nothing.
+        // Only a record of the current epoch can advance the high watermark (Raft paper, 5.4.2). A lower
+        // value results from a voter change and is ignored.
         let own_epoch = reached > role.epoch_start || mutant::is("commit-old-epoch");
         if !own_epoch || role.high_watermark.is_some_and(|known| reached <= known) {
             return;
@@ -246,7 +246,7 @@ impl Node {
         self.answer_parked(now, |_| true);
     }
 
-    /// Answers the parked fetches that `due` picks.
+    /// Completes the parked fetches that `due` selects.
     pub(crate) fn answer_parked(&mut self, _now: Millis, due: impl Fn(&ParkedFetch) -> bool) {
         let Role::Leader(role) = &mut self.role else { return };
         let (ready, parked): (Vec<_>, Vec<_>) = role.parked.drain(..).partition(due);

@@ -1,20 +1,23 @@
-//! Leases: voters promise their leader to elect nobody for a while. Until then it answers linearizable reads by itself.
+//! Read leases: voters promise their leader to elect no other for a time, during which it serves linearizable
+//! reads locally.
 //!
-//! # Why nothing newer is committed while a lease lasts
+//! # Why no other leader commits during a lease
 //!
-//! Let no clock run too fast or too slow by more than a tenth, and `d` be what is promised.
+//! Assume that every clock's rate is within 10% of real time, and let `d` be the promised duration.
 //!
-//! 1. A voter promises after it was asked, and keeps to it for `d` by its own clock: for `d / 1.1 = 0.909 d` at least.
-//! 2. The leader counts from when it asked, and relies on `4/5 d` by its own clock: on `0.8 d / 0.9 = 0.889 d` at most. Its lease is
-//!    over before the first promise is.
-//! 3. Whoever would lead next needs the votes of a majority. It shares a voter with those who promised, who does not vote yet; or this
-//!    leader is that voter, and leads no more once it votes. Majorities of the voters before and after one change share one, too;
-//!    promises of before a change do not count after it.
-//! 4. So this leader alone commits, and its high watermark is the highest there is.
+//! 1. A voter promises after it receives the request, and keeps the promise for `d` on its own clock: at
+//!    least `d / 1.1 = 0.909 d`.
+//! 2. The leader counts from when it sent the request and relies on `4/5 d` on its own clock: at most `0.8 d
+//!    / 0.9 = 0.889 d`. Its lease ends before the first promise does.
+//! 3. A new leader needs the votes of a majority, which shares a voter with the majority that promised.
+//!    Either that voter does not vote yet, or it is this leader, which stops leading when it votes.
+//!    Majorities before and after one voter change overlap too, and promises from before a change do not
+//!    count after it.
+//! 4. So only this leader commits, and its high watermark is the highest.
 //!
-//! Two things end a promise early: the leader says that it gives up (EndQuorumEpoch), and then it reads nothing any more; or the
-//! voter's process ends, which is why it may begin again only when all it may have promised is over. A clock that stands still, as that
-//! of a machine that sleeps, is none: leases are not for such machines.
+//! A promise ends early in two cases. The leader resigns (EndQuorumEpoch), after which it serves no reads. Or
+//! the voter's process ends, which is why it may restart only after its promises have expired. Leases are
+//! unsafe on a machine whose clock can stop, such as one that is suspended.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
@@ -22,15 +25,15 @@ use crate::node::Node;
 use crate::role::{Leader, Role};
 use crate::{Millis, ReadId};
 
-/// No promise is taken to be longer, whatever a peer says.
+/// The longest lease that is accepted from a peer.
 const LONGEST_MS: Millis = 3_600_000;
-/// Both ends count whole milliseconds, and each may cut off nearly one.
+/// The margin for rounding: each side counts whole milliseconds and may lose almost one.
 const ROUNDED_MS: Millis = 2;
 
-/// What a voter has promised, as its leader counts.
+/// The lease from one voter, on the leader's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Promise {
-    /// It is asked again from here on, if there are reads.
+    /// The time from which a read triggers a renewal.
     renew_at: Millis,
     until: Millis,
 }
@@ -43,7 +46,8 @@ impl Promise {
 }
 
 impl Leader {
-    /// The promise that ends first among those that make a majority, this leader counted in while it is a voter.
+    /// Returns the lease of a majority, which expires with its earliest promise. The leader counts itself
+    /// while it is a voter.
     fn lease(&self, local: i32) -> Option<Promise> {
         let mut promises: Vec<Promise> =
             self.voters.keys().filter_map(|id| self.reads.promises.get(id)).copied().collect();
@@ -54,8 +58,10 @@ impl Leader {
 }
 
 impl Node {
-    /// Promises the leader of `epoch` to help nobody to be elected for so long, this node included. Says whether it did:
-    /// only who follows that leader can. A node does not remember its promises: let it start only when they are over.
+    /// Grants the leader of `epoch` a read lease: for `for_ms`, this node votes for no one, including itself.
+    /// Returns `false` unless it follows that leader.
+    ///
+    /// The promise is not persisted, so the caller must delay a restart until it has expired.
     pub fn promise(&mut self, now: Millis, leader: i32, epoch: LeaderEpoch, for_ms: Millis) -> bool {
         let follows = matches!(&self.role, Role::Follower(role) if role.leader == leader);
         if !follows || self.epoch != epoch {
@@ -65,8 +71,9 @@ impl Node {
         true
     }
 
-    /// The voter that answers `correlation`, a BeginQuorumEpoch, has made a promise with it ([`Self::promise`]). To be told
-    /// before the answer itself. With the promises of a majority a leader answers [`Self::read_index`] at once.
+    /// Records the lease ([`Self::promise`]) that a voter granted in its response to the BeginQuorumEpoch
+    /// request `correlation`. Call it before handling the response. With leases from a majority, the leader
+    /// completes [`Self::read_index`] immediately.
     pub fn handle_promise(&mut self, correlation: u64, for_ms: Millis) {
         let Some((voter, asked_at)) = self.connections.asked(correlation) else { return };
         if let Role::Leader(role) = &mut self.role
@@ -76,21 +83,22 @@ impl Node {
         }
     }
 
-    /// Before this moment nobody gets this node's vote, not even itself.
+    /// Returns the time before which this node votes for no one, including itself.
     pub(crate) fn free_to_vote_at(&self) -> Millis {
         self.promised_until
     }
 
-    /// The leader has given up its lead, and its lease with it.
+    /// Ends the promise, because the leader has resigned.
     pub(crate) fn release_promise(&mut self) {
         self.promised_until = Millis::MIN;
     }
 
-    /// Answers all reads if the lease lasts, and asks for a longer one when half of it is over.
+    /// Completes all reads if the lease is valid, and renews it once half of it has passed. Returns whether
+    /// it was valid.
     pub(crate) fn read_by_lease(&mut self, now: Millis) -> bool {
         let local = self.config.node_id;
         let Role::Leader(role) = &mut self.role else { return false };
-        // Unknown until something of this epoch is committed; before, others may know of more.
+        // Until a record of this epoch is committed, other nodes may know a higher high watermark.
         let (Some(index), Some(lease)) = (role.high_watermark, role.lease(local)) else { return false };
         if now >= lease.until {
             return false;

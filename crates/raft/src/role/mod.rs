@@ -1,5 +1,5 @@
-//! The six roles of a node. Each file holds what its role remembers and what it does when time passes.
-//! "Observer" is not a role: it is any node that is not in the voter set.
+//! The six Raft roles. Each file has a role's state and its timer handling. "Observer" is not a role: it is
+//! any node outside the voter set.
 
 mod candidate;
 mod follower;
@@ -23,12 +23,12 @@ pub use unattached::Unattached;
 
 use crate::{Endpoints, ReplicaKey};
 
-/// What a node is in its epoch.
+/// A node's role in its epoch (Kafka's `EpochState`).
 #[derive(Debug)]
 pub enum Role {
-    /// Knows no way to a leader.
+    /// Has no leader to fetch from.
     Unattached(Unattached),
-    /// Asks whether it would win an election.
+    /// Runs a pre-vote (KIP-996).
     Prospective(Prospective),
     /// Runs for leader.
     Candidate(Candidate),
@@ -64,7 +64,7 @@ impl Role {
         }
     }
 
-    /// Whom this node voted for in the epoch, as `quorum-state` stores it.
+    /// Returns this node's vote in the epoch, as `quorum-state` stores it.
     pub(crate) fn voted(&self, local: ReplicaKey) -> Option<ReplicaKey> {
         match self {
             Role::Unattached(role) => role.voted,
@@ -85,7 +85,8 @@ impl Role {
         }
     }
 
-    /// May `candidate` have this node's vote? `up_to_date` says its log is no older than ours.
+    /// Returns whether to grant `candidate` a vote. `up_to_date` means that its log is at least as recent as
+    /// the local one.
     pub(crate) fn grants(&self, candidate: &ReplicaKey, up_to_date: bool, pre_vote: bool) -> bool {
         match self {
             Role::Unattached(role) if !pre_vote => {
@@ -95,7 +96,7 @@ impl Role {
                 grants_unbound(role.leader, role.voted, candidate, up_to_date)
             }
             Role::Unattached(_) | Role::Prospective(_) => up_to_date,
-            // A follower that hears from its leader helps nobody to disturb it (KIP-996).
+            // A follower in contact with its leader rejects pre-votes (KIP-996).
             Role::Follower(role) => pre_vote && up_to_date && !role.has_fetched,
             Role::Candidate(_) | Role::Resigned(_) => pre_vote && up_to_date,
             Role::Leader(_) => false,

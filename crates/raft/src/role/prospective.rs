@@ -1,22 +1,22 @@
-//! Prospective: asks the voters whether it would win before it raises the epoch (KIP-996), so that a node
-//! that cannot win disturbs nobody.
+//! Prospective: runs a pre-vote before incrementing the epoch (KIP-996), so that a node that cannot win does
+//! not disrupt the leader.
 
 use crate::node::Node;
 use crate::role::{Role, Tally};
 use crate::{Endpoints, Millis, ReplicaKey};
 
-/// What a prospective candidate remembers.
+/// A prospective candidate's state (Kafka's `ProspectiveState`).
 #[derive(Clone, Debug)]
 pub struct Prospective {
-    /// The leader it has not given up on yet.
+    /// The last known leader, to return to if the pre-vote fails.
     pub leader: Option<i32>,
-    /// Where that leader is.
+    /// That leader's endpoints.
     pub leader_endpoints: Endpoints,
-    /// Whom it voted for in this epoch.
+    /// The candidate that this node voted for in this epoch.
     pub voted: Option<ReplicaKey>,
     /// Pre-votes.
     pub tally: Tally,
-    /// When it stops asking.
+    /// The pre-vote's deadline.
     pub election_at: Millis,
 }
 
@@ -34,7 +34,8 @@ impl Node {
         self.ask_for_votes(now, &tally, true).min(election_at)
     }
 
-    /// Back to the leader it had, if it can be reached; else unattached in the same epoch.
+    /// Returns to the previous leader if its endpoints are known; otherwise becomes unattached in the same
+    /// epoch.
     pub(crate) fn lose_pre_election(&mut self, now: Millis) {
         let Role::Prospective(role) = &self.role else { return };
         match (role.leader, role.leader_endpoints.clone()) {

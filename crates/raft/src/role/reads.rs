@@ -1,5 +1,5 @@
-//! Linearizable reads: a leader names its high watermark once a majority has said, after the question, that it leads; or at
-//! once, while a majority has promised to elect nobody else.
+//! Linearizable reads (Raft's ReadIndex). The leader returns its high watermark once a majority has confirmed
+//! its leadership after the read was requested, or immediately while it holds a lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,37 +10,37 @@ use crate::role::Role;
 use crate::role::lease::Promise;
 use crate::{Millis, NEVER, NotLeader, ReadId, ReplicaKey, Request};
 
-/// What a leader knows of the reads it was asked for.
+/// A leader's pending reads and leases.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reads {
-    /// They came while a round was under way, or before the high watermark was known.
+    /// Reads that arrived during a round, or before the high watermark was known.
     waiting: Vec<ReadId>,
     round: Option<Round>,
-    /// By voter.
+    /// The leases by voter id.
     pub(super) promises: BTreeMap<i32, Promise>,
-    /// Only answers to requests from this one on are promises of the present voters.
+    /// The first correlation id whose lease counts for the current voter set.
     pub(super) promised_since: u64,
 }
 
-/// Reads that were asked for together, and who has confirmed the leader since.
+/// Reads that share one leadership confirmation, and the voters that have confirmed it.
 #[derive(Clone, Debug)]
 struct Round {
     reads: Vec<ReadId>,
     /// The high watermark when the round began.
     index: Offset,
-    /// Only answers to requests from this one on count: earlier ones may have been answered before the question.
+    /// The first correlation id that counts. Earlier responses may predate the reads.
     since: u64,
     confirmed: BTreeSet<i32>,
 }
 
 impl Reads {
-    /// All that are not answered.
+    /// Takes all pending reads.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = ReadId> + use<> {
         let round = self.round.take();
         round.into_iter().flat_map(|round| round.reads).chain(std::mem::take(&mut self.waiting))
     }
 
-    /// The voters are others from now on, before request `next` is sent.
+    /// Discards the leases after a voter change. `next` is the next correlation id.
     pub(crate) fn voters_changed(&mut self, next: u64) {
         self.promises.clear();
         self.promised_since = next;
@@ -48,9 +48,9 @@ impl Reads {
 }
 
 impl Node {
-    /// Asks up to where a state machine must have applied the log so that what it says is linearizable: that it
-    /// knows everything that was committed, anywhere, before this call. [`Self::poll_read`] has the answer, once a
-    /// majority of the voters has confirmed that this node still leads. Reads that wait together share one round.
+    /// Requests a read index: the offset up to which a state machine must apply the log to see everything
+    /// committed before this call. [`Self::poll_read`] returns it once a majority has confirmed that this
+    /// node is still the leader. Concurrent reads share one round.
     pub fn read_index(&mut self, now: Millis, read: ReadId) {
         match &mut self.role {
             Role::Leader(role) if !role.resign_requested && self.stopping.is_none() => {
@@ -61,7 +61,7 @@ impl Node {
         self.drive(now);
     }
 
-    /// The next read whose answer is known: the offset before which everything must be applied.
+    /// Returns the next completed read, with the offset before which everything must be applied.
     pub fn poll_read(&mut self) -> Option<(ReadId, Result<Offset, NotLeader>)> {
         self.read_answers.pop_front()
     }
@@ -71,7 +71,8 @@ impl Node {
         self.read_answers.extend(reads.map(|read| (read, Err(refusal))));
     }
 
-    /// Begins a round if there is a reason to, asks the voters that have not confirmed yet, and ends it.
+    /// Starts a round if reads are waiting, contacts the voters that have not confirmed yet, and completes
+    /// the round on a majority.
     pub(crate) fn drive_reads(&mut self, now: Millis) -> Millis {
         let (local, next) = (self.config.node_id, self.correlation + 1);
         match &self.role {
@@ -84,7 +85,7 @@ impl Node {
         loop {
             let Role::Leader(role) = &mut self.role else { return NEVER };
             if role.reads.round.is_none() && !role.reads.waiting.is_empty() {
-                // Unknown until something of this epoch is committed; before, others may know of more.
+                // Until a record of this epoch is committed, other nodes may know a higher high watermark.
                 let Some(index) = role.high_watermark else { return NEVER };
                 let reads = std::mem::take(&mut role.reads.waiting);
                 role.reads.round = Some(Round { reads, index, since: next, confirmed: BTreeSet::new() });
@@ -111,7 +112,8 @@ impl Node {
         self.ask_whether_it_leads(now, silent)
     }
 
-    /// BeginQuorumEpoch: who answers it well has not voted for a later leader. Returns when to ask again.
+    /// Sends BeginQuorumEpoch to `voters`. A successful response shows that the voter has not voted in a
+    /// later epoch. Returns when to retry.
     pub(super) fn ask_whether_it_leads(&mut self, now: Millis, voters: Vec<ReplicaKey>) -> Millis {
         voters.into_iter().fold(NEVER, |wake, voter| {
             let request = Request::BeginQuorumEpoch(self.begin_request(voter));
@@ -119,7 +121,7 @@ impl Node {
         })
     }
 
-    /// A voter was in this leader's epoch when it answered `correlation`: it had not voted for a later one.
+    /// Records that a voter was still in this leader's epoch when it responded to `correlation`.
     pub(crate) fn leadership_confirmed(&mut self, voter: i32, correlation: u64) {
         if let Role::Leader(role) = &mut self.role
             && let Some(round) = &mut role.reads.round

@@ -1,4 +1,5 @@
-//! Resigned: led this epoch and leads no more, but nobody else may lead it either. Tells the voters.
+//! Resigned: no longer leads its epoch, which no other node can lead either. Sends EndQuorumEpoch to the
+//! voters.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +8,12 @@ use crate::node::Node;
 use crate::role::Role;
 use crate::{Endpoints, Millis, ReplicaKey, Request};
 
-/// What a resigned leader remembers.
+/// A resigned leader's state (Kafka's `ResignedState`).
 #[derive(Clone, Debug)]
 pub struct Resigned {
     /// Voters that have not acknowledged.
     pub unacknowledged: BTreeSet<i32>,
-    /// Voters, best log first; empty after a restart.
+    /// The preferred successors, most up to date first. Empty after a restart.
     pub successors: Vec<ReplicaKey>,
     /// When it joins the next epoch.
     pub election_at: Millis,

@@ -1,4 +1,4 @@
-//! Votes of one election, counted.
+//! The vote count of one election (Kafka's `EpochElection`).
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ enum Ballot {
     Rejected,
 }
 
-/// The voters at the start of an election and what each of them said.
+/// The voters at the start of an election and their votes.
 #[derive(Clone, Debug)]
 pub struct Tally(BTreeMap<i32, (ReplicaKey, Ballot)>);
 
@@ -26,7 +26,7 @@ impl Tally {
         tally
     }
 
-    /// Notes an answer. Answers of nodes that are not voters are ignored.
+    /// Records a vote. Votes of non-voters are ignored.
     pub(crate) fn record(&mut self, voter: i32, granted: bool) {
         if let Some((_, ballot)) = self.0.get_mut(&voter) {
             *ballot = if granted { Ballot::Granted } else { Ballot::Rejected };
@@ -41,22 +41,22 @@ impl Tally {
         self.0.len() / 2 + usize::from(!mutant::is("half-is-a-majority"))
     }
 
-    /// Did a majority say yes?
+    /// Returns whether a majority has granted its vote.
     pub fn is_won(&self) -> bool {
         self.count(Ballot::Granted) >= self.majority()
     }
 
-    /// Can a majority no longer say yes?
+    /// Returns whether a majority can no longer be reached.
     pub fn is_lost(&self) -> bool {
         self.count(Ballot::Granted) + self.count(Ballot::Unknown) < self.majority()
     }
 
-    /// Voters that have not answered.
+    /// Returns the voters that have not responded.
     pub(crate) fn unheard(&self) -> Vec<ReplicaKey> {
         self.0.values().filter(|(_, ballot)| *ballot == Ballot::Unknown).map(|(key, _)| *key).collect()
     }
 
-    /// Ids of the voters that said yes.
+    /// Returns the ids of the voters that granted their vote.
     pub fn granting(&self) -> Vec<i32> {
         self.0.iter().filter(|(_, (_, ballot))| *ballot == Ballot::Granted).map(|(id, _)| *id).collect()
     }

@@ -1,16 +1,17 @@
-//! Unattached: no way to a leader. Asks around, and as a voter runs when nobody answers.
+//! Unattached: has no leader to fetch from. Queries the bootstrap servers and, as a voter, starts an election
+//! on timeout.
 
 use crate::node::Node;
 use crate::{Millis, ReplicaKey};
 
-/// What an unattached node remembers.
+/// An unattached node's state (Kafka's `UnattachedState`).
 #[derive(Clone, Debug)]
 pub struct Unattached {
     /// The leader, when its id is known but no address.
     pub leader: Option<i32>,
-    /// Whom it voted for in this epoch.
+    /// The candidate that this node voted for in this epoch.
     pub voted: Option<ReplicaKey>,
-    /// When it runs itself; never for plain observers.
+    /// The election timeout. It never expires for an observer.
     pub election_at: Millis,
 }
 

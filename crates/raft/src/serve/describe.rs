@@ -1,4 +1,4 @@
-//! DescribeQuorum: the leader's view of everybody.
+//! DescribeQuorum: the leader's view of the voters and observers.
 
 use crate::message::{DescribeResponse, ReplicaInfo};
 use crate::node::Node;

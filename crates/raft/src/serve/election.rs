@@ -47,7 +47,7 @@ impl Node {
         Ok(granted)
     }
 
-    /// Writes the vote down before the answer leaves, and gives the candidate a full election's time.
+    /// Persists the vote before the response is sent, and resets the election timer.
     fn cast_vote(&mut self, now: Millis, candidate: ReplicaKey) {
         let (epoch, is_voter) = (self.epoch, self.is_voter());
         let timeout = self.config.election_timeout_ms;
@@ -71,7 +71,7 @@ impl Node {
         }
     }
 
-    /// Addresses a leader gave of itself, or else those of the voter set.
+    /// Returns the endpoints from the leader's request, or those in the voter set if it had none.
     fn addresses(&self, leader: i32, given: Endpoints) -> Endpoints {
         if given.is_empty() { self.voters().endpoints(leader) } else { given }
     }
@@ -121,7 +121,8 @@ impl Node {
         self.reply(request, Response::EndQuorumEpoch(EpochResponse { error, leader }));
     }
 
-    /// The leader is going: give it up at once if we are its first choice, a little later otherwise.
+    /// Schedules an election after the leader resigned: immediately for its first successor, later for the
+    /// others.
     fn expect_election(&mut self, now: Millis, resigning: i32, successors: &[ReplicaKey]) {
         let local = self.key();
         let position = successors.iter().position(|key| key.covers(&local));
@@ -134,7 +135,7 @@ impl Node {
         }
     }
 
-    /// Strictly growing waits for the successors in their order, so that they do not run against each other.
+    /// Returns an exponential backoff by successor position, so that the successors do not compete.
     fn election_backoff(&self, position: Option<usize>, all: usize) -> Millis {
         let longest = self.config.election_backoff_max_ms;
         match position {

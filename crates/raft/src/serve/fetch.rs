@@ -1,4 +1,4 @@
-//! Fetch: a follower says how far it is and gets records, a cut, a snapshot's name, or nothing yet.
+//! Fetch: returns records, a diverging epoch or a snapshot id, or parks the request.
 
 use bytes::Bytes;
 use ottla_base::mutant;
@@ -29,7 +29,7 @@ impl Node {
         }
         let leads_itself = self.is_leader() && fetch.replica.id == self.config.node_id;
         if leads_itself {
-            // Two nodes with one id, or one that talks to itself through a wrong address.
+            // Two nodes share an id, or a wrong address makes this node fetch from itself.
             let refusal = self.fetch_refusal(Fault::InvalidRequest, listener);
             return self.reply(request, refusal);
         }
@@ -38,7 +38,7 @@ impl Node {
             self.replica_fetched(now, &fetch);
         }
         let (response, read) = self.fetch_answer(&fetch, listener);
-        // A follower that lags behind the high watermark hears of it at once (KIP-1166).
+        // A follower with a stale high watermark gets a response immediately (KIP-1166).
         let watermark = match &self.role {
             Role::Leader(role) => role.high_watermark.unwrap_or(-1),
             _ => -1,
@@ -60,7 +60,7 @@ impl Node {
             Fault::None => {}
             fault => return Err(fault),
         }
-        // Who starts from nothing is better served by a snapshot than by the whole history.
+        // An empty replica catches up faster from a snapshot than from the whole log.
         match self.log.latest_snapshot() {
             Some(latest) if fetch.offset == 0 && latest != SnapshotId::BOOTSTRAP => {
                 Ok(Validity::Snapshot(latest))
@@ -70,7 +70,7 @@ impl Node {
         }
     }
 
-    /// A valid fetch is a promise: everything before its offset is durable there.
+    /// Records a valid fetch: everything before its offset is durable on that replica.
     fn replica_fetched(&mut self, now: Millis, fetch: &FetchRequest) {
         if fetch.replica.id < 0 {
             return;
@@ -84,7 +84,7 @@ impl Node {
         }
     }
 
-    /// The answer as of now, and what has to be read into it.
+    /// Builds the response for the current state, and the log read that fills it.
     pub(crate) fn fetch_answer(&self, fetch: &FetchRequest, listener: &str) -> (Response, Option<Read>) {
         let validity = match self.judge_fetch(fetch) {
             Ok(validity) => validity,

@@ -13,8 +13,8 @@ use crate::node::Node;
 use crate::{Effect, Endpoints, Fault, Millis, Notice, ReplicaKey, Request, RequestId, Response};
 
 impl Node {
-    /// A peer, a client or a tool asks. `listener` is the one the request came in on: answers name the
-    /// leader's address on it. The answer is an [`Effect::Reply`] with the same `request`.
+    /// Handles a request from a peer, a client or a tool. The response is an [`Effect::Reply`] with the same
+    /// `request`. It reports the leader's endpoint on `listener`, the listener that received the request.
     pub fn handle_request(&mut self, now: Millis, request: RequestId, listener: &str, body: Request) {
         match body {
             Request::Vote(vote) => self.serve_vote(now, request, listener, vote),
@@ -31,7 +31,7 @@ impl Node {
         self.drive(now);
     }
 
-    /// The client of this request is gone; a parked fetch need not be answered any more.
+    /// Drops the parked fetch of a client that has disconnected.
     pub fn forget_request(&mut self, request: RequestId) {
         if let crate::Role::Leader(role) = &mut self.role {
             role.parked.retain(|parked| parked.request != request);
@@ -46,7 +46,7 @@ impl Node {
         cluster_id.as_ref().is_some_and(|id| *id != self.config.cluster_id)
     }
 
-    /// Requests between voters: the sender's epoch must not be old.
+    /// Validates a request between voters: the sender's epoch must not be stale.
     fn check_voter_request(&self, sender: i32, epoch: LeaderEpoch) -> Fault {
         if epoch < self.epoch {
             Fault::FencedLeaderEpoch
@@ -57,7 +57,7 @@ impl Node {
         }
     }
 
-    /// Requests to the leader: it must lead exactly this epoch and mean to stay.
+    /// Validates a request to the leader: this node must lead exactly this epoch and not be shutting down.
     fn check_leader_request(&self, epoch: LeaderEpoch) -> Fault {
         if epoch < self.epoch {
             Fault::FencedLeaderEpoch
@@ -72,12 +72,12 @@ impl Node {
         }
     }
 
-    /// Is the request meant for this replica, as far as it says?
+    /// Returns whether the request is addressed to this replica. A request without a voter key always is.
     fn is_meant(&self, voter: &Option<ReplicaKey>) -> bool {
         voter.as_ref().is_none_or(|voter| voter.covers(&self.config.key()))
     }
 
-    /// Could `leader` lead `epoch`, after all this node knows? Two leaders in one epoch cannot be.
+    /// Returns whether `leader` in `epoch` agrees with this node's state. An epoch has at most one leader.
     pub(crate) fn is_consistent(&self, leader: Option<i32>, epoch: LeaderEpoch) -> bool {
         match leader {
             None => true,
@@ -86,8 +86,8 @@ impl Node {
         }
     }
 
-    /// Follows a newer epoch, or a leader (or an address of it) this node had not heard of.
-    /// Returns whether that changed anything; a claim that cannot be is refused with a notice.
+    /// Adopts a newer epoch, a newly discovered leader or more of its endpoints (Kafka's `maybeTransition`).
+    /// Returns whether anything changed. An inconsistent leader is rejected with a notice.
     pub(crate) fn adopt(
         &mut self,
         now: Millis,

@@ -1,4 +1,4 @@
-//! FetchSnapshot: a slice of a snapshot, byte by byte as the file is (KIP-630).
+//! FetchSnapshot: serves a byte range of a snapshot file (KIP-630).
 
 use bytes::Bytes;
 
@@ -29,7 +29,7 @@ impl Node {
         let mut read = None;
         if answer.error.is_none() {
             let size = match self.log.snapshot_size(fetch.snapshot) {
-                // The bootstrap checkpoint is every node's own.
+                // The bootstrap checkpoint is local to each node and is never served.
                 Some(size) if fetch.snapshot != SnapshotId::BOOTSTRAP => Some(size),
                 _ => None,
             };

@@ -8,9 +8,9 @@ use crate::role::Role;
 use crate::{Body, Control, Millis};
 
 impl Node {
-    /// Upgrades `kraft.version`, as UpdateFeatures asks for. Every static voter must have told this leader
-    /// its directory id and a range that includes `to`. Returns whether a record was (or, with
-    /// `validate_only`, would be) written; `false` if the level holds already.
+    /// Upgrades `kraft.version` for UpdateFeatures. Every static voter must have sent this leader its
+    /// directory id and a supported range that includes `to`. Returns whether a record was written (or would
+    /// be, with `validate_only`); `false` if the level is already in effect.
     pub fn upgrade_kraft_version(
         &mut self,
         now: Millis,

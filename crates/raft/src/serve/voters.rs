@@ -38,7 +38,7 @@ impl Node {
             let why = format!("The voter id {} is already part of the set of voters", add.voter.id);
             return Err((Fault::DuplicateVoter, Some(why)));
         }
-        // The new voter must support the finalized kraft.version: ask it.
+        // Check that the new voter supports the finalized kraft.version.
         let to = Destination { id: add.voter.id, at };
         let (sent, until) = self.try_send(now, to, |_| Request::ApiVersions);
         if !sent {
@@ -58,7 +58,7 @@ impl Node {
         Ok(())
     }
 
-    /// The would-be voter said which `kraft.version` levels it supports, or failed to.
+    /// Handles the new voter's ApiVersions response; `None` if the request failed.
     pub(crate) fn new_voter_answered(
         &mut self,
         now: Millis,
@@ -230,7 +230,7 @@ impl Node {
         }
     }
 
-    /// The voter set, if it may be changed now.
+    /// Returns the voter set if a change is allowed now.
     fn committed_voters(&mut self, now: Millis, doing: &str) -> Result<VoterSet, Refusal> {
         self.expire_changes(now);
         let Role::Leader(role) = &self.role else { return Err((Fault::NotLeaderOrFollower, None)) };
@@ -276,7 +276,7 @@ impl Node {
         self.append(now, Body::Control(vec![Control::Voters(next)]))
     }
 
-    /// Changes that took too long are answered; what they appended stays and may yet commit.
+    /// Fails the voter changes that have timed out. Their records stay in the log and may still commit.
     pub(crate) fn expire_changes(&mut self, now: Millis) {
         let Role::Leader(role) = &mut self.role else { return };
         let late_removal = role.removing.take_if(|removing| removing.until <= now);
@@ -289,7 +289,7 @@ impl Node {
         }
     }
 
-    /// The high watermark moved: answers changes it passed. A leader that is no voter any more resigns.
+    /// Completes the voter changes below the new high watermark. A leader that is no longer a voter resigns.
     pub(crate) fn changes_committed(&mut self, _now: Millis) {
         let local = self.key();
         let still_voter = self.voters().contains(&local);

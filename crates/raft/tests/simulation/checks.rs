@@ -1,4 +1,4 @@
-//! The rules that speak of several nodes or of time, looked at after every single effect.
+//! Invariants across nodes and over time, checked after every effect.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
@@ -18,10 +18,10 @@ pub struct Checks {
     committed: BTreeMap<i64, (u64, i64)>,
     /// Everything before this is committed somewhere.
     pub committed_end: i64,
-    /// Reads under way: where everything that was committed ended when they were asked for.
+    /// For each pending read, the committed offset when it was requested.
     reads: HashMap<u64, i64>,
     pub reads_answered: usize,
-    /// Of every event, when the run is to be compared with another.
+    /// A hash of all events, for comparing two runs.
     trace: Option<DefaultHasher>,
 }
 
@@ -68,7 +68,7 @@ impl Checks {
         self.watermarks.remove(&index);
     }
 
-    /// 2: what is on disk never takes an epoch or a vote back.
+    /// 2: the persisted epoch and vote never go backwards.
     pub fn election_persisted(&self, index: usize, old: Option<&Election>, new: &Election) {
         let Some(old) = old else { return };
         assert!(new.epoch >= old.epoch, "seed {}: stored epoch of node {index} fell", self.seed);
@@ -77,7 +77,7 @@ impl Checks {
         }
     }
 
-    /// 2: a vote is on disk before its answer leaves.
+    /// 2: a vote is persisted before its response is sent.
     pub fn vote_granted(&self, index: usize, candidate: ReplicaKey, epoch: i32, disk: Option<&Election>) {
         let stored = disk.map(|election| (election.epoch, election.voted));
         let expected = Some((epoch, Some(candidate)));
@@ -132,7 +132,7 @@ impl Checks {
         self.reads.insert(read.0, self.committed_end);
     }
 
-    /// A linearizable read knows everything that was committed, on any node, before it was asked for.
+    /// A linearizable read sees everything that any node committed before the read was requested.
     pub fn read_answered(&mut self, index: usize, read: ReadId, answer: Result<i64, NotLeader>) {
         let committed = self.reads.remove(&read.0).expect("one answer for each read");
         if let Ok(up_to) = answer {
@@ -145,7 +145,7 @@ impl Checks {
         }
     }
 
-    /// Peers of a simulation do nothing that had to be refused.
+    /// Simulated peers never send an invalid message.
     pub fn noticed(&self, notice: &Notice) {
         match notice {
             Notice::TwoLeaders { .. } | Notice::TruncationBelowWatermark { .. } => {

@@ -14,19 +14,19 @@ use uuid::Uuid;
 use crate::checks::Checks;
 use crate::disk::{Arena, Disk};
 
-/// Which nodes there are.
+/// The nodes of the cluster.
 #[derive(Clone, Copy)]
 pub struct Setup {
     pub voters: usize,
     pub observers: usize,
     pub dynamic: bool,
-    /// For how long voters promise a leader to elect nobody else; 0 for no leases.
+    /// The lease duration, during which voters elect no other leader; 0 disables leases.
     pub lease_ms: i64,
     /// How far clocks run too fast or too slow, in thousandths.
     pub drift: i64,
-    /// Nodes begin again only when what they promised is over.
+    /// Whether nodes restart only after their lease promise has expired.
     pub waits: bool,
-    /// A leader is told that promises are so many times as long as they are.
+    /// The factor by which the leader is made to overestimate its lease.
     pub overstates: i64,
 }
 
@@ -43,7 +43,7 @@ impl Setup {
         Self { observers, ..self }
     }
 
-    /// Voters make promises, by clocks that are wrong by up to `drift` thousandths.
+    /// Enables leases, with clocks that drift by up to `drift` thousandths.
     pub fn with_leases(self, drift: i64) -> Self {
         Self { lease_ms: 1_500, drift, ..self }
     }
@@ -62,7 +62,7 @@ pub struct Peer {
     pub disk: Disk,
     pub incarnation: u64,
     wake: i64,
-    /// Thousandths of a millisecond that its clock counts in each.
+    /// The clock rate, in thousandths of real time.
     rate: i64,
     crashed_at: i64,
 }
@@ -79,9 +79,9 @@ pub struct Cluster {
     payloads: HashMap<u64, Event>,
     sequence: u64,
     requests: HashMap<u64, (usize, u64, u64)>,
-    /// Standard votes that were asked for: by request, the candidate and its epoch.
+    /// The candidate and epoch of each standard (not pre-vote) Vote request.
     votes: HashMap<u64, (ReplicaKey, i32)>,
-    /// BeginQuorumEpoch under way: by request, the leader and its epoch.
+    /// The leader and epoch of each in-flight BeginQuorumEpoch request.
     begins: HashMap<u64, (i32, i32)>,
     seed: u64,
 }
@@ -141,13 +141,13 @@ impl Cluster {
         self.now * self.peers[index].rate / 1_000
     }
 
-    /// Whether what a node promised before its crash may not be over.
+    /// Returns whether a lease promise from before the node's crash may still be in effect.
     fn is_bound(&self, index: usize) -> bool {
         let down = (self.now - self.peers[index].crashed_at) * self.peers[index].rate / 1_000;
         self.setup.waits && down <= self.setup.lease_ms + 1
     }
 
-    /// Lets all promises run out.
+    /// Advances time until all lease promises have expired.
     pub fn outlast_promises(&mut self) {
         self.run_for(2 * self.setup.lease_ms);
     }
@@ -233,7 +233,7 @@ impl Cluster {
         self.drop_percent = 0;
     }
 
-    /// Runs something on a node that is up, then carries out what it wants.
+    /// Runs `act` on a running node, then carries out its effects.
     pub fn with<T>(&mut self, index: usize, act: impl FnOnce(&mut Node, i64) -> T) -> Option<T> {
         let now = self.clock(index);
         let out = self.peers[index].node.as_mut().map(|node| act(node, now));
@@ -256,7 +256,7 @@ impl Cluster {
         }
     }
 
-    /// A client request from outside the cluster: nobody waits for its answer.
+    /// Sends a client request and ignores the response.
     pub fn ask(&mut self, index: usize, request: Request) {
         self.sequence += 1;
         let id = RequestId(self.sequence);
@@ -411,7 +411,7 @@ impl Cluster {
         }
     }
 
-    /// What a node promises to a leader with this answer.
+    /// Returns the lease duration that the node grants with this response.
     fn promise(&mut self, index: usize, request: RequestId, response: &Response) -> i64 {
         let Some((leader, epoch)) = self.begins.remove(&request.0) else { return 0 };
         let (now, lease_ms) = (self.clock(index), self.setup.lease_ms);
@@ -421,7 +421,7 @@ impl Cluster {
         if is_promised { lease_ms * self.setup.overstates } else { 0 }
     }
 
-    /// Tells everybody that a node's endpoint refuses connections, which need not mean that it is gone.
+    /// Reports to all nodes that this node refuses connections, even if it is alive.
     pub fn slander(&mut self, index: usize) {
         for other in (0..self.peers.len()).filter(|other| *other != index) {
             self.with(other, |node, now| node.handle_peer_refused(now, index as i32 + 1));
@@ -444,7 +444,7 @@ impl Cluster {
         }
     }
 
-    /// Every node in a few words, for failures.
+    /// Summarizes every node for failure messages.
     pub fn summary(&self) -> String {
         let mut out = String::new();
         for (index, peer) in self.peers.iter().enumerate() {
@@ -492,7 +492,7 @@ impl Cluster {
                 self.sequence += 1;
                 let id = self.sequence;
                 if request == Request::ApiVersions && self.is_up(to) {
-                    // Answered by the server around the machine, from its own feature ranges.
+                    // The host responds to ApiVersions from its own feature ranges.
                     let kraft_versions = Some(VersionRange { min: 0, max: 1 });
                     let answer = ApiVersionsResponse { error: Fault::None, kraft_versions };
                     let response = Some(Response::ApiVersions(answer));

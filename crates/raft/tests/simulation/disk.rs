@@ -82,7 +82,7 @@ pub struct Disk {
     pub start: i64,
     pub end: i64,
     pub flushed: i64,
-    /// Raised whenever the log is cut, so that a flush that started before does not count after.
+    /// Incremented by each truncation, to invalidate flushes that started before it.
     pub generation: u64,
     /// Snapshots: the whole history as batches.
     pub snapshots: BTreeMap<SnapshotId, Vec<u64>>,
@@ -107,7 +107,7 @@ impl Disk {
         self.generation += 1;
     }
 
-    /// The power goes: of what was not flushed, some prefix is left.
+    /// Simulates a power loss, which keeps only a prefix of the unflushed batches.
     pub fn lose_unflushed(&mut self, arena: &Arena, keep: usize) {
         let unflushed = self.log.iter().filter(|index| arena.get(**index).last() >= self.flushed).count();
         for _ in keep.min(unflushed)..unflushed {

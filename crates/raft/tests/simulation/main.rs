@@ -1,5 +1,5 @@
-//! One to five nodes on a bad network with bad disks, many seeds, every rule of the quorum checked as it
-//! goes; then the faults stop and the cluster must come to life again.
+//! Seeded simulation of one to five nodes with network and disk faults. Every invariant is checked
+//! throughout, and the cluster must make progress once the faults stop.
 
 #![allow(unreachable_pub)]
 
@@ -11,7 +11,7 @@ mod workload;
 use cluster::{Cluster, Setup};
 use workload::Faults;
 
-/// Faults on for a while, then a quiet network: safe all the time, alive at the end.
+/// Injects faults, then heals the cluster. Checks safety throughout and liveness at the end.
 fn survive(seed: u64, setup: Setup, faults: Faults) {
     let mut cluster = Cluster::new(seed, setup);
     workload::torment(&mut cluster, faults, 20_000);
@@ -27,7 +27,7 @@ fn digest(seed: u64) -> u64 {
     cluster.checks.digest()
 }
 
-/// `count` seeds, or as many times that as `OTTLA_SIM_FACTOR` says: for a night on a spare machine.
+/// Returns `count` seeds, multiplied by `OTTLA_SIM_FACTOR` for long runs.
 fn seeds(first: u64, count: u64) -> std::ops::Range<u64> {
     let factor = std::env::var("OTTLA_SIM_FACTOR").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     first..first + count * factor
@@ -104,7 +104,7 @@ fn a_leader_hands_over() {
     }
 }
 
-/// Invariant 47: others may lead, and have committed more, while a leader that is cut off still believes in itself.
+/// Invariant 47: a partitioned leader may not know yet that a newer leader has committed more.
 #[test]
 fn a_leader_that_is_cut_off_answers_no_read() {
     for seed in seeds(6_000_000, 20) {
@@ -119,7 +119,7 @@ fn a_leader_that_is_cut_off_answers_no_read() {
     }
 }
 
-/// Invariant 47, with leases: the most that clocks may differ, hints that a leader is gone which is not, and voters that change.
+/// Invariant 47 with leases, under maximum clock drift, false reports of a dead leader, and voter changes.
 #[test]
 fn reads_by_lease_are_linearizable_while_clocks_drift() {
     for seed in seeds(7_000_000, 40) {
@@ -128,7 +128,7 @@ fn reads_by_lease_are_linearizable_while_clocks_drift() {
     }
 }
 
-/// A leader reads by itself while it has the promises of a majority, and not a moment longer.
+/// A leader serves reads locally exactly as long as it holds a lease from a majority.
 #[test]
 fn a_lease_spares_the_question_until_it_ends() {
     let mut cluster = Cluster::new(8_000_000, Setup::fixed(3).with_leases(0));
@@ -148,8 +148,8 @@ fn a_lease_spares_the_question_until_it_ends() {
     assert_eq!(cluster.checks.reads_answered, answered, "by now another may lead");
 }
 
-/// What leases stand on is needed, and this simulation would notice: no longer a lease than was promised, clocks within their
-/// bounds, and promises that outlive a crash.
+/// The simulation detects each broken lease assumption: a lease longer than granted, too much clock drift,
+/// and a promise forgotten in a crash.
 #[test]
 fn leases_without_their_bounds_are_found_out() {
     let stale = |setup: Setup| {

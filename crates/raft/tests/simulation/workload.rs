@@ -1,4 +1,4 @@
-//! What happens to a cluster: clients that write, and faults.
+//! The workload: client writes and injected faults.
 
 use bytes::Bytes;
 use ottla_raft::message::{AddVoterRequest, RemoveVoterRequest};
@@ -6,7 +6,7 @@ use ottla_raft::{Request, Response};
 
 use crate::cluster::{Cluster, voter};
 
-/// Which kinds of trouble there are.
+/// The kinds of fault to inject.
 #[derive(Clone, Copy)]
 pub struct Faults {
     voter_changes: bool,
@@ -27,13 +27,13 @@ impl Faults {
         Self { snapshots: true, ..self }
     }
 
-    /// Leaders that are cut off are said to be gone.
+    /// Reports partitioned leaders as dead.
     pub fn with_slander(self) -> Self {
         Self { slander: true, ..self }
     }
 }
 
-/// Trouble for `ms` milliseconds.
+/// Injects faults for `ms` milliseconds.
 pub fn torment(cluster: &mut Cluster, faults: Faults, ms: i64) {
     let end = cluster.now + ms;
     while cluster.now < end {

@@ -1,8 +1,8 @@
-//! Golden transcripts: what one node does, step by step, in words.
+//! Golden transcripts of one node.
 //!
-//! Each file in `testscripts/` is a list of blocks: commands, a line `---`, what came of them. The test
-//! runs the commands and compares. `UPDATE_TRANSCRIPTS=1` writes what came instead; read it before you
-//! commit it, because then it is the specification.
+//! Each file in `testscripts/` is a list of blocks: commands, a `---` line and the expected output.
+//! `UPDATE_TRANSCRIPTS=1` rewrites the expected output. Review it before committing, because it is the
+//! specification.
 
 #![allow(unreachable_pub)]
 

@@ -1,4 +1,4 @@
-//! Effects in words.
+//! Formats effects for the transcripts.
 
 use ottla_raft::message::Leader;
 use ottla_raft::{Body, Control, Effect, Fault, Read, ReplicaKey, Request, Response, SnapshotId};

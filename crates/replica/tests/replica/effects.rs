@@ -1,4 +1,4 @@
-//! Who has to hear of what a replica did.
+//! The notifications that replica calls produce.
 
 use ottla_protocol::ErrorCode;
 
@@ -56,7 +56,7 @@ fn a_log_that_begins_elsewhere_is_told_of_on_both_sides() {
     assert!(one.effects().wakes, "or no follower would look at it before the next record");
     two.fetch(&mut one).unwrap();
     assert!(two.effects().wakes);
-    // A follower's own retention: the leader is to know.
+    // The follower's own retention must be reported to the leader.
     one.append(1, "b");
     for _ in 0..2 {
         two.fetch(&mut one).unwrap();

@@ -1,4 +1,4 @@
-//! Changes of in-sync replicas on their way to the controller and back.
+//! AlterPartition requests and responses.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AlterPartitionResponse;

@@ -1,4 +1,4 @@
-//! A partition's replicas, led and followed on real logs.
+//! Tests of leader and follower replicas on real logs.
 
 mod durability;
 mod effects;

@@ -1,4 +1,4 @@
-//! Records, watermarks and in-sync replicas between three brokers.
+//! Replication, watermarks and the ISR across three brokers.
 
 use std::sync::Arc;
 
@@ -131,7 +131,7 @@ fn a_new_leader_does_not_tell_an_end_before_it_knows_it() {
     two.follow(1, 1);
     let end = one.append(1, "a");
     two.fetch(&mut one).unwrap();
-    // What is known to be committed lies behind what 1 may have told its clients.
+    // The new leader's high watermark is below what broker 1 may have reported to clients.
     two.lead(2, &[2, 3]);
     let asks = |member: &mut Member, asker| {
         member.replica.offset_of(Moment::Latest, asker, -1).map(|found| found.map(|f| f.offset))
@@ -139,7 +139,7 @@ fn a_new_leader_does_not_tell_an_end_before_it_knows_it() {
     let consumer = Asker::Consumer { read_committed: false };
     assert_eq!(asks(&mut two, consumer), Err(ErrorCode::OffsetNotAvailable));
     assert_eq!(asks(&mut two, Asker::Broker), Ok(Some(end)), "a replica is told");
-    // A follower answers nobody but tools that want to know what it has itself.
+    // A follower responds only to debugging tools.
     three.follow(2, 2);
     assert_eq!(asks(&mut three, Asker::Broker), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(asks(&mut three, Asker::Debugger), Ok(Some(0)));
@@ -163,7 +163,7 @@ fn records_are_deleted_when_every_replica_has_deleted_them() {
     assert_eq!(one.replica.low_watermark(&one.node), Ok(0));
     for replica in [&mut two, &mut three] {
         assert_eq!(one.replica.low_watermark(&one.node), Ok(0));
-        // The answer tells the new start, the next fetch that it was taken.
+        // The response carries the new log start offset, and the next fetch confirms it.
         replica.fetch(&mut one).unwrap();
         replica.fetch(&mut one).unwrap();
     }

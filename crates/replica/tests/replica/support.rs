@@ -1,4 +1,4 @@
-//! Three replicas of one partition, each with a directory of its own: what a network would carry goes from hand to hand.
+//! Three replicas of one partition, each in its own directory, connected by direct calls.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -13,17 +13,17 @@ use ottla_replication::leader::Assignment;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use tempfile::TempDir;
 
-/// The epoch of a broker's registration.
+/// Returns a broker's epoch.
 pub(crate) fn epoch_of(id: BrokerId) -> i64 {
     i64::from(id) * 10
 }
 
-/// A broker, as its replica sees it.
+/// A mock broker.
 pub(crate) struct Node {
     id: BrokerId,
     pub(crate) now_ms: Cell<i64>,
     pub(crate) may_send: Cell<bool>,
-    /// What the checkpoints were lowered to: recovery points.
+    /// The recovery points that the checkpoint was lowered to.
     pub(crate) lowered: RefCell<Vec<i64>>,
 }
 
@@ -68,7 +68,7 @@ impl Host for Node {
     }
 }
 
-/// One of them.
+/// One replica with its broker.
 pub(crate) struct Member {
     pub(crate) node: Node,
     pub(crate) replica: Replica,
@@ -83,7 +83,7 @@ fn open(path: &Path, config: &Arc<TopicRules>) -> Replica {
     Replica::new(log.expect("a log"), config.clone())
 }
 
-/// Replicas 1, 2 and 3, which nobody leads yet.
+/// Returns replicas 1, 2 and 3, with no leader.
 pub(crate) fn three() -> [Member; 3] {
     let config = Arc::new(TopicRules::default());
     [1, 2, 3].map(|id| {
@@ -116,14 +116,14 @@ impl Member {
         self.replica.follow(leader, leader_epoch, self.config.clone(), &self.node);
     }
 
-    /// Appends one record; returns the offset behind it.
+    /// Appends one record and returns the next offset.
     pub(crate) fn append(&mut self, leader_epoch: i32, value: &str) -> i64 {
         let check = TransactionCheck::default();
         let appended = self.replica.append_own(&batch(value), Some(leader_epoch), 1, check, &self.node);
         appended.unwrap_or_else(|error| panic!("{error:?}")).next_offset
     }
 
-    /// One fetch from `leader` and its answer; what the leader said if that is an error.
+    /// Fetches once from `leader` and applies the response. Returns the leader's error, if any.
     pub(crate) fn fetch(&mut self, leader: &mut Member) -> Result<(), ErrorCode> {
         let id = self.node.id;
         let Question::Fetch(asked) = self.replica.question(&self.node) else { panic!("{id} does not fetch") };

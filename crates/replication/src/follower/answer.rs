@@ -1,4 +1,4 @@
-//! Answers to fetches.
+//! The follower's handling of Fetch responses.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 
@@ -8,7 +8,7 @@ use crate::{EpochEnd, invariants};
 /// The partition's part of a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
-    /// Records, perhaps none.
+    /// Zero or more record batches.
     Records {
         /// The first and the last offset of the batches; `None` if there are none.
         span: Option<(Offset, Offset)>,
@@ -17,20 +17,20 @@ pub enum FetchAnswer {
         /// The leader's log start.
         log_start: Offset,
     },
-    /// The logs part before the fetch offset (DivergingEpoch).
+    /// The logs diverge before the fetch offset (DivergingEpoch).
     Diverging(EpochEnd),
     /// An error code.
     Error(FetchError),
 }
 
-/// The errors of a fetch, as far as a follower does different things about them.
+/// The Fetch errors that a follower distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchError {
     /// OFFSET_OUT_OF_RANGE.
     OffsetOutOfRange,
-    /// FENCED_LEADER_EPOCH: the leader epoch here is an old one.
+    /// FENCED_LEADER_EPOCH: the follower's leader epoch is stale.
     FencedLeaderEpoch,
-    /// UNKNOWN_LEADER_EPOCH: the leader does not know its epoch, or this replica, yet.
+    /// UNKNOWN_LEADER_EPOCH: the leader has not yet learned of this epoch or of this replica.
     UnknownLeaderEpoch,
     /// NOT_LEADER_OR_FOLLOWER.
     NotLeaderOrFollower,
@@ -40,48 +40,49 @@ pub enum FetchError {
     UnknownTopicId,
     /// INCONSISTENT_TOPIC_ID.
     InconsistentTopicId,
-    /// OFFSET_MOVED_TO_TIERED_STORAGE: records that only remote storage has; there is none here to read them.
+    /// OFFSET_MOVED_TO_TIERED_STORAGE: the records are only in remote storage, which is not supported.
     OffsetMovedToTieredStorage,
-    /// Any other.
+    /// Any other error.
     Other,
 }
 
-/// What to do to the own log with an answer.
+/// The action to take on the local log after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "the log has to follow"]
+#[must_use = "the caller must apply this to the log"]
 pub enum Step {
-    /// Nothing: the answer is to another question than the present one.
+    /// None: the response belongs to an earlier request.
     Stale,
-    /// Nothing now: ask [`Follower::next`] again.
+    /// None: call [`Follower::next`] again.
     Nothing,
-    /// Append, then tell with [`Follower::appended`] or [`Follower::append_failed`]. Where there is nothing to
-    /// append, too: the watermarks come with `appended`.
+    /// Append, then call [`Follower::appended`] or [`Follower::append_failed`]. Do so even with no records,
+    /// because `appended` returns the new watermarks.
     Append(Append),
-    /// Truncate, then tell with [`Follower::truncated`].
+    /// Truncate, then call [`Follower::truncated`].
     Truncate {
         /// The new log end.
         to: Offset,
-        /// How many records below the high watermark go with it: more than none only after an unclean election.
+        /// The number of records below the high watermark that are discarded. Nonzero only after an unclean
+        /// leader election.
         lost: i64,
     },
-    /// Delete everything and begin again at this offset, then tell with [`Follower::restarted`].
+    /// Truncate the whole log and start at this offset, then call [`Follower::restarted`].
     StartAt {
         /// The new log start and log end.
         offset: Offset,
-        /// How many records below the high watermark go that the leader never had: more than none only after an
-        /// unclean election. Not those that the leader has deleted.
+        /// The number of discarded records below the high watermark that the leader never had; records that
+        /// it deleted do not count. Nonzero only after an unclean leader election.
         lost: i64,
     },
 }
 
-/// An append to the own log.
+/// The parameters of a follower's append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// Batches of later leaders than this are not to be appended, nor what follows them: they came behind a
-    /// change of the leader that is not known here (KAFKA-18723).
+    /// Stop at the first batch with a higher leader epoch than this: it was written after a leader change
+    /// that this follower has not seen (KAFKA-18723).
     pub up_to_epoch: LeaderEpoch,
-    /// Delete everything and begin again at this offset, before: the leader's first batch begins before the own
-    /// empty log does.
+    /// If set, first truncate the whole log and start at this offset: the local log is empty and starts
+    /// inside the leader's first batch.
     pub restart_at: Option<Offset>,
     /// The leader's high watermark.
     pub(super) high_watermark: Offset,
@@ -89,29 +90,30 @@ pub struct Append {
     pub(super) log_start: Offset,
 }
 
-/// What an append brought besides records.
+/// The offsets that advanced with an append.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[must_use = "the log has to follow"]
+#[must_use = "the caller must apply this to the log"]
 pub struct Advance {
-    /// The high watermark of the own log is this now.
+    /// The new high watermark of the local log.
     pub high_watermark: Option<Offset>,
-    /// The own log is to begin here: the leader's does.
+    /// The new log start offset, taken from the leader.
     pub log_start: Option<Offset>,
 }
 
-/// Why an append failed.
+/// The reason why a follower's append failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendFailure {
-    /// The batches are corrupt. It may be otherwise the next time.
+    /// The batches are corrupt. A retry may succeed.
     Corrupt,
     /// The log could not be written.
     Storage,
-    /// The batches do not fit the log.
+    /// The batches do not continue the log.
     Unexpected,
 }
 
 impl Follower {
-    /// The leader answered `asked`. `end_of_epoch` answers from the own log, as in [`crate::compare_ends`].
+    /// Handles the response to the Fetch request `asked`. `end_of_epoch` queries the local log, as in
+    /// [`crate::compare_ends`].
     pub fn fetched(
         &mut self,
         asked: &Fetch,
@@ -119,7 +121,7 @@ impl Follower {
         end_of_epoch: impl Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
         now_ms: i64,
     ) -> Step {
-        // The epoch, too: between two fetches at one offset the log may have been cut and have grown again.
+        // Compare the last epoch too: the log may have been truncated and grown back to the same offset.
         let present = self.fetch();
         let asks = |fetch: &Fetch| (fetch.leader_epoch, fetch.offset, fetch.last_epoch);
         let current = asks(asked) == asks(&present);
@@ -147,8 +149,8 @@ impl Follower {
         }
     }
 
-    /// Compaction leaves gaps, so batches may begin behind the log end. They may begin before it only where the
-    /// log is empty: deleted records end in the middle of the leader's first batch then.
+    /// Batches may start after the log end offset, because compaction leaves gaps. They may start before it
+    /// only if the log is empty, which happens when the leader's log start offset is inside its first batch.
     fn take_records(
         &mut self,
         span: Option<(Offset, Offset)>,
@@ -171,7 +173,7 @@ impl Follower {
         Step::Append(append)
     }
 
-    /// The append is done: the own log is now as said. Answers what the watermarks are then.
+    /// Records a successful append and returns the offsets that advanced.
     pub fn appended(&mut self, log_end: Offset, last_epoch: Option<LeaderEpoch>) -> Advance {
         let Some(append) = self.appending.take() else {
             return Advance::default();
@@ -185,7 +187,7 @@ impl Follower {
         self.log.last_epoch = last_epoch;
         self.leader_watermark = Some(append.high_watermark);
         let old = self.high_watermark.max(self.log.start);
-        // What is committed stays so, even if a new leader does not know of it yet.
+        // Committed records stay committed, even if a new leader's high watermark is still lower.
         let watermark = append.high_watermark.min(log_end).max(old);
         invariants::follower_watermark_grows(self.high_watermark, watermark);
         invariants::watermark_is_inside(self.log.start, watermark, log_end);
@@ -201,13 +203,14 @@ impl Follower {
         advance
     }
 
-    /// There was no room for the batches; the own log is as before. They are fetched again until there is.
+    /// Records that the append found the disk full and left the log unchanged. The fetch is retried after the
+    /// backoff.
     pub fn had_no_room(&mut self, now_ms: i64) {
         self.appending = None;
         self.delay(now_ms);
     }
 
-    /// The append failed; the own log is as before.
+    /// Records that the append failed and left the log unchanged.
     pub fn append_failed(&mut self, failure: AppendFailure, now_ms: i64) {
         self.appending = None;
         match failure {

@@ -1,4 +1,4 @@
-//! The follower of a partition: what to fetch, and what to do to the own log with the answer.
+//! The follower state machine: decides what to fetch and how to apply each response to the local log.
 
 mod answer;
 mod offsets;
@@ -15,103 +15,107 @@ use crate::{BrokerId, invariants};
 /// The former name of [`FetchAnswer`].
 pub type Answer = FetchAnswer;
 
-/// The settings a follower goes by.
+/// The follower's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `replica.fetch.backoff.ms`: how long to wait after an error.
     pub fetch_backoff_ms: i64,
 }
 
-/// Where the own log stands.
+/// The bounds of the local log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnds {
-    /// The first offset that is kept.
+    /// The log start offset.
     pub start: Offset,
-    /// The offset behind the last record.
+    /// The log end offset.
     pub end: Offset,
-    /// The leader epoch of the last record, as the log's history of epochs has it; `None` if that is empty.
+    /// The latest epoch in the leader epoch cache, or `None` if the cache is empty.
     pub last_epoch: Option<LeaderEpoch>,
 }
 
-/// What to ask the leader, and when.
+/// The follower's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Fetch.
+    /// Send a Fetch request.
     Fetch(Fetch),
-    /// Ask for an end of the leader's log (ListOffsets), as [`Follower::offset_answered`] needs it.
+    /// Send a ListOffsets request and pass the response to [`Follower::offset_answered`].
     AskOffset(OffsetQuery),
-    /// Truncate the own log to `to`, then tell with [`Follower::truncated`].
+    /// Truncate the local log, then call [`Follower::truncated`].
     Truncate {
         /// The new log end.
         to: Offset,
     },
-    /// Nothing before this time, in ms.
+    /// Back off.
     Wait {
-        /// When to ask again.
+        /// The end of the backoff, in ms.
         until_ms: i64,
     },
-    /// Nothing any more: a new leader epoch has to come, or the log has to be repaired.
+    /// Do nothing until a new leader epoch arrives or the log is repaired.
     Stopped(Failure),
 }
 
-/// One partition of a fetch.
+/// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetch {
-    /// The own leader epoch (CurrentLeaderEpoch).
+    /// The leader epoch known to the follower (CurrentLeaderEpoch).
     pub leader_epoch: LeaderEpoch,
-    /// The own log end.
+    /// The fetch offset, which is the follower's log end offset.
     pub offset: Offset,
-    /// The epoch of the last record in the own log (LastFetchedEpoch, -1 on the wire for `None`).
+    /// The epoch of the follower's last record (LastFetchedEpoch; `None` is -1 on the wire).
     pub last_epoch: Option<LeaderEpoch>,
-    /// The own log start.
+    /// The follower's log start offset.
     pub log_start: Offset,
-    /// The own high watermark (Fetch v18).
+    /// The follower's high watermark (Fetch v18).
     pub high_watermark: Offset,
 }
 
-/// A question for one end of the leader's log.
+/// One partition of a follower's ListOffsets request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetQuery {
-    /// The own leader epoch (CurrentLeaderEpoch).
+    /// The leader epoch known to the follower (CurrentLeaderEpoch).
     pub leader_epoch: LeaderEpoch,
-    /// Which end.
+    /// The offset to look up.
     pub which: LeaderOffset,
 }
 
 /// An end of the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderOffset {
-    /// The log end: ListOffsets' timestamp -1, asked as a replica.
+    /// The log end offset: ListOffsets with timestamp -1, sent as a replica.
     Latest,
     /// The log start: timestamp -2.
     Earliest,
 }
 
-/// Why a follower stopped.
+/// The reason why a follower stopped fetching.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The leader has a newer leader epoch than is known here: the image will tell.
+    /// The leader has a newer leader epoch, which a later metadata image will bring.
     Fenced,
-    /// The own log could not be written.
+    /// The local log could not be written.
     Storage,
-    /// What the leader sent does not fit the own log.
+    /// The fetched records do not continue the local log.
     Unexpected,
 }
 
-/// What a follower is about.
+/// The follower's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It fetches.
+    /// Fetching normally.
     Fetching,
-    /// It has to cut its log to here first.
+    /// Must truncate to this offset before fetching.
     Truncating(Offset),
-    /// Its log lies outside of the leader's: it asks where that is. The leader's end once that is known.
+    /// Looking up the leader's offsets after OFFSET_OUT_OF_RANGE. Holds the leader's log end offset once it
+    /// is known.
     OutOfRange(Option<Offset>),
-    /// It has stopped.
+    /// Stopped by a failure.
     Failed(Failure),
 }
 
-/// A replica that follows a leader, in one leader epoch. A new epoch gets a new `Follower`.
+/// The state of a follower in one leader epoch. Create a new one for each epoch.
+///
+/// Call [`Follower::next`], do what it returns and report the result. Apply each returned [`Step`] to the log
+/// before the next call. No method blocks.
 #[derive(Debug)]
 pub struct Follower {
     leader: BrokerId,
@@ -121,16 +125,16 @@ pub struct Follower {
     high_watermark: Offset,
     state: State,
     delayed_until: Option<i64>,
-    /// The high watermark that the leader told last.
+    /// The high watermark in the leader's last response.
     leader_watermark: Option<Offset>,
     appending: Option<Append>,
 }
 
 impl Follower {
-    /// Follows `leader` from where the own log ends. `high_watermark` is as known from before.
+    /// Starts following `leader` from the local log end offset. `high_watermark` is the last known one.
     ///
-    /// A log whose epochs are unknown cannot be compared to the leader's: what is not known to be committed is
-    /// cut off first.
+    /// A log without leader epochs cannot be compared with the leader's, so it is first truncated to the high
+    /// watermark.
     pub fn new(
         leader: BrokerId,
         leader_epoch: LeaderEpoch,
@@ -155,7 +159,8 @@ impl Follower {
         }
     }
 
-    /// What to do now. Asking changes nothing: until the answer comes it is the same.
+    /// Returns the next action. It changes no state, so it returns the same request until the response is
+    /// handled.
     pub fn next(&self, now_ms: i64) -> Next {
         if let State::Failed(failure) = self.state {
             return Next::Stopped(failure);
@@ -182,7 +187,7 @@ impl Follower {
         }
     }
 
-    /// Waits for the back-off, as after an error. To be called when a request got no answer, too.
+    /// Starts the fetch backoff. Call it also when a request gets no response.
     pub fn delay(&mut self, now_ms: i64) {
         self.delayed_until = Some(now_ms.saturating_add(self.settings.fetch_backoff_ms));
     }
@@ -192,42 +197,44 @@ impl Follower {
         self.appending = None;
     }
 
-    /// The leader.
+    /// Returns the leader's broker id.
     pub fn leader(&self) -> BrokerId {
         self.leader
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// What it is about.
+    /// Returns the current state.
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// Until when it waits after an error, in ms.
+    /// Returns the end of the backoff after an error, in ms.
     pub fn delayed_until(&self) -> Option<i64> {
         self.delayed_until
     }
 
-    /// Where the own log stands.
+    /// Returns the bounds of the local log.
     pub fn log(&self) -> LogEnds {
         self.log
     }
 
-    /// The high watermark as known here: what the leader told, as far as the own log goes.
+    /// Returns the local high watermark: the leader's, capped at the local log end offset.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// How far the own log is behind what is committed; `None` before the first answer.
+    /// Returns how far the log end offset is behind the leader's high watermark, or `None` before the first
+    /// response.
     pub fn lag(&self) -> Option<i64> {
         self.leader_watermark.map(|committed| (committed - self.log.end).max(0))
     }
 
-    /// The own log begins at `log_start` now (retention). The high watermark goes along.
+    /// Records that retention raised the local log start offset. The high watermark is raised to at least
+    /// that.
     pub fn log_start_raised(&mut self, log_start: Offset) {
         self.log.start = self.log.start.max(log_start);
         self.log.end = self.log.end.max(self.log.start);

@@ -1,25 +1,26 @@
-//! A log that lies outside of its leader's: where to go on.
+//! Recovery from OFFSET_OUT_OF_RANGE (Kafka's `fetchOffsetAndTruncate`).
 
 use ottla_base::ids::Offset;
 
 use super::{Failure, Follower, LeaderOffset, OffsetQuery, State, Step};
 
-/// The errors of a question for an offset.
+/// The ListOffsets errors that a follower distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetsError {
     /// FENCED_LEADER_EPOCH.
     FencedLeaderEpoch,
-    /// Any other, or no answer at all.
+    /// Any other error, or no response.
     Other,
 }
 
 impl Follower {
-    /// The leader answered `asked`.
+    /// Handles the response to the ListOffsets request `asked`.
     ///
-    /// * A leader that ends before the own log does was elected uncleanly: the own log is cut to its end.
-    /// * A leader that begins behind the own log's end has deleted what would come next: the own log is deleted,
-    ///   and begins where the leader's does.
-    /// * Else the fetch is tried again: the leader has moved meanwhile.
+    /// * If the leader's log ends before the local one, the election was unclean: truncate to the leader's
+    ///   log end offset.
+    /// * If the leader's log starts after the local one ends, the next records were deleted: truncate the
+    ///   whole log and start at the leader's log start offset.
+    /// * Otherwise the leader's log has changed in the meantime: retry the fetch.
     pub fn offset_answered(
         &mut self,
         asked: &OffsetQuery,
@@ -37,7 +38,7 @@ impl Follower {
         let offset = match answer {
             Ok(offset) if offset >= 0 => offset,
             Ok(_) | Err(OffsetsError::Other) => {
-                // Kafka begins the two questions anew after an error, too.
+                // Like Kafka, repeat both lookups after an error.
                 self.state = State::OutOfRange(None);
                 self.delay(now_ms);
                 return Step::Nothing;

@@ -1,4 +1,4 @@
-//! Where to cut the own log, and what stands after it.
+//! Follower log truncation: choosing the offset and resuming afterwards.
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::mutant;
@@ -7,10 +7,9 @@ use super::{Failure, Follower, LogEnds, State, Step};
 use crate::{EpochEnd, invariants};
 
 impl Follower {
-    /// The leader says that the largest epoch it has, not above the one of the own last record, ends at
-    /// `leader.end_offset`. What is common ends at the latest there, and at the latest where the own log ends that
-    /// epoch. Where the own log does not have that epoch, it is cut to the end of the one before, and the next
-    /// fetch compares again (KIP-279).
+    /// Chooses the truncation offset for a diverging epoch: the smaller of the leader's and the local end
+    /// offset of that epoch. If the local log lacks the epoch, it is truncated to the end of the preceding
+    /// one, and the next fetch compares again (KIP-279).
     pub(super) fn cut_at_divergence(
         &mut self,
         leader: EpochEnd,
@@ -18,7 +17,7 @@ impl Follower {
     ) -> Step {
         let own_end = self.log.end;
         let to = if leader.end_offset < 0 {
-            // The leader cannot say. Only what is committed is known to be common.
+            // The leader has no end offset, so only committed records are known to match.
             self.high_watermark
         } else {
             match end_of_epoch(leader.epoch) {
@@ -31,7 +30,7 @@ impl Follower {
         self.cut(to.min(own_end).max(0))
     }
 
-    /// Cuts to `to`, or starts anew there if that is before everything that is kept.
+    /// Truncates to `to`, or restarts the log there if that is below the log start offset.
     pub(super) fn cut(&mut self, to: Offset) -> Step {
         if to < self.log.start {
             return Step::StartAt { offset: to, lost: self.high_watermark - self.log.start };
@@ -40,10 +39,10 @@ impl Follower {
         Step::Truncate { to, lost: (self.high_watermark - to).max(0) }
     }
 
-    /// The own log is truncated and is now as said. Fetching goes on from its end.
+    /// Records a finished truncation. Fetching resumes at the new log end offset.
     ///
-    /// A truncation that changed nothing means that leader and follower do not understand each other: it waits
-    /// for the back-off before it tries again.
+    /// If the truncation changed nothing, leader and follower disagree about the log, so the follower backs
+    /// off before it retries.
     pub fn truncated(&mut self, log: LogEnds, now_ms: i64) {
         if let State::Truncating(to) = self.state {
             invariants::truncation_is_done(to, log.end);
@@ -57,14 +56,14 @@ impl Follower {
         }
     }
 
-    /// The own log is empty and begins at `offset`. Fetching goes on from there.
+    /// Records that the log is empty and starts at `offset`. Fetching resumes there.
     pub fn restarted(&mut self, offset: Offset) {
         self.log = LogEnds { start: offset, end: offset, last_epoch: None };
         self.high_watermark = offset;
         self.resume();
     }
 
-    /// The truncation failed: nothing can be said of the log any more.
+    /// Records a failed truncation. The log's state is unknown, so the follower stops.
     pub fn truncation_failed(&mut self) {
         self.fail(Failure::Storage);
     }

@@ -1,4 +1,4 @@
-//! When a produce may begin, and when it may be answered.
+//! The `min.insync.replicas` and high watermark checks of `acks=all` produce requests.
 
 use ottla_base::ids::Offset;
 use ottla_base::mutant;
@@ -12,26 +12,26 @@ pub enum Admission {
     Admitted,
     /// NOT_ENOUGH_REPLICAS: nothing is to be appended.
     NotEnoughReplicas {
-        /// How many are in sync.
+        /// The size of the ISR.
         in_sync: usize,
-        /// How many have to be.
+        /// The effective `min.insync.replicas`.
         minimum: usize,
     },
 }
 
-/// Whether an `acks=all` produce may be answered.
+/// The completion state of an `acks=all` produce (Kafka's `checkEnoughReplicasReachOffset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// All in-sync replicas have it.
+    /// All in-sync replicas have the records.
     Acked,
-    /// Not yet.
+    /// The high watermark has not reached the records yet.
     Waiting,
-    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND: they have it, but too few are in sync by now.
+    /// NOT_ENOUGH_REPLICAS_AFTER_APPEND: the records are committed, but the ISR has since become too small.
     NotEnoughReplicasAfterAppend,
 }
 
 impl Leader {
-    /// To be asked before an `acks=all` append.
+    /// Checks `min.insync.replicas`. Call it before an `acks=all` append.
     pub fn admits(&self) -> Admission {
         let (in_sync, minimum) = (self.in_sync_count(), self.effective_min_isr());
         if in_sync < minimum {
@@ -41,13 +41,13 @@ impl Leader {
         }
     }
 
-    /// How many replicas the committed ISR has.
+    /// Returns the size of the committed ISR.
     pub fn in_sync_count(&self) -> usize {
         self.isr.len()
     }
 
-    /// Whether a produce whose records end before `required` may be answered. Asked again after every new high
-    /// watermark.
+    /// Returns whether a produce whose records end before `required` can be acknowledged. Call it again
+    /// whenever the high watermark advances.
     pub fn may_ack(&self, required: Offset) -> Acks {
         if self.high_watermark < required && !mutant::is("ack-before-watermark") {
             Acks::Waiting

@@ -1,16 +1,16 @@
-//! A partition's registration, as far as its leader is concerned.
+//! The parts of a partition's registration that its leader needs.
 
 use ottla_base::ids::LeaderEpoch;
 
 use crate::{BrokerId, PartitionEpoch};
 
-/// Whether the leader was elected cleanly (KIP-704).
+/// The leader recovery state (KIP-704).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Recovery {
-    /// The leader has everything that was committed, or has recovered from an unclean election. 0 on the wire.
+    /// The leader has all committed records, or has recovered from an unclean election. 0 on the wire.
     #[default]
     Recovered,
-    /// The leader was elected uncleanly and has not said yet that it is done. 1 on the wire.
+    /// The leader was elected uncleanly and has not yet reported its recovery. 1 on the wire.
     Recovering,
 }
 
@@ -29,6 +29,6 @@ pub struct Assignment {
     pub removing: Vec<BrokerId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// How the leader was elected.
+    /// The leader recovery state.
     pub recovery: Recovery,
 }

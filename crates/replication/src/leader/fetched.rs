@@ -1,31 +1,31 @@
-//! What moves the leader: its own appends, and the fetches of its followers.
+//! The leader's handling of its own appends and of follower fetches.
 
 use ottla_base::ids::Offset;
 
 use super::{Leader, Progress, Remote};
 use crate::{BrokerEpoch, BrokerId, Brokers, UNKNOWN_BROKER_EPOCH, invariants};
 
-/// A fetch that does not count.
+/// The reason why a follower's fetch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefused {
-    /// Not (yet) one of the replicas here. Answered with UNKNOWN_LEADER_EPOCH where the fetch names a leader epoch,
-    /// so that the follower tries again, else with NOT_LEADER_OR_FOLLOWER.
+    /// The broker is not, or not yet, a replica. The error is UNKNOWN_LEADER_EPOCH if the fetch has a leader
+    /// epoch, so that the follower retries, and otherwise NOT_LEADER_OR_FOLLOWER.
     #[error("broker {0} is not a replica of the partition")]
     NotAReplica(BrokerId),
-    /// Sent before its broker started anew: NOT_LEADER_OR_FOLLOWER.
+    /// The fetch was sent before its broker restarted: NOT_LEADER_OR_FOLLOWER.
     #[error("broker {id} fetched with broker epoch {epoch}, it is registered with {registered}")]
     StaleBrokerEpoch {
         /// The replica.
         id: BrokerId,
-        /// The epoch of the fetch.
+        /// The broker epoch in the fetch.
         epoch: BrokerEpoch,
-        /// The epoch in the image.
+        /// The broker epoch in the metadata image.
         registered: BrokerEpoch,
     },
-    /// Behind the log's end, or negative: OFFSET_OUT_OF_RANGE.
+    /// The offset is negative or after the log end offset: OFFSET_OUT_OF_RANGE.
     #[error("offset {offset} is not within the log, which ends at {log_end}")]
     OutOfRange {
-        /// The offset that was asked for.
+        /// The fetch offset.
         offset: Offset,
         /// The leader's log end.
         log_end: Offset,
@@ -33,12 +33,14 @@ pub enum FetchRefused {
 }
 
 impl Leader {
-    /// The own log ends at `log_end` now. The high watermark moves at once if the leader is alone in sync.
+    /// Records the new log end offset after an append. If the leader is the only in-sync replica, the high
+    /// watermark advances immediately.
     pub fn appended(&mut self, log_end: Offset, brokers: &impl Brokers, now_ms: i64) -> Progress {
         invariants::leader_appends(self.log_end, log_end);
         let half = self.settings.replica_lag_time_max_ms / 2;
         for remote in &mut self.remotes {
-            // Whoever stands at the end of a log that rests goes on fetching it, though nobody is told of that.
+            // Fetches of an idle partition are not reported here, so credit a caught-up follower with its
+            // broker's last fetch.
             if remote.stands_at(self.log_end, now_ms - half)
                 && let Some(at) = brokers.last_fetch_ms(remote.id)
             {
@@ -51,7 +53,8 @@ impl Leader {
         progress
     }
 
-    /// The own log begins at `log_start` now (DeleteRecords or retention). Never above the high watermark.
+    /// Records a new log start offset after DeleteRecords or retention. It must not exceed the high
+    /// watermark.
     pub fn log_start_raised(&mut self, log_start: Offset, brokers: &impl Brokers) -> Progress {
         let before = self.low_watermark(brokers);
         self.log_start = self.log_start.max(log_start);
@@ -60,14 +63,14 @@ impl Leader {
         Progress { low_watermark: (low > before).then_some(low), ..Progress::default() }
     }
 
-    /// A follower fetched from `fetch_offset`: its log ends there and begins at `follower_log_start`. To be told
-    /// of fetches that [`crate::compare_ends`] finds to match, of the current leader epoch, and no others.
-    /// `broker_epoch` is -1 if the fetch does not say it.
+    /// Updates a follower's state from its fetch (Kafka's `updateFollowerFetchState`). This may advance the
+    /// high and low watermarks and propose an ISR expansion.
     ///
-    /// The fetch may move the high watermark and the low watermark, and may bring the follower into the ISR.
+    /// Call it only for fetches in the current leader epoch that [`crate::compare_ends`] found to match.
+    /// `broker_epoch` is -1 if the request has none.
     ///
     /// # Errors
-    /// The fetch is refused and changes nothing.
+    /// The fetch is rejected, and no state changes.
     pub fn follower_fetched(
         &mut self,
         replica: BrokerId,
@@ -102,9 +105,9 @@ impl Leader {
         Ok(progress)
     }
 
-    /// `replica` said at `since_ms` that it does not fetch this partition any more, although its broker lives: its disk
-    /// is full, or its log broken. If it has not come back by now, acks=all need not wait for it until
-    /// `replica.lag.time.max.ms` is over.
+    /// Records that `replica` stopped fetching this partition at `since_ms` although its broker is alive, for
+    /// example because its disk is full or its log failed. Unless it has fetched since, it can leave the ISR
+    /// without `acks=all` waiting for `replica.lag.time.max.ms`.
     pub fn follower_left(
         &mut self,
         replica: BrokerId,
@@ -120,14 +123,13 @@ impl Leader {
         self.poll(brokers, now_ms)
     }
 
-    /// Whether `replica` has not been told the present high watermark yet. A fetch that would wait is better
-    /// answered at once then, with nothing but the watermark: followers that serve consumers (KIP-392) are up to
-    /// date so.
+    /// Returns whether `replica` has not been sent the current high watermark. If so, its fetch should
+    /// complete early even without records, to keep followers that serve consumers up to date (KIP-392).
     pub fn owes_watermark(&self, replica: BrokerId) -> bool {
         self.remote(replica).is_some_and(|remote| remote.sent_watermark() < self.high_watermark)
     }
 
-    /// `replica` was answered with `high_watermark`.
+    /// Records that a fetch response carried `high_watermark` to `replica`.
     pub fn watermark_sent(&mut self, replica: BrokerId, high_watermark: Offset) {
         if let Some(remote) = self.remotes.iter_mut().find(|remote| remote.id == replica) {
             remote.set_sent_watermark(high_watermark);

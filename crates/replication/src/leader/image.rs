@@ -1,14 +1,14 @@
-//! Changes of the partition that come with the metadata image.
+//! The leader's handling of partition changes in the metadata image.
 
 use super::{Assignment, Leader, Progress, Remote};
 use crate::{Brokers, invariants};
 
 impl Leader {
-    /// The partition's registration in a new image, which still names this broker as leader. Older ones than
-    /// what is known are ignored: the answer to a proposal may have come first.
+    /// Applies the partition's registration from a new image in which this broker is still the leader. An
+    /// older partition epoch is ignored, because the AlterPartition response may have arrived first.
     ///
-    /// A greater leader epoch begins the own leadership anew (Kafka bumps it when a replica is removed): the
-    /// log has to begin that epoch, too.
+    /// A higher leader epoch restarts the leadership (Kafka bumps it when a replica is removed). The caller
+    /// must start that epoch in the log too.
     pub fn partition_changed(&mut self, new: Assignment, brokers: &impl Brokers, now_ms: i64) -> Progress {
         let mut progress = Progress::default();
         if new.partition_epoch < self.partition_epoch || new.leader_epoch < self.leader_epoch {
@@ -17,14 +17,15 @@ impl Leader {
         invariants::leads_its_replica(self.id, &new.replicas);
         if new.partition_epoch > self.partition_epoch {
             invariants::in_sync_are_replicas(&new.isr, &new.replicas, None);
-            // A proposal for an older version was either done, then it is in here, or never will be.
+            // A proposal for an older partition epoch is either included in this image or will never be
+            // committed.
             self.pending = None;
             self.partition_epoch = new.partition_epoch;
             self.isr = new.isr;
             self.recovery = new.recovery;
         }
-        // The same version again: an answer told its ISR, only now come the replicas. A proposal on top of it
-        // stays in flight, and in the maximal ISR.
+        // With an equal partition epoch, the AlterPartition response brought the ISR and only the replicas
+        // are new. A proposal based on that epoch stays in flight and in the maximal ISR.
         let low = self.low_watermark(brokers);
         self.remotes.retain(|remote| new.replicas.contains(&remote.id));
         for id in new.replicas.iter().filter(|id| **id != self.id) {

@@ -1,4 +1,4 @@
-//! Changes of the ISR: one proposal at a time, to the controller and back (KIP-497's AlterPartition).
+//! ISR shrink and expansion, proposed to the controller one at a time with AlterPartition (KIP-497).
 
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::mutant;
@@ -7,7 +7,7 @@ use super::watermark::may_join;
 use super::{Leader, Progress, Recovery};
 use crate::{BrokerEpoch, BrokerId, Brokers, PartitionEpoch, UNKNOWN_BROKER_EPOCH, invariants};
 
-/// How long after a failed send a proposal is sent again, in ms.
+/// The delay in ms before a failed AlterPartition is retried.
 const RETRY_MS: i64 = 50;
 
 /// A member of a proposed ISR.
@@ -15,49 +15,51 @@ const RETRY_MS: i64 = 50;
 pub struct InSync {
     /// The replica.
     pub id: BrokerId,
-    /// The epoch of its broker as its fetches said, -1 if none did: the controller refuses another (KIP-903).
+    /// The broker epoch from its fetches, or -1 if they had none. The controller rejects a stale one
+    /// (KIP-903).
     pub broker_epoch: BrokerEpoch,
 }
 
-/// A change of the ISR for the controller: one partition of an AlterPartition request.
+/// A proposed ISR change: one partition of an AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// Counts the proposals of one [`Leader`].
+    /// The sequence number among the proposals of one [`Leader`].
     pub number: u64,
-    /// The leader epoch it is made in.
+    /// The current leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The version of the registration it changes.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: PartitionEpoch,
-    /// The ISR that shall be.
+    /// The proposed ISR.
     pub isr: Vec<InSync>,
-    /// The state of recovery that shall be.
+    /// The proposed leader recovery state.
     pub recovery: Recovery,
 }
 
-/// What the controller answered to a proposal.
+/// One partition of the controller's AlterPartition response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterPartitionAnswer {
-    /// It stands.
+    /// The change was committed.
     Committed {
         /// The partition's leader epoch.
         leader_epoch: LeaderEpoch,
-        /// The registration's new version.
+        /// The new partition epoch.
         partition_epoch: PartitionEpoch,
         /// The ISR.
         isr: Vec<BrokerId>,
-        /// The state of recovery.
+        /// The leader recovery state.
         recovery: Recovery,
     },
-    /// It does not, or it is not known.
+    /// The change was rejected, or its outcome is unknown.
     Refused(Refusal),
 }
 
-/// Why a proposal was not committed: the partition's error code in the AlterPartition response.
+/// A partition's error code in an AlterPartition response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// OPERATION_NOT_ATTEMPTED: certainly not done.
+    /// OPERATION_NOT_ATTEMPTED: definitely not applied.
     OperationNotAttempted,
-    /// INELIGIBLE_REPLICA: certainly not done, a member is fenced, stops, or started anew.
+    /// INELIGIBLE_REPLICA: definitely not applied, because a member is fenced, is shutting down or has
+    /// restarted.
     IneligibleReplica,
     /// UNKNOWN_TOPIC_OR_PARTITION.
     UnknownTopicOrPartition,
@@ -65,23 +67,24 @@ pub enum Refusal {
     UnknownTopicId,
     /// FENCED_LEADER_EPOCH: there is a newer leader.
     FencedLeaderEpoch,
-    /// INVALID_UPDATE_VERSION: the registration was changed since; perhaps by this very proposal, sent twice.
+    /// INVALID_UPDATE_VERSION: the partition epoch is stale, possibly because a retry of this proposal was
+    /// already applied.
     InvalidUpdateVersion,
     /// INVALID_REQUEST.
     InvalidRequest,
-    /// NEW_LEADER_ELECTED: done, and with it a reassignment that leaves another leader.
+    /// NEW_LEADER_ELECTED: applied, and it completed a reassignment that elected another leader.
     NewLeaderElected,
-    /// Any other error, or no answer at all: nobody knows whether it was done. It is sent again.
+    /// Any other error, or no response. The outcome is unknown, so the proposal is retried.
     Other,
 }
 
-/// A proposal on its way.
+/// An in-flight proposal (Kafka's `PendingPartitionChange`).
 #[derive(Debug)]
 pub(super) struct Pending {
     proposal: Proposal,
-    /// Who joins, in an expansion.
+    /// The replica being added, for an ISR expansion.
     joining: Option<BrokerId>,
-    /// When to send it again; `None` while an answer or the image is awaited.
+    /// The retry time, or `None` while waiting for the response or the image.
     retry_at: Option<i64>,
 }
 
@@ -96,8 +99,8 @@ impl Pending {
 }
 
 impl Leader {
-    /// The time's work, to be called at least as often as [`Leader::next_poll`] says: who has been behind for
-    /// too long leaves the ISR, a proposal that got lost is sent again.
+    /// Proposes an ISR shrink if a follower has lagged for too long (Kafka's `maybeShrinkIsr`), or retries a
+    /// failed proposal. Call it no later than [`Leader::next_poll`].
     pub fn poll(&mut self, brokers: &impl Brokers, now_ms: i64) -> Progress {
         let mut progress = Progress::default();
         match &mut self.pending {
@@ -112,20 +115,20 @@ impl Leader {
         progress
     }
 
-    /// When to call [`Leader::poll`] at the latest, in ms.
+    /// Returns the deadline in ms for the next [`Leader::poll`].
     pub fn next_poll(&self, now_ms: i64) -> i64 {
         let regular = now_ms.saturating_add((self.settings.replica_lag_time_max_ms / 2).max(1));
         let retry = self.pending.as_ref().and_then(|pending| pending.retry_at);
         retry.map_or(regular, |at| at.min(regular))
     }
 
-    /// The proposal on its way, if there is one.
+    /// Returns the in-flight proposal, if any.
     pub fn in_flight(&self) -> Option<&Proposal> {
         self.pending.as_ref().map(|pending| &pending.proposal)
     }
 
-    /// Who was in sync and has not been caught up for `replica.lag.time.max.ms`. Nobody while a proposal is in
-    /// flight.
+    /// Returns the ISR members that have not caught up within `replica.lag.time.max.ms`. Empty while a
+    /// proposal is in flight.
     pub fn out_of_sync(&self, now_ms: i64) -> Vec<BrokerId> {
         if self.pending.is_some() {
             return Vec::new();
@@ -137,7 +140,8 @@ impl Leader {
         self.isr.iter().copied().filter(lags).collect()
     }
 
-    /// A shrink does not count before it is committed: the high watermark goes on waiting for who shall leave.
+    /// Proposes an ISR shrink. Until it is committed, the high watermark still waits for the lagging
+    /// replicas.
     fn propose_shrink(&mut self, now_ms: i64) -> Option<Proposal> {
         let leaving = self.out_of_sync(now_ms);
         if leaving.is_empty() {
@@ -150,9 +154,9 @@ impl Leader {
         Some(self.propose(isr, None))
     }
 
-    /// Brings a follower into the ISR that has everything up to the high watermark and up to the start of this
-    /// leader's epoch: records between may be committed without the leader knowing it yet. An expansion counts
-    /// from now on: the high watermark waits for the new one.
+    /// Proposes an ISR expansion (Kafka's `maybeExpandIsr`) if the follower has reached both the high
+    /// watermark and the start of this leader epoch. Records between the two may be committed without this
+    /// leader knowing yet. The high watermark waits for the new member from now on.
     pub(super) fn propose_expansion(&mut self, at: usize, brokers: &impl Brokers) -> Option<Proposal> {
         let remote = &self.remotes[at];
         let reached = remote.log_end?;
@@ -194,11 +198,11 @@ impl Leader {
         proposal
     }
 
-    /// The controller answered `proposal`. An answer to one that is not in flight (the image has overtaken it, it
-    /// is of an earlier leader epoch) says nothing.
+    /// Handles the AlterPartition response to `proposal`. It is ignored if the proposal is no longer in
+    /// flight, because a newer image or leader epoch has superseded it.
     ///
-    /// After a refusal that leaves open what the controller did, the proposal stays and the maximal ISR with it,
-    /// until the image says more.
+    /// After an error with an unknown outcome, the proposal and the maximal ISR are kept until a new image
+    /// resolves them.
     pub fn answered(
         &mut self,
         proposal: &Proposal,

@@ -1,4 +1,4 @@
-//! The leader of a partition: where every replica stands, the high watermark, the in-sync replicas.
+//! The leader state machine: follower progress, the high watermark and the ISR.
 
 mod acks;
 mod assignment;
@@ -23,47 +23,52 @@ use crate::{BrokerEpoch, BrokerId, Brokers, PartitionEpoch, invariants};
 /// The former name of [`AlterPartitionAnswer`].
 pub type Answer = AlterPartitionAnswer;
 
-/// The settings a leader goes by.
+/// The leader's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `min.insync.replicas` of the topic. More than there are replicas counts as all of them.
+    /// The topic's `min.insync.replicas`. It is capped at the number of replicas.
     pub min_insync_replicas: usize,
     /// `replica.lag.time.max.ms`: how long a follower may be behind and stay in sync.
     pub replica_lag_time_max_ms: i64,
 }
 
-/// Where the own log stands when a leader begins.
+/// The offsets of the local log when a leader starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnds {
-    /// The first offset that is kept.
+    /// The log start offset.
     pub start: Offset,
-    /// The offset behind the last record.
+    /// The log end offset.
     pub end: Offset,
-    /// The high watermark as known from before; taken into the log's bounds.
+    /// The last known high watermark. It is clamped to the log's bounds.
     pub high_watermark: Offset,
 }
 
-/// What came of a call.
+/// The changes that a call caused, for the caller to act on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[must_use = "a new watermark releases answers, a proposal has to be sent"]
+#[must_use = "a new watermark completes delayed operations, and a proposal must be sent"]
 pub struct Progress {
-    /// The high watermark moved to here: consumers may read and waiting produces may be answered up to it.
+    /// The new high watermark. Consumers can read, and delayed produce requests can complete, up to it.
     pub high_watermark: Option<Offset>,
-    /// The low watermark moved to here: waiting DeleteRecords may be answered up to it.
+    /// The new low watermark. Delayed DeleteRecords requests can complete up to it.
     pub low_watermark: Option<Offset>,
     /// A change of the ISR to send to the controller.
     pub proposal: Option<Proposal>,
 }
 
-/// A replica that leads its partition. Everything is for one leader epoch at a time; a re-election of the same
-/// broker is told with [`Leader::partition_changed`].
+/// The state of a partition's leader. Report a re-election of the same broker with
+/// [`Leader::partition_changed`].
+///
+/// Report each append, follower fetch and AlterPartition response after it has happened, call
+/// [`Leader::poll`] periodically, and act on each returned [`Progress`] before the next call. No method
+/// blocks. A call that violates an invariant, such as a decreasing log end offset, panics.
 #[derive(Debug)]
 pub struct Leader {
     id: BrokerId,
     broker_epoch: BrokerEpoch,
     settings: Settings,
     leader_epoch: LeaderEpoch,
-    /// The log end when the epoch began: who has not fetched up to here may lack what an earlier leader committed.
+    /// The log end offset when the epoch began. A follower below it may lack records that an earlier leader
+    /// committed.
     epoch_start: Offset,
     partition_epoch: PartitionEpoch,
     replicas: Vec<BrokerId>,
@@ -83,11 +88,11 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Begins a leader epoch: `id` and `broker_epoch` are the own broker's, `assignment` is the partition's
-    /// registration, `log` where the own log stands. The high watermark may move at once (an ISR of one).
+    /// Starts a leader epoch on the local broker `id`. The high watermark may advance immediately if the ISR
+    /// has one member.
     ///
-    /// A partition that is RECOVERING after an unclean election is recovered by this: the next proposal says so
-    /// (Kafka has no further recovery).
+    /// A partition that is RECOVERING after an unclean election needs no further work, as in Kafka: the next
+    /// proposal reports it as RECOVERED.
     pub fn new(
         id: BrokerId,
         broker_epoch: BrokerEpoch,
@@ -129,72 +134,72 @@ impl Leader {
         (leader, progress)
     }
 
-    /// The own broker.
+    /// Returns the local broker id.
     pub fn id(&self) -> BrokerId {
         self.id
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }
 
-    /// The log end when the leader epoch began.
+    /// Returns the log end offset at the start of the leader epoch.
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
-    /// The version of the partition's registration that is known here, from the image or from an answer.
+    /// Returns the latest partition epoch, from the image or from an AlterPartition response.
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
-    /// The high watermark.
+    /// Returns the high watermark.
     pub fn high_watermark(&self) -> Offset {
         self.high_watermark
     }
 
-    /// The log end as it was told last.
+    /// Returns the last reported log end offset.
     pub fn log_end(&self) -> Offset {
         self.log_end
     }
 
-    /// The log start as it was told last.
+    /// Returns the last reported log start offset.
     pub fn log_start(&self) -> Offset {
         self.log_start
     }
 
-    /// All replicas, in the order of the assignment.
+    /// Returns all replicas in assignment order.
     pub fn replicas(&self) -> &[BrokerId] {
         &self.replicas
     }
 
-    /// The in-sync replicas as the controller committed them.
+    /// Returns the ISR that the controller has committed.
     pub fn isr(&self) -> &[BrokerId] {
         &self.isr
     }
 
-    /// The state of recovery as the controller committed it.
+    /// Returns the leader recovery state that the controller has committed.
     pub fn recovery(&self) -> Recovery {
         self.recovery
     }
 
-    /// Where the other replicas stand.
+    /// Returns the state of each follower.
     pub fn remotes(&self) -> &[Remote] {
         &self.remotes
     }
 
-    /// Where one other replica stands.
+    /// Returns the state of one follower.
     pub fn remote(&self, id: BrokerId) -> Option<&Remote> {
         self.remotes.iter().find(|remote| remote.id == id)
     }
 
-    /// The settings.
+    /// Returns the configuration.
     pub fn settings(&self) -> Settings {
         self.settings
     }
 
-    /// Takes new settings. A smaller minimum of in-sync replicas may let the high watermark move.
+    /// Applies a new configuration. A lower `min.insync.replicas` may let the high watermark advance.
     pub fn configure(&mut self, settings: Settings, brokers: &impl Brokers, now_ms: i64) -> Progress {
         self.settings = settings;
         let mut progress = Progress::default();
@@ -212,23 +217,25 @@ impl Leader {
         self.adding.contains(&id)
     }
 
-    /// Fewer in sync than the partition is to have; replicas that are being added do not count as wanted.
+    /// Returns whether the ISR is smaller than the replica set, not counting replicas that a reassignment is
+    /// adding.
     pub fn is_under_replicated(&self) -> bool {
         let wanted = self.replicas.iter().filter(|id| !self.adding.contains(id)).count();
         self.isr.len() < wanted
     }
 
-    /// Fewer in sync than `min.insync.replicas`.
+    /// Returns whether the ISR is smaller than `min.insync.replicas`.
     pub fn is_under_min_isr(&self) -> bool {
         self.isr.len() < self.effective_min_isr()
     }
 
-    /// Exactly `min.insync.replicas` in sync: one more loss stops acks=all.
+    /// Returns whether the ISR has exactly `min.insync.replicas` members, so that losing one more stops
+    /// `acks=all`.
     pub fn is_at_min_isr(&self) -> bool {
         self.isr.len() == self.effective_min_isr()
     }
 
-    /// `min.insync.replicas`, or the number of replicas where that is less.
+    /// Returns `min.insync.replicas`, capped at the number of replicas.
     pub fn effective_min_isr(&self) -> usize {
         self.settings.min_insync_replicas.min(self.replicas.len())
     }

@@ -1,4 +1,4 @@
-//! Reading from the nearest replica (KIP-392's rack-aware selector).
+//! Fetch from follower (KIP-392, Kafka's `RackAwareReplicaSelector`).
 
 use ottla_base::ids::Offset;
 
@@ -6,11 +6,10 @@ use super::Leader;
 use crate::{BrokerId, Brokers};
 
 impl Leader {
-    /// The follower that a consumer in `rack` had better read from, or `None` to read from the leader. `rack_of`
-    /// tells a broker's rack.
+    /// Returns the follower that a consumer in `rack` should read from, or `None` for the leader.
     ///
-    /// It is a live member of the ISR whose log has the offset, in the same rack as the consumer while the leader
-    /// is not; of several the one that has most, then the one that caught up last, then the greatest id.
+    /// If the leader is in another rack, the candidates are the live ISR members in `rack` that have the
+    /// offset. The highest log end offset wins, then the latest caught-up time, then the highest id.
     pub fn preferred_read_replica<'a>(
         &self,
         fetch_offset: Offset,

@@ -1,20 +1,20 @@
-//! Where another replica stands, as its fetches tell (Kafka's `ReplicaState`).
+//! The leader's view of a follower, derived from its fetches (Kafka's `ReplicaState`).
 
 use ottla_base::ids::Offset;
 
 use crate::{BrokerEpoch, BrokerId};
 
-/// Before all times: never caught up, never fetched.
+/// The time of an event that never happened.
 const NEVER: i64 = i64::MIN;
 
-/// Another replica of the partition.
+/// The leader's view of one follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
     pub(super) id: BrokerId,
     pub(super) log_end: Option<Offset>,
     pub(super) log_start: Option<Offset>,
     pub(super) broker_epoch: Option<BrokerEpoch>,
-    /// Where the leader's log ended at the last fetch (the greatest seen).
+    /// The leader's log end offset at the last fetch (the highest seen).
     leader_end_then: Offset,
     last_fetch_ms: i64,
     last_caught_up_ms: i64,
@@ -22,7 +22,7 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// A member of the ISR gets the time that every follower has; others have to catch up first.
+    /// An ISR member starts as caught up at `now_ms`; other followers must catch up first.
     pub(super) fn new(id: BrokerId, in_sync: bool, now_ms: i64) -> Remote {
         Remote {
             id,
@@ -36,18 +36,19 @@ impl Remote {
         }
     }
 
-    /// The leader was elected again: its followers keep their places, and get new time if they are in sync.
-    /// Nobody comes back into the ISR by fetches of before.
+    /// Starts a new epoch of the same leader. The follower keeps its offsets, and its lag timer restarts if
+    /// it is in the ISR. Fetches of earlier epochs do not count towards rejoining the ISR.
     pub(super) fn begin_epoch(&mut self, in_sync: bool, leader_end: Offset, now_ms: i64) {
         let time = if in_sync { now_ms } else { NEVER };
         (self.last_fetch_ms, self.last_caught_up_ms) = (time, time);
         self.leader_end_then = leader_end;
     }
 
-    /// A fetch from `fetch_offset` came while the leader's log ended at `leader_end`.
+    /// Records a fetch at `fetch_offset` while the leader's log ended at `leader_end`.
     ///
-    /// Caught up is who reads the leader's end, now; or who reads what was the end at the fetch before: that was
-    /// then. So a follower that is always one small batch behind is in sync all the same.
+    /// A follower that fetches at the log end offset is caught up now. One that has reached the log end
+    /// offset of its previous fetch was caught up at the time of that fetch. A follower that is always one
+    /// batch behind therefore stays in sync.
     pub(super) fn fetched(
         &mut self,
         fetch_offset: Offset,
@@ -62,7 +63,7 @@ impl Remote {
         } else if fetch_offset >= seen {
             self.last_caught_up_ms = self.last_caught_up_ms.max(self.last_fetch_ms);
         }
-        // Before the first fetch there is no "end at the fetch before".
+        // The first fetch has no previous log end offset to compare with.
         self.leader_end_then = if seen == Offset::MAX { leader_end } else { seen.max(leader_end) };
         self.last_fetch_ms = now_ms;
         self.log_end = Some(fetch_offset);
@@ -70,56 +71,57 @@ impl Remote {
         self.broker_epoch = Some(broker_epoch);
     }
 
-    /// Whether it has all there is, was once caught up, and was not heard of since `since_ms`.
+    /// Returns whether the follower is at the log end offset and was last recorded as caught up before
+    /// `since_ms`.
     pub(super) fn stands_at(&self, leader_end: Offset, since_ms: i64) -> bool {
         self.log_end == Some(leader_end)
             && self.last_caught_up_ms != NEVER
             && self.last_caught_up_ms < since_ms
     }
 
-    /// It fetches no more: it is in sync only as long as it has all there is.
+    /// Records that the follower stopped fetching. It stays in sync only until the next append.
     pub(super) fn left(&mut self) {
         self.last_caught_up_ms = NEVER;
     }
 
-    /// It stood at the leader's end when its broker fetched last.
+    /// Records that the follower was still at the log end offset when its broker fetched at `at_ms`.
     pub(super) fn still_stood(&mut self, at_ms: i64) {
         self.last_caught_up_ms = self.last_caught_up_ms.max(at_ms);
         self.last_fetch_ms = self.last_fetch_ms.max(at_ms);
     }
 
-    /// Whether it has all there is, or had within the last `lag_ms`.
+    /// Returns whether the follower is at the log end offset, or was within the last `lag_ms`.
     pub fn is_caught_up(&self, leader_end: Offset, now_ms: i64, lag_ms: i64) -> bool {
         self.log_end == Some(leader_end)
             || (self.last_caught_up_ms != NEVER && now_ms.saturating_sub(self.last_caught_up_ms) <= lag_ms)
     }
 
-    /// The replica's broker.
+    /// Returns the follower's broker id.
     pub fn id(&self) -> BrokerId {
         self.id
     }
 
-    /// The offset it fetched from last, which is where its log ends; `None` before the first fetch.
+    /// Returns the follower's log end offset (its last fetch offset), or `None` before the first fetch.
     pub fn log_end(&self) -> Option<Offset> {
         self.log_end
     }
 
-    /// Where its log begins; `None` before the first fetch.
+    /// Returns the follower's log start offset, or `None` before the first fetch.
     pub fn log_start(&self) -> Option<Offset> {
         self.log_start
     }
 
-    /// When it fetched last, in ms.
+    /// Returns the time of the last fetch, in ms.
     pub fn last_fetch_ms(&self) -> Option<i64> {
         (self.last_fetch_ms != NEVER).then_some(self.last_fetch_ms)
     }
 
-    /// When it had all there was, in ms.
+    /// Returns the last time the follower was caught up, in ms.
     pub fn last_caught_up_ms(&self) -> Option<i64> {
         (self.last_caught_up_ms != NEVER).then_some(self.last_caught_up_ms)
     }
 
-    /// The epoch of its broker, as its last fetch said.
+    /// Returns the broker epoch in the last fetch.
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch
     }

@@ -7,12 +7,15 @@ use super::{Leader, Progress, Remote};
 use crate::{BrokerId, Brokers, UNKNOWN_BROKER_EPOCH, invariants};
 
 impl Leader {
-    /// Moves the high watermark as far as it may go: to the least log end of the leader and
+    /// Advances the high watermark (Kafka's `maybeIncrementLeaderHW`) to the smallest log end offset among
+    /// the leader and
     ///
-    /// * every replica of the maximal ISR, which is the committed one and who is proposed for it (KIP-497);
-    /// * every replica that has caught up and may join: else the watermark could run away from it for ever.
+    /// * the maximal ISR: the committed ISR plus any replica proposed for it (KIP-497);
+    /// * every caught-up replica that is eligible for the ISR, which otherwise might never reach the high
+    ///   watermark.
     ///
-    /// It stays where it is while the ISR is under its minimum (KIP-966), and never falls.
+    /// The high watermark never decreases, and does not advance while the ISR is below `min.insync.replicas`
+    /// (KIP-966).
     pub(super) fn advance_watermark(&mut self, brokers: &impl Brokers, now_ms: i64, progress: &mut Progress) {
         if self.is_under_min_isr() {
             return;
@@ -66,21 +69,21 @@ impl Leader {
         self.isr.contains(&id) || (joins && !mutant::is("joining-not-awaited"))
     }
 
-    /// How many replicas the maximal ISR has.
+    /// Returns the size of the maximal ISR.
     pub(super) fn maximal_isr_len(&self) -> usize {
         self.isr.len() + usize::from(self.pending.as_ref().is_some_and(|pending| pending.is_expansion()))
     }
 
-    /// The least log start of all replicas that live: up to here records are deleted everywhere. -1 while one of
-    /// them has not fetched yet.
+    /// Returns the low watermark: the smallest log start offset of all live replicas, or -1 while one of them
+    /// has not fetched yet.
     pub fn low_watermark(&self, brokers: &impl Brokers) -> Offset {
         let alive = self.remotes.iter().filter(|remote| brokers.alive_epoch(remote.id).is_some());
         alive.map(|remote| remote.log_start.unwrap_or(-1)).fold(self.log_start, Offset::min)
     }
 }
 
-/// Whether the replica's broker may be in an ISR: known, not fenced, not about to stop, and the one that fetched
-/// (KIP-841, KIP-903).
+/// Returns whether the replica is eligible for the ISR: its broker is registered, unfenced, not in controlled
+/// shutdown, and has the broker epoch of its last fetch (KIP-841, KIP-903).
 pub(super) fn may_join(remote: &Remote, brokers: &impl Brokers) -> bool {
     let (Some(fetched), Some(broker)) = (remote.broker_epoch, brokers.broker(remote.id)) else {
         return false;

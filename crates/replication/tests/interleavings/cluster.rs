@@ -1,4 +1,4 @@
-//! The replicas, the messages between them, and what must hold.
+//! The model cluster: replicas, in-flight messages and invariants.
 
 use std::collections::BTreeMap;
 
@@ -52,13 +52,13 @@ pub enum Event {
     Restart {
         id: BrokerId,
     },
-    /// The end of the log is lost, where the contract allows for that: another candidate is left.
+    /// A restart that loses the log's tail, allowed only while another leader candidate remains.
     PowerCut {
         id: BrokerId,
         kept: u8,
     },
     ElectAgain,
-    /// A round in which everything that is about gets through.
+    /// A round that delivers every in-flight message.
     Breathe,
 }
 
@@ -118,9 +118,9 @@ pub struct Cluster {
     decisions: Vec<(BrokerId, i64, Proposal, AlterPartitionAnswer)>,
     now: i64,
     values: u64,
-    /// What any replica said is committed.
+    /// The records that any replica has reported as committed.
     committed: Vec<Record>,
-    /// Up to where acks=all produces were answered.
+    /// The offset up to which acks=all produces were acknowledged.
     acked: i64,
     pub seen: Seen,
 }
@@ -172,7 +172,7 @@ impl Cluster {
                 } else if let Some(at) = pick(which, self.responses.len()) {
                     self.responses.remove(at);
                 } else if let Some(at) = pick(which, self.decisions.len()) {
-                    // The broker finds out that there is no answer.
+                    // The broker detects the lost response.
                     self.decisions[at].3 = AlterPartitionAnswer::Refused(Refusal::Other);
                 }
             }
@@ -193,7 +193,7 @@ impl Cluster {
             }
             Event::Fence { id } => self.controller.fence(id),
             Event::Unfence { id } => {
-                // Only who has caught up with the metadata asks to be unfenced.
+                // A broker asks to be unfenced only once it has caught up with the metadata.
                 if self.nodes[&id].broker_epoch == self.controller.image().brokers[&id].epoch {
                     self.controller.unfence(id);
                 }
@@ -212,7 +212,7 @@ impl Cluster {
         self.seen.eligible_elections = self.controller.eligible_elections;
     }
 
-    /// The process ends and begins again: what it knew but for the log is gone, its messages are still about.
+    /// Restarts a broker. It keeps only its log, and its messages stay in flight.
     fn restart(&mut self, id: BrokerId, kept: Option<u8>) {
         self.controller.register(id, kept.is_none());
         let mut new = Node::new(id, self.controller.image().clone());
@@ -221,7 +221,7 @@ impl Cluster {
         if let Some(kept) = kept {
             new.log.truncate(new.log.end() * i64::from(kept) / 255);
         }
-        // The checkpoint of the high watermark is older than the truth.
+        // The checkpointed high watermark is stale.
         new.high_watermark = (old.high_watermark / 2).min(new.log.end());
         new.applied = self.controller.images.len() - 1;
         self.nodes.insert(id, new);
@@ -237,7 +237,7 @@ impl Cluster {
         self.came(id, progress);
     }
 
-    /// Carries out what a leader's machine said.
+    /// Applies the output of a leader state machine.
     fn came(&mut self, id: BrokerId, progress: Progress) {
         let node = self.nodes.get_mut(&id).expect("a node");
         if let Some(proposal) = progress.proposal {
@@ -269,7 +269,7 @@ impl Cluster {
         self.commit(id);
     }
 
-    /// What `id` believes to be committed is what everybody believed.
+    /// Checks that the records `id` considers committed match those of every other replica.
     fn commit(&mut self, id: BrokerId) {
         let node = &self.nodes[&id];
         let below = &node.log.records[..node.high_watermark as usize];
@@ -367,7 +367,7 @@ impl Cluster {
             return;
         };
         if node.broker_epoch != broker_epoch {
-            return; // the connection of a process that is gone
+            return; // the connection belonged to a dead process
         }
         let log = &node.log;
         match follower.fetched(&fetch, answer, |epoch| log.end_of_epoch(epoch), now) {
@@ -431,10 +431,10 @@ impl Cluster {
         }
     }
 
-    /// What must hold after every event.
+    /// Checks the invariants after an event.
     pub fn check(&mut self) {
         assert!(self.acked <= self.committed.len() as i64, "acknowledged and not committed");
-        // Who may be elected has everything.
+        // Every leader candidate has all committed records.
         for id in self.controller.candidates() {
             let records = &self.nodes[&id].log.records;
             let has = records.len() >= self.committed.len()
@@ -467,7 +467,7 @@ impl Cluster {
         }
     }
 
-    /// Everything works again: the replicas come together, and a produce is answered.
+    /// Ends all faults and checks that the replicas converge and a produce is acknowledged.
     pub fn heal(&mut self) {
         self.requests.clear();
         self.responses.clear();

@@ -1,5 +1,5 @@
-//! The controller of the model: registrations, elections from ISR and ELR, AlterPartition. A new image for every
-//! change; brokers apply them one by one, when they get to it.
+//! The model controller: registrations, elections from the ISR and ELR, and AlterPartition. Each change
+//! creates an image, which the brokers apply in order at their own pace.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl Controller {
         self.images.last().expect("there is one")
     }
 
-    /// Who may lead without loss.
+    /// Returns the replicas that can be elected without data loss.
     pub fn candidates(&self) -> Vec<BrokerId> {
         let image = self.image();
         image.partition.isr.iter().chain(&image.elr).copied().collect()
@@ -56,7 +56,7 @@ impl Controller {
         self.images.push(image);
     }
 
-    /// A new incarnation, fenced at first. One that lost its disk's cache is trusted no more.
+    /// Registers a restarted broker as fenced. After an unclean shutdown it is no longer a leader candidate.
     pub fn register(&mut self, id: BrokerId, clean: bool) {
         let mut image = self.image().clone();
         self.epochs += 1;

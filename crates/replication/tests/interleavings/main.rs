@@ -1,8 +1,8 @@
-//! Three replicas of one partition, a controller with ELR, messages that are late, lost or out of order, brokers
-//! that are fenced, stopped, and power-cut, in random order. What was committed stays: on whoever may lead, in
-//! what every replica believes to be committed. Then the trouble ends, and all have to come together.
+//! Randomized test of three replicas and a controller with ELR. Messages are delayed, lost and reordered;
+//! brokers are fenced, stopped and lose power. Committed records must survive on every leader candidate and
+//! below every replica's high watermark. When the faults end, the replicas must converge.
 //!
-//! `OTTLA_SIM_FACTOR=100` for a night.
+//! Set `OTTLA_SIM_FACTOR=100` for an overnight run.
 
 #![allow(unreachable_pub)]
 
@@ -57,7 +57,7 @@ proptest! {
     }
 }
 
-/// The faults that matter do come in what is generated.
+/// Checks that the generated events include the important faults.
 #[test]
 fn the_events_reach_what_they_are_for() {
     use proptest::strategy::ValueTree;

@@ -1,4 +1,4 @@
-//! A broker of the model: a log in memory and the machine that goes with its image.
+//! A model broker: an in-memory log and the state machine for its current image.
 
 use ottla_replication::follower::{self, Advance, Append};
 use ottla_replication::leader::{self, Progress};
@@ -8,7 +8,7 @@ use crate::controller::Image;
 
 pub const LAG_MS: i64 = 1000;
 
-/// A record: the epoch it was appended in, and a value that there is once.
+/// A record: its leader epoch and a unique value.
 pub type Record = (i32, u64);
 
 #[derive(Clone, Default)]
@@ -68,10 +68,10 @@ pub struct Node {
     pub applied: usize,
     pub image: Image,
     pub log: Log,
-    /// As it would be in the checkpoint.
+    /// The high watermark as it would be checkpointed.
     pub high_watermark: i64,
     pub role: Role,
-    /// acks=all produces that wait: the offset behind them.
+    /// The end offsets of the pending acks=all produces.
     pub waiting: Vec<i64>,
 }
 
@@ -95,7 +95,7 @@ impl Node {
         |id| image.brokers.get(&id).copied()
     }
 
-    /// The next image. What the machine does about it.
+    /// Applies the next image and returns the state machine's output.
     pub fn apply(&mut self, image: Image, minimum: usize, now: i64) -> Progress {
         let old = std::mem::replace(&mut self.image, image);
         self.applied += 1;

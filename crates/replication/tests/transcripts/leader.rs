@@ -67,7 +67,7 @@ fn refusal(name: &str) -> Refusal {
 }
 
 impl Leading {
-    /// What the line does not say stays as it was.
+    /// Omitted arguments keep their previous values.
     fn assignment(&mut self, line: &Line) -> Assignment {
         let old = &self.assignment;
         let recovery = if line.has("recovering") { Recovery::Recovering } else { Recovery::Recovered };
@@ -153,7 +153,7 @@ impl Stage for Leading {
                 };
                 let number: u64 = line.need("n");
                 if let Some(proposal) = self.sent.iter().rev().find(|it| {
-                    // `of` names an earlier leadership's, which counted from 1 as well.
+                    // `of` selects a proposal of an earlier leadership, which also numbered them from 1.
                     it.number == number && it.leader_epoch == line.or("of", leader.leader_epoch())
                 }) {
                     progress(leader.answered(proposal, answer, &brokers, now), out, &mut Vec::new());
