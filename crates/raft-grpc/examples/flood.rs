@@ -48,7 +48,7 @@ async fn main() -> Done {
     }
     nodes[0].propose("first").await?;
     let before = nodes[0].metrics();
-    let leader = before.leader.ok_or("nobody leads")? as usize - 1;
+    let leader = before.leader.ok_or("no leader")? as usize - 1;
 
     let mut expected = 1;
     for (name, at) in [("the leader", leader), ("another member", (leader + 1) % 3)] {

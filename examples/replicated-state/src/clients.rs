@@ -11,6 +11,8 @@ use ottla_raft_grpc::{Client, Error};
 use crate::history::{Event, Operation};
 
 const NAMES: [&str; 4] = ["north", "east", "south", "west"];
+/// A client continues past the stop signal until it has this many responses, so a slow machine still yields a history.
+const MIN_RESPONSES: usize = 3;
 
 /// The recorded operations by key, and the time of each response.
 #[derive(Default)]
@@ -45,7 +47,13 @@ pub(crate) async fn count(
 ) -> Result<Seen> {
     let client = Client::new(&members)?.patience(Duration::from_secs(10));
     let (mut seen, mut turn) = (Seen::default(), number);
-    while !stop.load(Ordering::Relaxed) {
+    let mut last_running = Instant::now();
+    loop {
+        if !stop.load(Ordering::Relaxed) {
+            last_running = Instant::now();
+        } else if seen.answers.len() >= MIN_RESPONSES || last_running.elapsed() > Duration::from_secs(60) {
+            break;
+        }
         turn = turn.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let (name, kind) = (NAMES[(turn >> 33) as usize % NAMES.len()], (turn >> 40) % 10);
         let called = start.elapsed().as_nanos() as u64;

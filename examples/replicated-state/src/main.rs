@@ -55,9 +55,9 @@ async fn run(seconds: u64) -> Result<()> {
     let count = |number| tokio::spawn(clients::count(number, members.addresses.clone(), start, stop.clone()));
     let clients: Vec<_> = (0..CLIENTS).map(count).collect();
 
-    let client = Client::new(&members.addresses)?;
+    let client = Client::new(&members.addresses)?.patience(Duration::from_secs(60));
     let mut kills = 0;
-    while start.elapsed() < Duration::from_secs(seconds) {
+    while kills == 0 || start.elapsed() < Duration::from_secs(seconds) {
         tokio::time::sleep(Duration::from_millis(700)).await;
         for id in members.revive()? {
             println!("member {id} was killed externally; restarted it as process {}", members.pid(id));

@@ -32,7 +32,7 @@ pub(crate) fn be_member(arguments: &[String]) -> Result<()> {
 
 /// Binds the member's address, retrying because another socket may hold it briefly after a kill.
 fn listen(address: &str) -> Result<TcpListener> {
-    let until = Instant::now() + Duration::from_secs(5);
+    let until = Instant::now() + Duration::from_secs(60);
     loop {
         match TcpListener::bind(address) {
             Err(_) if Instant::now() < until => std::thread::sleep(Duration::from_millis(5)),

@@ -13,8 +13,8 @@ use crate::node::{Node, eventually, fixed};
 
 /// The real file system, which counts syncs of log segments and can fail them.
 #[derive(Debug, Default)]
-struct Watched {
-    syncs: Arc<AtomicU64>,
+pub struct Watched {
+    pub syncs: Arc<AtomicU64>,
     broken: Arc<AtomicBool>,
 }
 
@@ -96,6 +96,7 @@ fn every_answer_follows_an_fsync_and_many_share_one() {
     node.propose(&["alone"]);
     assert_eq!(syncs.load(Ordering::SeqCst), before + 1, "one decision, one fsync");
 
+    let pause = node.pause();
     let (sender, outcomes) = crossbeam_channel::unbounded();
     for i in 0..500 {
         let (sender, syncs) = (sender.clone(), syncs.clone());
@@ -103,7 +104,7 @@ fn every_answer_follows_an_fsync_and_many_share_one() {
             let _ = sender.send((result, syncs.load(Ordering::SeqCst)));
         });
     }
-    drop(sender);
+    drop((sender, pause));
     let mut last = -1;
     for (result, synced) in outcomes.iter().take(500) {
         let offset = result.expect("committed").last_offset;

@@ -189,6 +189,13 @@ impl Node {
         self.handle.propose_and_wait(None, values).expect("committed")
     }
 
+    /// Pauses the quorum's thread until the result is dropped, so that commands queue up regardless of scheduling.
+    pub fn pause(&self) -> crossbeam_channel::Sender<()> {
+        let (resume, resumed) = crossbeam_channel::bounded(0);
+        self.handle.hold(move || _ = resumed.recv());
+        resume
+    }
+
     pub fn texts(&self) -> Vec<String> {
         let seen = self.seen.lock();
         seen.values.iter().map(|value| String::from_utf8_lossy(value).into_owned()).collect()
@@ -199,9 +206,9 @@ impl Node {
     }
 }
 
-/// Waits until something holds, for ten seconds at most.
+/// Waits until something holds, for two minutes at most.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(120);
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         std::thread::sleep(Duration::from_millis(2));

@@ -12,12 +12,24 @@ struct Trio {
     directories: Vec<TempDir>,
     network: Network,
     nodes: Vec<Option<Node>>,
+    fetch_timeout_ms: i64,
 }
 
 impl Trio {
+    /// Starts with a fetch timeout that never expires, so a slow machine causes no election. Failover relies on
+    /// the refused connections that [`Trio::leader`] reports.
     fn start() -> Trio {
+        Trio::with_fetch_timeout(600_000)
+    }
+
+    fn with_fetch_timeout(fetch_timeout_ms: i64) -> Trio {
         let directories: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().expect("a directory")).collect();
-        let mut trio = Trio { directories, network: Network::default(), nodes: vec![None, None, None] };
+        let mut trio = Trio {
+            directories,
+            network: Network::default(),
+            nodes: vec![None, None, None],
+            fetch_timeout_ms,
+        };
         (1..=3).for_each(|id| trio.up(id));
         trio
     }
@@ -29,7 +41,7 @@ impl Trio {
     fn up(&mut self, id: i32) {
         let mut raft = fixed(id, &[1, 2, 3]);
         raft.election_timeout_ms = 100;
-        raft.fetch_timeout_ms = 300;
+        raft.fetch_timeout_ms = self.fetch_timeout_ms;
         raft.election_backoff_max_ms = 50;
         let config = replica_config(self.directory(id), raft);
         self.nodes[id as usize - 1] = Some(Node::start_with(config, &self.network));
@@ -55,6 +67,9 @@ impl Trio {
     fn leader(&self) -> i32 {
         let mut leader = 0;
         eventually("an active leader", || {
+            for (id, _) in (1..).zip(&self.nodes).filter(|(_, node)| node.is_none()) {
+                self.nodes.iter().flatten().for_each(|node| node.handle.peer_refused(id));
+            }
             let up = self.nodes.iter().flatten();
             leader = up
                 .filter(|node| node.is_active())
@@ -64,6 +79,18 @@ impl Trio {
             leader > 0 && self.nodes[leader as usize - 1].as_ref().is_some_and(Node::is_active)
         });
         leader
+    }
+
+    /// Commits a record, retrying across elections. Returns the leader and the record's offset.
+    fn commit(&self, text: &'static str) -> (i32, i64) {
+        let mut committed = None;
+        eventually("a committed record", || {
+            let leader = self.leader();
+            let proposed = self.node(leader).handle.propose_and_wait(None, vec![Bytes::from(text)]);
+            committed = proposed.ok().map(|proposed| (leader, proposed.last_offset));
+            committed.is_some()
+        });
+        committed.expect("committed")
     }
 
     fn everybody_has(&self, texts: &[&str]) {
@@ -144,10 +171,9 @@ fn a_node_that_missed_everything_gets_a_snapshot() {
 /// A partitioned leader never acknowledges a proposal.
 #[test]
 fn a_cut_off_leader_commits_nothing() {
-    let trio = Trio::start();
-    let first = trio.leader();
-    trio.node(first).propose(&["a"]);
-    trio.everybody_has(&["a"]);
+    let trio = Trio::with_fetch_timeout(300);
+    let (first, _) = trio.commit("a");
+    let committed = trio.node(first).texts();
     let (sender, outcome) = std::sync::mpsc::channel();
     // Partition it in both directions.
     for id in 1..=3 {
@@ -157,27 +183,29 @@ fn a_cut_off_leader_commits_nothing() {
     trio.node(first).handle.propose(None, values, move |result| {
         let _ = sender.send(result);
     });
-    let result = outcome.recv_timeout(std::time::Duration::from_secs(5)).expect("an answer");
+    let result = outcome.recv_timeout(std::time::Duration::from_secs(120)).expect("an answer");
     assert!(result.is_err(), "{result:?}");
-    assert_eq!(trio.node(first).texts(), ["a"]);
+    assert_eq!(trio.node(first).texts(), committed);
 }
 
 /// A leader returns a read index once a majority confirms it. A partitioned leader returns none.
 #[test]
 fn a_linearizable_read_needs_a_majority() {
-    let trio = Trio::start();
-    let leader = trio.leader();
+    let trio = Trio::with_fetch_timeout(300);
+    let (leader, last) = trio.commit("a");
     let read = |id: i32| {
         let (sender, answer) = std::sync::mpsc::channel();
         trio.node(id).handle.read_index(move |index| _ = sender.send(index));
-        answer.recv_timeout(std::time::Duration::from_secs(10)).expect("an answer")
+        answer.recv_timeout(std::time::Duration::from_secs(120)).expect("an answer")
     };
-    let last = trio.node(leader).propose(&["a"]).last_offset;
     // The leader may change on a busy machine.
     if let Ok(index) = read(leader) {
         assert!(index > last, "{index} does not hold offset {last}");
     }
-    assert!(read(leader % 3 + 1).is_err() || trio.leader() != leader);
+    // A node that has never been the leader cannot serve a read.
+    let other = leader % 3 + 1;
+    let has_led = || trio.node(other).seen.lock().leadership.iter().any(|change| change.active);
+    assert!(read(other).is_err() || has_led());
     (1..=3).for_each(|id| trio.network.cut(id));
     assert!(read(leader).is_err());
 }

@@ -127,7 +127,7 @@ impl measure::Cluster for Cluster {
     }
 
     async fn lose_leader(&mut self) -> Done {
-        let leader = self.leader().await.ok_or("nobody leads")?;
+        let leader = self.leader().await.ok_or("no leader")?;
         if let Some(mut process) = self.0[leader].process.take() {
             process.kill()?;
             process.wait()?;

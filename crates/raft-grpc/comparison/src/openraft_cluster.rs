@@ -189,7 +189,7 @@ impl measure::Cluster for Cluster {
     }
 
     async fn lose_leader(&mut self) -> Done {
-        let leader = self.leader().ok_or("nobody leads")?;
+        let leader = self.leader().ok_or("no leader")?;
         if let Some((raft, serving)) = self.members[leader].running.take() {
             serving.abort();
             tokio::spawn(async move { raft.shutdown().await });

@@ -20,7 +20,7 @@ openraft::declare_raft_types!(pub Types: D = String, R = (),);
 
 type Stored<T = ()> = Result<T, StorageError<u64>>;
 
-/// What the disk holds, kept in memory for reading. It outlives its member.
+/// An in-memory copy of the log for reads. It survives restarts of the member.
 #[derive(Clone)]
 pub struct Log {
     wal: Wal,
@@ -40,7 +40,7 @@ impl Log {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("nobody panics with it")
+        self.known.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -124,7 +124,7 @@ impl RaftStateMachine<Types> for Machine {
     type SnapshotBuilder = Machine;
 
     async fn applied_state(&mut self) -> Stored<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
-        Ok(self.0.lock().expect("nobody panics with it").clone())
+        Ok(self.0.lock().expect("the lock is not poisoned").clone())
     }
 
     async fn apply<I>(&mut self, entries: I) -> Stored<Vec<()>>
@@ -132,7 +132,7 @@ impl RaftStateMachine<Types> for Machine {
         I: IntoIterator<Item = Entry<Types>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut state = self.0.lock().expect("nobody panics with it");
+        let mut state = self.0.lock().expect("the lock is not poisoned");
         let mut answers = Vec::new();
         for entry in entries {
             state.0 = Some(entry.log_id);
@@ -157,7 +157,7 @@ impl RaftStateMachine<Types> for Machine {
         meta: &SnapshotMeta<u64, BasicNode>,
         _: Box<Cursor<Vec<u8>>>,
     ) -> Stored {
-        *self.0.lock().expect("nobody panics with it") = (meta.last_log_id, meta.last_membership.clone());
+        *self.0.lock().expect("the lock is not poisoned") = (meta.last_log_id, meta.last_membership.clone());
         Ok(())
     }
 

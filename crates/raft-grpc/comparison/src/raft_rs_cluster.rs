@@ -38,7 +38,7 @@ struct Running {
 }
 
 struct Member {
-    /// What the disk holds, kept in memory for reading. It outlives the member.
+    /// An in-memory copy of the log for reads. It survives restarts of the member.
     storage: MemStorage,
     wal: Wal,
     running: Option<Running>,
@@ -248,7 +248,7 @@ impl measure::Cluster for Cluster {
     }
 
     async fn lose_leader(&mut self) -> Done {
-        let leader = self.leader().ok_or("nobody leads")?;
+        let leader = self.leader().ok_or("no leader")?;
         if let Some(mut running) = self.members[leader].running.take() {
             running.stops.store(true, Ordering::Relaxed);
             running.tasks.abort_all();

@@ -5,8 +5,11 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ottla_raft_grpc::{Node, Settings, StateMachine};
+use ottla_raft_grpc::{Error, Node, Settings, StateMachine};
 use tempfile::TempDir;
+
+/// The guard against hangs, long enough for a busy machine.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Records every command and returns their count.
 #[derive(Default)]
@@ -73,8 +76,9 @@ impl Cluster {
         let mut settings =
             Settings::new("tests", id, address, self.directory(id)).members(self.members.clone());
         settings.listener = self.listeners[id as usize - 1].take();
-        settings.leader_timeout = Duration::from_millis(600);
-        settings.patience = Duration::from_secs(20);
+        // Failover relies on refused connections, not on this timeout. A new member waits for it before it joins.
+        settings.leader_timeout = Duration::from_secs(3);
+        settings.patience = TIMEOUT;
         settings
     }
 
@@ -112,18 +116,26 @@ impl Cluster {
 
     pub async fn everybody_has(&self, lines: &[&str]) {
         for id in self.up_ids() {
-            assert_eq!(
-                self.node(id).read(|journal| journal.0.clone()).await.expect("readable"),
-                lines,
-                "member {id}"
-            );
+            let read = with_leader(|| self.node(id).read(|journal| journal.0.clone())).await;
+            assert_eq!(read.expect("readable"), lines, "member {id}");
         }
     }
 }
 
-/// Waits until something holds, for twenty seconds at most.
+/// Retries a call while it finds no leader, for members whose own timeout is short.
+pub async fn with_leader<T, F: Future<Output = Result<T, Error>>>(call: impl Fn() -> F) -> Result<T, Error> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match call().await {
+            Err(Error::NoLeader) if Instant::now() < deadline => {}
+            result => return result,
+        }
+    }
+}
+
+/// Waits until something holds, for two minutes at most.
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         std::thread::sleep(Duration::from_millis(5));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ottla_raft_grpc::Error;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, with_leader};
 
 #[tokio::test]
 async fn any_member_takes_a_command_and_every_member_reads_it() {
@@ -84,7 +84,7 @@ async fn a_member_is_taken_out_by_force_and_the_rest_waits_for_the_dead_one() {
         settings.patience = Duration::from_secs(2);
         cluster.up_with(id, settings);
     }
-    cluster.node(1).propose("a").await.expect("applied");
+    with_leader(|| cluster.node(1).propose("a")).await.expect("applied");
     let leader = cluster.leader();
     let (other, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.drop(dead);

@@ -12,12 +12,13 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-use crate::cluster::{Cluster, Journal, eventually};
+use crate::cluster::{Cluster, Journal, TIMEOUT, eventually};
 
 #[tokio::test]
 async fn programs_elsewhere_propose_and_ask() {
     let mut cluster = Cluster::start(3);
-    let client = Client::new(cluster.members.iter().map(|(_, address)| address)).expect("addresses");
+    let client =
+        Client::new(cluster.members.iter().map(|(_, address)| address)).expect("addresses").patience(TIMEOUT);
     assert_eq!(client.propose("a").await.expect("applied"), "1");
     assert_eq!(client.query("last").await.expect("answered"), "a");
     assert_eq!(client.query("what?").await, Err(Error::NoQueries));
@@ -32,7 +33,7 @@ async fn programs_elsewhere_propose_and_ask() {
 #[tokio::test]
 async fn a_command_of_any_size_above_the_limit_is_too_large() {
     let cluster = Cluster::start(1);
-    let client = Client::new([&cluster.members[0].1]).expect("an address");
+    let client = Client::new([&cluster.members[0].1]).expect("an address").patience(TIMEOUT);
     let limit = 1 << 20;
     // The last size exceeds the flow control window.
     for size in [limit + 1, 2 * limit, 10 * limit] {
@@ -113,7 +114,7 @@ async fn with_tls_only_those_with_a_certificate_are_let_in() {
     cluster.node(2).propose("a").await.expect("applied");
     cluster.everybody_has(&["a"]).await;
     let addresses = || cluster.members.iter().map(|(_, address)| address);
-    let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates");
+    let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").patience(TIMEOUT);
     assert_eq!(known.query("last").await.expect("answered"), "a");
     let patience = std::time::Duration::from_millis(200);
     let stranger =

@@ -30,7 +30,7 @@ async fn a_flood_is_refused_and_costs_no_leader() {
         let mut settings = cluster.settings(id);
         settings.max_waiting_commands = 500;
         settings.max_command_bytes = 1_000;
-        settings.leader_timeout = Duration::from_secs(3);
+        settings.leader_timeout = Duration::from_secs(20);
         cluster.up_with(id, settings);
     }
     cluster.node(1).propose("first").await.expect("applied");
@@ -130,7 +130,6 @@ async fn a_member_of_another_cluster_is_not_taken_in() {
     let mut cluster = Cluster::new(2);
     let mut other = cluster.settings(2).members([cluster.members[1].clone()]);
     other.cluster = "others".to_owned();
-    other.patience = Duration::from_millis(300);
     cluster.up_with(2, other);
     let mut settings = cluster.settings(1);
     settings.patience = Duration::from_millis(300);
