@@ -96,7 +96,8 @@ impl LocalBroker {
             };
             (it, role)
         };
-        let followers = local.followers.into_iter().filter(|it| !self.leads_to_the_end(&it.partition));
+        let followers =
+            local.followers.into_iter().filter(|it| !self.is_sole_replica_in_shutdown(&it.partition));
         let partitions = local.leaders.into_iter().map(leads).chain(followers.map(follows));
         LocalRoles { deletes: local.deletes, partitions: partitions.collect() }
     }
@@ -104,7 +105,7 @@ impl LocalBroker {
     /// Returns whether this broker has the only replica and lost the leadership only through its controlled
     /// shutdown. Such a partition is served until the connections close, because clients have no other leader
     /// to go to.
-    fn leads_to_the_end(&self, partition: &Partition) -> bool {
+    fn is_sole_replica_in_shutdown(&self, partition: &Partition) -> bool {
         self.is_leaving && !partition.has_leader() && partition.replicas[..] == [self.id]
     }
 }
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_leads_what_was_given_to_this_very_process() {
+    fn a_broker_leads_only_in_its_registered_incarnation() {
         let [(1, LocalRole::Leads { assignment, is_new: true }), rest @ ..] = &roles(9, false)[..] else {
             panic!("it leads partition 1")
         };

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 /// A byte budget shared by the listener, which decodes batches, and the components that apply them.
 pub struct Backlog {
-    most: usize,
+    limit: usize,
     state: Mutex<State>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
@@ -16,12 +16,12 @@ pub struct Backlog {
 struct State {
     bytes: usize,
     /// Whether the listener is paused because the budget is used up.
-    is_held: bool,
+    is_paused: bool,
 }
 
 /// One batch's share of the [`Backlog`], released on drop.
 #[derive(Debug)]
-pub struct Room {
+pub struct BacklogPermit {
     backlog: Arc<Backlog>,
     bytes: usize,
 }
@@ -36,51 +36,51 @@ impl Default for Backlog {
 impl std::fmt::Debug for Backlog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Backlog")
-            .field("most", &self.most)
+            .field("most", &self.limit)
             .field("state", &self.state)
             .finish_non_exhaustive()
     }
 }
 
 impl Backlog {
-    /// Creates a backlog limited to `most` bytes of log.
-    pub fn new(most: usize) -> Backlog {
-        Backlog { most, state: Mutex::default(), wake: OnceLock::new() }
+    /// Creates a backlog limited to `limit` bytes of log.
+    pub fn new(limit: usize) -> Backlog {
+        Backlog { limit, state: Mutex::default(), wake: OnceLock::new() }
     }
 
     /// Sets the callback that resumes a paused listener once the backlog has drained to half its limit. Only
     /// the first call has an effect.
-    pub fn on_room(&self, wake: impl Fn() + Send + Sync + 'static) {
+    pub fn on_capacity(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
     }
 
     /// Adds a batch, even if that exceeds the limit.
-    pub(crate) fn take(self: &Arc<Self>, bytes: usize) -> Room {
+    pub(crate) fn take(self: &Arc<Self>, bytes: usize) -> BacklogPermit {
         self.state.lock().bytes += bytes;
-        Room { backlog: self.clone(), bytes }
+        BacklogPermit { backlog: self.clone(), bytes }
     }
 
     /// Returns whether the listener may continue, and marks it as paused if not.
     pub(crate) fn has_room(&self) -> bool {
         let mut state = self.state.lock();
-        state.is_held = state.bytes >= self.most;
-        !state.is_held
+        state.is_paused = state.bytes >= self.limit;
+        !state.is_paused
     }
 
     /// Returns whether the listener is paused, which means that more committed batches are about to follow.
-    pub(crate) fn is_held(&self) -> bool {
-        self.state.lock().is_held
+    pub(crate) fn is_paused(&self) -> bool {
+        self.state.lock().is_paused
     }
 }
 
-impl Drop for Room {
+impl Drop for BacklogPermit {
     fn drop(&mut self) {
-        let half = self.backlog.most / 2;
+        let half = self.backlog.limit / 2;
         let wakes = {
             let mut state = self.backlog.state.lock();
             let before = state.bytes;
             state.bytes -= self.bytes;
-            state.is_held && before > half && state.bytes <= half
+            state.is_paused && before > half && state.bytes <= half
         };
         if wakes && let Some(wake) = self.backlog.wake.get() {
             wake();
@@ -100,17 +100,17 @@ mod tests {
         let backlog = Arc::new(Backlog::new(MOST));
         let woken = Arc::<AtomicUsize>::default();
         let count = woken.clone();
-        backlog.on_room(move || _ = count.fetch_add(1, Ordering::Relaxed));
+        backlog.on_capacity(move || _ = count.fetch_add(1, Ordering::Relaxed));
         let first = backlog.take(MOST - 1);
-        assert!(backlog.has_room() && !backlog.is_held());
+        assert!(backlog.has_room() && !backlog.is_paused());
         let second = backlog.take(MOST);
-        assert!(!backlog.has_room() && backlog.is_held());
+        assert!(!backlog.has_room() && backlog.is_paused());
         drop(first);
         assert!(!backlog.has_room(), "still full");
         assert_eq!(woken.load(Ordering::Relaxed), 0);
         drop(second);
         assert_eq!(woken.load(Ordering::Relaxed), 1, "called back once");
-        assert!(backlog.is_held(), "until the listener comes back");
-        assert!(backlog.has_room() && !backlog.is_held());
+        assert!(backlog.is_paused(), "until the listener comes back");
+        assert!(backlog.has_room() && !backlog.is_paused());
     }
 }

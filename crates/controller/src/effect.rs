@@ -6,7 +6,7 @@ use bytes::Bytes;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect<A> {
     /// Propose these values to the quorum as one batch, in this epoch only. If the append fails or its
-    /// outcome is unknown, call [`crate::QuorumController::refused`].
+    /// outcome is unknown, call [`crate::QuorumController::append_failed`].
     Append {
         /// The epoch that this node leads.
         epoch: i32,

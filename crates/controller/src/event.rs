@@ -6,7 +6,7 @@ use ottla_metadata::Image;
 use ottla_protocol::metadata_records::MetadataRecord;
 use ottla_quorum::Leadership;
 
-use crate::Room;
+use crate::BacklogPermit;
 
 /// An event from the quorum. Cheap to clone, so each subscriber gets its own copy.
 #[derive(Debug, Clone)]
@@ -37,5 +37,5 @@ pub struct MetadataBatch {
     /// The records. Empty for Raft control batches.
     pub records: Vec<MetadataRecord>,
     /// The batch's share of the backlog, released when the batch is dropped.
-    pub(crate) _room: Room,
+    pub(crate) _permit: BacklogPermit,
 }

@@ -20,20 +20,29 @@
 
 mod assignment;
 mod backlog;
-mod chores;
+mod deprecated;
 mod effect;
 mod event;
 mod listener;
 mod loader;
+mod periodic_tasks;
 mod quorum_controller;
 mod snapshots;
 
 pub use assignment::{LocalBroker, LocalRole, LocalRoles, assignment};
-pub use backlog::{Backlog, Room};
-pub use chores::Periods;
+pub use backlog::{Backlog, BacklogPermit};
 pub use effect::{Effect, NotCommitted};
 pub use event::{MetadataBatch, QuorumEvent};
 pub use listener::{QuorumListener, decode};
 pub use loader::MetadataLoader;
-pub use quorum_controller::{QuorumController, Turn};
+pub use periodic_tasks::Periods;
+pub use quorum_controller::{DecisionContext, QuorumController};
 pub use snapshots::{SnapshotRules, WriteError, snapshot_id, write_snapshot};
+
+/// Deprecated name of [`BacklogPermit`].
+#[deprecated(note = "renamed to `BacklogPermit`")]
+pub type Room = BacklogPermit;
+
+/// Deprecated name of [`DecisionContext`].
+#[deprecated(note = "renamed to `DecisionContext`")]
+pub type Turn<'a> = DecisionContext<'a>;

@@ -15,7 +15,7 @@ use crate::{Backlog, MetadataBatch, QuorumEvent};
 
 /// A [`Listener`] that decodes metadata records.
 pub struct QuorumListener {
-    tell: Box<dyn FnMut(QuorumEvent) + Send>,
+    on_event: Box<dyn FnMut(QuorumEvent) + Send>,
     backlog: Arc<Backlog>,
     /// Set after a decoding error. Later batches are dropped, because they depend on the lost one.
     broken: bool,
@@ -28,15 +28,15 @@ impl std::fmt::Debug for QuorumListener {
 }
 
 impl QuorumListener {
-    /// Creates a listener that passes every event to `tell`, in order. It runs on the quorum's thread and
+    /// Creates a listener that passes every event to `on_event`, in order. It runs on the quorum's thread and
     /// must not block.
-    pub fn new(backlog: Arc<Backlog>, tell: impl FnMut(QuorumEvent) + Send + 'static) -> QuorumListener {
-        QuorumListener { tell: Box::new(tell), backlog, broken: false }
+    pub fn new(backlog: Arc<Backlog>, on_event: impl FnMut(QuorumEvent) + Send + 'static) -> QuorumListener {
+        QuorumListener { on_event: Box::new(on_event), backlog, broken: false }
     }
 
-    fn give_up(&mut self, why: String) {
+    fn fail(&mut self, reason: String) {
         self.broken = true;
-        (self.tell)(QuorumEvent::Failed(why));
+        (self.on_event)(QuorumEvent::Failed(reason));
     }
 }
 
@@ -70,7 +70,7 @@ impl Listener for QuorumListener {
             }
         }
         self.broken = false;
-        (self.tell)(QuorumEvent::Snapshot(reader.finish(end_offset - 1, epoch, timestamp_ms)));
+        (self.on_event)(QuorumEvent::Snapshot(reader.finish(end_offset - 1, epoch, timestamp_ms)));
         Ok(())
     }
 
@@ -87,26 +87,26 @@ impl Listener for QuorumListener {
             Err((index, error)) => {
                 let offset = batch.base_offset + index as i64;
                 return self
-                    .give_up(format!("failed to decode the metadata record at offset {offset}: {error}"));
+                    .fail(format!("failed to decode the metadata record at offset {offset}: {error}"));
             }
         };
-        (self.tell)(QuorumEvent::Committed(Arc::new(MetadataBatch {
+        (self.on_event)(QuorumEvent::Committed(Arc::new(MetadataBatch {
             base_offset: batch.base_offset,
             last_offset: batch.last_offset,
             epoch: batch.epoch,
             timestamp_ms: batch.timestamp,
             size: batch.size,
             records,
-            _room: self.backlog.take(batch.size),
+            _permit: self.backlog.take(batch.size),
         })));
     }
 
     fn leadership(&mut self, leadership: Leadership) {
-        (self.tell)(QuorumEvent::Leadership(leadership));
+        (self.on_event)(QuorumEvent::Leadership(leadership));
     }
 
     fn failed(&mut self, error: &QuorumError) {
-        self.give_up(format!("the metadata quorum failed: {error}"));
+        self.fail(format!("the metadata quorum failed: {error}"));
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_a_strange_record_has_no_meaning() {
+    fn batches_after_an_undecodable_record_are_dropped() {
         let told = Arc::new(parking_lot::Mutex::new(Vec::new()));
         let events = told.clone();
         let mut listener = QuorumListener::new(Arc::default(), move |event| events.lock().push(event));
@@ -146,7 +146,7 @@ mod tests {
         listener.commit(batch(2, &noop));
         let told = told.lock();
         assert!(
-            matches!(&told[..], [QuorumEvent::Committed(_), QuorumEvent::Failed(why)] if why.contains("offset 1"))
+            matches!(&told[..], [QuorumEvent::Committed(_), QuorumEvent::Failed(reason)] if reason.contains("offset 1"))
         );
     }
 }

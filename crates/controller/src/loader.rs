@@ -82,7 +82,7 @@ impl MetadataLoader {
     /// only when no more events are queued. Returns nothing while the listener is paused with more committed
     /// batches to deliver.
     pub fn publish(&mut self) -> Vec<Delta> {
-        if self.broken || self.backlog.is_held() {
+        if self.broken || self.backlog.is_paused() {
             return Vec::new();
         }
         let deltas = self.loader.publish();

@@ -17,7 +17,7 @@ use ottla_quorum::{Leadership, MAX_BATCH_BYTES};
 use ottla_records::mutant;
 use tracing::{error, info, warn};
 
-use crate::chores::Chores;
+use crate::periodic_tasks::PeriodicTasks;
 use crate::{Effect, MetadataBatch, NotCommitted, Periods, QuorumEvent};
 
 /// Upper bounds on the framing overhead of a batch and of a record.
@@ -25,7 +25,7 @@ const BATCH_OVERHEAD: usize = 61;
 const RECORD_OVERHEAD: usize = 32;
 
 /// The context for deciding one request on the active controller.
-pub struct Turn<'a> {
+pub struct DecisionContext<'a> {
     /// The metadata state machine.
     pub controller: &'a mut Controller,
     /// The random source for ids and replica placement.
@@ -46,20 +46,20 @@ struct Appended<A> {
     /// Whether this is the last batch of the activation records.
     activates: bool,
     /// The responses to send when the batch is committed.
-    answers: Vec<A>,
+    responses: Vec<A>,
 }
 
 /// The controller of one node, active or standby. `A` is the caller's response and its destination, returned
 /// in [`Effect::Answer`].
 ///
-/// For each request, call [`Self::turn`], make the decision and pass it to [`Self::append`]. Pass quorum
+/// For each request, call [`Self::begin_decision`], make the decision and pass it to [`Self::append`]. Pass quorum
 /// events to [`Self::handle`], and call [`Self::handle_timeout`] at [`Self::next_timeout`]. After each of
 /// these, drain [`Self::poll_effect`]. No method blocks. It panics if a committed record cannot be replayed.
 pub struct QuorumController<A> {
     controller: Controller,
     bootstrap: Bootstrap,
     random: Seeded,
-    chores: Chores,
+    periodic_tasks: PeriodicTasks,
     /// The epoch this node leads while it is active.
     epoch: i32,
     next_offset: i64,
@@ -77,12 +77,12 @@ impl<A> QuorumController<A> {
         seed: u64,
         periods: Periods,
     ) -> QuorumController<A> {
-        let chores = Chores::new(periods, controller.settings().session_timeout_ms);
+        let periodic_tasks = PeriodicTasks::new(periods, controller.settings().session_timeout_ms);
         QuorumController {
             controller,
             bootstrap,
             random: Seeded(seed),
-            chores,
+            periodic_tasks,
             epoch: -1,
             next_offset: 0,
             committed: -1,
@@ -126,8 +126,8 @@ impl<A> QuorumController<A> {
     }
 
     /// Returns the context for a decision, or `None` on a standby. Pass the decision to [`Self::append`].
-    pub fn turn(&mut self, now_ms: i64) -> Option<Turn<'_>> {
-        (self.controller.is_active() || mutant::is("standby-answers")).then_some(Turn {
+    pub fn begin_decision(&mut self, now_ms: i64) -> Option<DecisionContext<'_>> {
+        (self.controller.is_active() || mutant::is("standby-answers")).then_some(DecisionContext {
             controller: &mut self.controller,
             random: &mut self.random,
             next_offset: self.next_offset,
@@ -136,14 +136,14 @@ impl<A> QuorumController<A> {
         })
     }
 
-    /// Appends the decision made in the last [`Self::turn`]. Its reply comes back in [`Effect::Answer`] once
+    /// Appends the decision made in the last [`Self::begin_decision`]. Its reply comes back in [`Effect::Answer`] once
     /// it is committed or has failed.
     pub fn append(&mut self, decision: Decision<A>) {
         let Decision { records, atomic, reply } = decision;
         if !records.is_empty()
-            && let Err(why) = self.propose(&records, atomic)
+            && let Err(reason) = self.propose(&records, atomic)
         {
-            return self.effects.push_back(Effect::Answer { answer: reply, outcome: Err(why) });
+            return self.effects.push_back(Effect::Answer { answer: reply, outcome: Err(reason) });
         }
         let is_early = match records.is_empty() {
             true => mutant::is("uncommitted-told"),
@@ -151,7 +151,7 @@ impl<A> QuorumController<A> {
         };
         match self.waiting.back_mut().filter(|_| !is_early) {
             // A read-only response may reflect uncommitted records, so it waits for them too.
-            Some(last) => last.answers.push(reply),
+            Some(last) => last.responses.push(reply),
             None => self.effects.push_back(Effect::Answer { answer: reply, outcome: Ok(self.committed) }),
         }
     }
@@ -173,7 +173,7 @@ impl<A> QuorumController<A> {
                 last_offset: self.next_offset - 1,
                 records: values.len(),
                 activates: false,
-                answers: Vec::new(),
+                responses: Vec::new(),
             });
             self.effects.push_back(Effect::Append { epoch: self.epoch, values });
         }
@@ -205,7 +205,7 @@ impl<A> QuorumController<A> {
             self.effects.push_back(Effect::Active(Some(self.epoch)));
         }
         let answer = |answer| Effect::Answer { answer, outcome: Ok(batch.last_offset) };
-        self.effects.extend(appended.answers.into_iter().map(answer));
+        self.effects.extend(appended.responses.into_iter().map(answer));
     }
 
     fn leadership(&mut self, leadership: Leadership, now_ms: i64) {
@@ -228,7 +228,7 @@ impl<A> QuorumController<A> {
             self.id(),
             self.next_offset
         );
-        self.chores.begin(now_ms);
+        self.periodic_tasks.begin(now_ms);
         if first.records.is_empty() {
             return self.effects.push_back(Effect::Active(Some(epoch)));
         }
@@ -239,39 +239,39 @@ impl<A> QuorumController<A> {
         }
     }
 
-    fn deactivate(&mut self, why: &str) {
-        warn!("[QuorumController id={}] no longer the active controller: {why}", self.id());
+    fn deactivate(&mut self, reason: &str) {
+        warn!("[QuorumController id={}] no longer the active controller: {reason}", self.id());
         self.effects.push_back(Effect::Active(None));
         self.controller.deactivate();
-        self.chores.end();
+        self.periodic_tasks.end();
         self.fail_waiting(NotCommitted::NotController);
     }
 
-    fn fail_waiting(&mut self, why: NotCommitted) {
-        let outcome = if mutant::is("lost-lead-answered") { Ok(self.committed) } else { Err(why) };
-        let answers = self.waiting.drain(..).flat_map(|appended| appended.answers);
-        self.effects.extend(answers.map(|answer| Effect::Answer { answer, outcome }));
+    fn fail_waiting(&mut self, reason: NotCommitted) {
+        let outcome = if mutant::is("lost-lead-answered") { Ok(self.committed) } else { Err(reason) };
+        let responses = self.waiting.drain(..).flat_map(|appended| appended.responses);
+        self.effects.extend(responses.map(|answer| Effect::Answer { answer, outcome }));
     }
 
     /// Reports that an append in `epoch` failed or has an unknown outcome. The controller's state may no
     /// longer match the log, so it reverts to the committed state and resigns, which starts a new election.
-    pub fn refused(&mut self, epoch: i32, why: &dyn std::fmt::Display) {
+    pub fn append_failed(&mut self, epoch: i32, reason: &dyn std::fmt::Display) {
         if !self.controller.is_active() || epoch != self.epoch || mutant::is("lost-lead-unnoticed") {
             return;
         }
-        self.deactivate(&format!("failed to append records: {why}"));
+        self.deactivate(&format!("failed to append records: {reason}"));
         self.effects.push_back(Effect::Resign { epoch });
     }
 
     /// When to call [`Self::handle_timeout`] next, on the clock of `now_ms`. [`i64::MAX`] while standby.
     pub fn next_timeout(&self) -> i64 {
-        self.chores.next_timeout()
+        self.periodic_tasks.next_timeout()
     }
 
     /// Runs the periodic tasks that are due.
     pub fn handle_timeout(&mut self, now_ms: i64) {
-        for at in 0..self.chores.count() {
-            if let Some(decision) = self.chores.decide(at, &mut self.controller, now_ms) {
+        for at in 0..self.periodic_tasks.count() {
+            if let Some(decision) = self.periodic_tasks.decide(at, &mut self.controller, now_ms) {
                 // No request waits for it, and the task runs again if its batch was too large.
                 let _ = self.propose(&decision.records, decision.atomic);
             }

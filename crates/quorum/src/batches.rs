@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_builds_a_follower_understands() {
+    fn batches_round_trip_from_leader_to_follower() {
         let control = vec![
             Control::LeaderChange { leader: 3, voters: vec![3, 4], granting: vec![3] },
             Control::KraftVersion(1),

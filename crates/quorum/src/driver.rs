@@ -78,10 +78,10 @@ impl Clock {
 
 fn run<L: Listener, T: Transport>(mut engine: Engine<L, T>, clock: &Clock) -> Result<(), QuorumError> {
     let mut last = Ok(());
-    while last.is_ok() && !engine.is_over() {
+    while last.is_ok() && !engine.is_stopped() {
         let wait = engine.due().saturating_sub(clock.now().monotonic).max(0);
-        let arrived = engine.wait(Duration::from_millis(wait as u64));
-        last = engine.turn(clock.now(), arrived);
+        let pending = engine.wait(Duration::from_millis(wait as u64));
+        last = engine.poll(clock.now(), pending);
     }
     engine.end(clock.now(), last)
 }

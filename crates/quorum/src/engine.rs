@@ -9,30 +9,30 @@ use parking_lot::RwLock;
 use crate::handle::{Command, Handle};
 use crate::listener::{Listener, Status, Transport};
 use crate::replica::{QuorumError, Replica, ReplicaConfig, Time};
-use crate::snapshots::Partials;
+use crate::snapshots::PartialFileNames;
 
 /// The most commands handled per iteration. They share one fsync.
-const COMMANDS_PER_TURN: usize = 1024;
+const COMMANDS_PER_POLL: usize = 1024;
 /// The interval for deleting old snapshots and segments, as in Kafka.
 const CLEAN_EVERY_MS: i64 = 60_000;
 
 /// A replica with its command queue. [`crate::Driver`] runs one on its own thread; a simulation runs many on
 /// one thread.
 ///
-/// Each iteration must [`Self::take`] the commands, then read the clock, then call [`Self::turn`]. The order
+/// Each iteration must [`Self::take`] the commands, then read the clock, then call [`Self::poll`]. The order
 /// matters: a leader must not check a read against its lease with a time from before the read was requested.
 pub struct Engine<L, T> {
     replica: Replica<L, T>,
     inbox: Receiver<Command>,
     status: Arc<RwLock<Status>>,
-    leaving: Vec<Sender<bool>>,
+    shutdown_waiters: Vec<Sender<bool>>,
     clean_at: i64,
 }
 
 /// The commands for one iteration.
-pub struct Arrived(Vec<Command>);
+pub struct PendingCommands(Vec<Command>);
 
-impl Arrived {
+impl PendingCommands {
     /// Returns whether there are no commands, in which case an iteration only handles timers.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -66,14 +66,14 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         }));
         // A snapshot can be retried later, so on a full disk it fails instead of blocking.
         let disk = config.log_dir.impatient().disk().clone();
-        let partials = Partials::default();
+        let partials = PartialFileNames::default();
         let handle = Handle { commands, status: status.clone(), directory, partials: partials.clone(), disk };
         let transport = transport(handle.clone());
         let mut replica = Replica::open(config, listener, transport, now)?;
         replica.partials = partials;
         *status.write() = replica.status();
         let clean_at = now.monotonic + CLEAN_EVERY_MS;
-        Ok((Engine { replica, inbox, status, leaving: Vec::new(), clean_at }, handle))
+        Ok((Engine { replica, inbox, status, shutdown_waiters: Vec::new(), clean_at }, handle))
     }
 
     /// Returns the monotonic time at which the next iteration is due even without commands.
@@ -82,31 +82,31 @@ impl<L: Listener, T: Transport> Engine<L, T> {
     }
 
     /// Takes the queued commands, up to the limit per iteration.
-    pub fn take(&self) -> Arrived {
-        Arrived(self.inbox.try_iter().take(COMMANDS_PER_TURN).collect())
+    pub fn take(&self) -> PendingCommands {
+        PendingCommands(self.inbox.try_iter().take(COMMANDS_PER_POLL).collect())
     }
 
     /// Like [`Self::take`], but blocks for up to `longest` until there is a command.
-    pub fn wait(&self, longest: Duration) -> Arrived {
+    pub fn wait(&self, longest: Duration) -> PendingCommands {
         match self.inbox.recv_timeout(longest) {
             Ok(first) => {
-                let mut arrived = vec![first];
-                arrived.extend(self.inbox.try_iter().take(COMMANDS_PER_TURN));
-                Arrived(arrived)
+                let mut pending = vec![first];
+                pending.extend(self.inbox.try_iter().take(COMMANDS_PER_POLL));
+                PendingCommands(pending)
             }
-            Err(RecvTimeoutError::Timeout) => Arrived(Vec::new()),
+            Err(RecvTimeoutError::Timeout) => PendingCommands(Vec::new()),
             // All handles are gone, but the node still votes and replicates.
             Err(RecvTimeoutError::Disconnected) => {
                 std::thread::sleep(longest);
-                Arrived(Vec::new())
+                PendingCommands(Vec::new())
             }
         }
     }
 
     /// Runs one iteration: handles the commands, which must have been taken before `now`, and the due timers,
     /// then writes, sends and responds.
-    pub fn turn(&mut self, now: Time, arrived: Arrived) -> Result<(), QuorumError> {
-        for command in arrived.0 {
+    pub fn poll(&mut self, now: Time, pending: PendingCommands) -> Result<(), QuorumError> {
+        for command in pending.0 {
             self.handle(now, command);
         }
         if now.monotonic >= self.replica.node().next_timeout() {
@@ -119,12 +119,12 @@ impl<L: Listener, T: Transport> Engine<L, T> {
         }
         // Publish first, so that a caller with a response never sees an older status.
         self.publish();
-        self.replica.answer_proposals();
+        self.replica.complete_proposals();
         Ok(())
     }
 
     /// Returns whether a requested shutdown has completed.
-    pub fn is_over(&self) -> bool {
+    pub fn is_stopped(&self) -> bool {
         self.replica.stopped().is_some()
     }
 
@@ -135,7 +135,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             Ok(()) => {
                 let graceful = self.replica.stopped().unwrap_or(false);
                 let closed = self.replica.close(now);
-                for done in &self.leaving {
+                for done in &self.shutdown_waiters {
                     // The caller may have stopped waiting.
                     let _ = done.send(graceful);
                 }
@@ -169,13 +169,13 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             Command::SnapshotFinished { id, size } => self.replica.snapshot_finished(id, size),
             Command::Resign { epoch } => self.replica.resign(now, epoch),
             // Only wakes the loop; every iteration resumes delivery.
-            Command::GoOn => {}
+            Command::ResumeDelivery => {}
             Command::Hold(until) => until(),
-            Command::UpgradeKraftVersion { epoch, to, validate_only, answer } => {
-                let _ = answer.send(self.replica.upgrade_kraft_version(now, epoch, to, validate_only));
+            Command::UpgradeKraftVersion { epoch, to, validate_only, result_sender } => {
+                let _ = result_sender.send(self.replica.upgrade_kraft_version(now, epoch, to, validate_only));
             }
             Command::Shutdown { timeout_ms, done } => {
-                self.leaving.push(done);
+                self.shutdown_waiters.push(done);
                 self.replica.shutdown(now, timeout_ms);
             }
         }

@@ -11,7 +11,7 @@ use ottla_records::ids::{LeaderEpoch, Offset, TimestampMs};
 use parking_lot::RwLock;
 
 use crate::listener::{ReplyTo, Status};
-use crate::snapshots::{Partials, SnapshotError, SnapshotHeader, SnapshotWriter};
+use crate::snapshots::{PartialFileNames, SnapshotError, SnapshotHeader, SnapshotWriter};
 
 /// The response to an inbound Raft request, with its records or snapshot bytes filled in. Times in a
 /// DescribeQuorum response are wall-clock milliseconds.
@@ -128,13 +128,13 @@ pub(crate) enum Command {
         epoch: LeaderEpoch,
     },
     /// Resumes delivery to the listener.
-    GoOn,
+    ResumeDelivery,
     Hold(Box<dyn FnOnce() + Send>),
     UpgradeKraftVersion {
         epoch: LeaderEpoch,
         to: i16,
         validate_only: bool,
-        answer: Sender<Result<bool, UpgradeError>>,
+        result_sender: Sender<Result<bool, UpgradeError>>,
     },
     Shutdown {
         timeout_ms: i64,
@@ -152,7 +152,7 @@ pub struct Handle {
     pub(crate) commands: Sender<Command>,
     pub(crate) status: Arc<RwLock<Status>>,
     pub(crate) directory: PathBuf,
-    pub(crate) partials: Partials,
+    pub(crate) partials: PartialFileNames,
     pub(crate) disk: Arc<dyn Disk>,
 }
 
@@ -209,9 +209,9 @@ impl Handle {
 
     /// Like [`Self::request`], but blocks until the response arrives.
     pub fn request_and_wait(&self, listener: &str, request: Request) -> Result<Reply, Stopped> {
-        let (sender, answer) = bounded(1);
+        let (sender, response) = bounded(1);
         self.request(listener, request, move |reply| _ = sender.send(reply));
-        answer.recv().map_err(|_| Stopped)
+        response.recv().map_err(|_| Stopped)
     }
 
     /// Delivers the response to a request that the [`crate::Transport`] sent, or `None` if it failed.
@@ -255,8 +255,8 @@ impl Handle {
         last_contained_timestamp: TimestampMs,
         now: TimestampMs,
     ) -> Result<SnapshotWriter, BeginSnapshotError> {
-        let (answer, header) = bounded(1);
-        self.snapshot_header(id, move |header| _ = answer.send(header));
+        let (result_sender, header) = bounded(1);
+        self.snapshot_header(id, move |header| _ = result_sender.send(header));
         self.write_snapshot(id, wait(&header)??, last_contained_timestamp, now)
     }
 
@@ -297,8 +297,8 @@ impl Handle {
     }
 
     /// Resumes delivery to the listener after [`crate::Listener::has_room`] returned `false`.
-    pub fn go_on(&self) {
-        self.send(Command::GoOn);
+    pub fn resume_delivery(&self) {
+        self.send(Command::ResumeDelivery);
     }
 
     /// Blocks the quorum's thread while `until` runs, so that the node appears paused. For tests.
@@ -313,8 +313,8 @@ impl Handle {
         to: i16,
         validate_only: bool,
     ) -> Result<Result<bool, UpgradeError>, Stopped> {
-        let (answer, outcome) = bounded(1);
-        self.send(Command::UpgradeKraftVersion { epoch, to, validate_only, answer });
+        let (result_sender, outcome) = bounded(1);
+        self.send(Command::UpgradeKraftVersion { epoch, to, validate_only, result_sender });
         wait(&outcome)
     }
 

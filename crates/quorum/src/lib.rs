@@ -12,6 +12,7 @@
 //! * A [`Listener`] receives the committed batches on the quorum's thread, in order, once each per start.
 
 mod batches;
+mod deprecated;
 mod driver;
 mod engine;
 mod files;
@@ -26,7 +27,7 @@ mod survey;
 
 pub use batches::MetadataError;
 pub use driver::{Driver, DriverConfig};
-pub use engine::{Arrived, Engine};
+pub use engine::{Engine, PendingCommands};
 pub use handle::{BeginSnapshotError, Gather, Handle, ProposeError, Reply, Stopped};
 pub use listener::{Committed, Leadership, Listener, Status, Transport};
 pub use metadata_log::LogLimits;
@@ -40,3 +41,7 @@ pub const METADATA_DIRECTORY: &str = "__cluster_metadata-0";
 pub const METADATA_TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);
 /// A batch of metadata records is at most this large (a constant of Kafka).
 pub const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
+
+/// Deprecated name of [`PendingCommands`].
+#[deprecated(note = "renamed to `PendingCommands`")]
+pub use self::PendingCommands as Arrived;

@@ -54,7 +54,7 @@ pub trait Listener: Send + 'static {
     /// buffer them all.
     ///
     /// It is called before each read; batches that this node appended as the leader are delivered regardless.
-    /// After `false`, delivery resumes on [`crate::Handle::go_on`] or any other event.
+    /// After `false`, delivery resumes on [`crate::Handle::resume_delivery`] or any other event.
     fn has_room(&mut self) -> bool {
         true
     }
@@ -105,6 +105,7 @@ pub struct Status {
     /// Whether this node is a voter.
     pub is_voter: bool,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID. Bootstrap servers have negative ids.
+    #[doc(alias = "inconsistent_cluster_id")]
     pub strangers: BTreeSet<i32>,
 }
 

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused_with_a_reason() {
+    fn invalid_content_is_rejected() {
         for line in
             ["", "{}", "[1]", r#"{"data_version":7}"#, r#"{"data_version":1,"leaderEpoch":-3,"leaderId":1}"#]
         {

@@ -128,7 +128,7 @@ fn segment(
                 Ok(batch) => {
                     let _ = run.split_to(batch.size);
                     position += batch.size as u64;
-                    look(&batch, from, record, kraft_version).map_err(|(offset, why)| {
+                    check_batch(&batch, from, record, kraft_version).map_err(|(offset, why)| {
                         SurveyError::Refused { path: path.to_owned(), place: format!("offset {offset}"), why }
                     })?;
                 }
@@ -150,7 +150,7 @@ fn segment(
     }
 }
 
-fn look(
+fn check_batch(
     batch: &Decoded,
     from: i64,
     record: &mut dyn FnMut(&Bytes) -> Result<(), String>,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_named_with_its_place() {
+    fn a_rejected_record_is_reported_with_its_position() {
         let mut refuse = |bytes: &Bytes| if bytes == "two" { Err("not this".to_owned()) } else { Ok(()) };
         let error = survey(&disk(), Path::new("/d"), &mut refuse, &mut |_| Ok(())).unwrap_err();
         let expected = "/d/__cluster_metadata-0/00000000000000000004.log, offset 4: not this";

@@ -93,12 +93,12 @@ impl Progress {
 }
 
 /// The quorum's listener: queues committed batches for the state machine and applies backpressure.
-pub(crate) struct Feed {
+pub(crate) struct QuorumListener {
     events: Sender<Event>,
     progress: Arc<Progress>,
 }
 
-impl Listener for Feed {
+impl Listener for QuorumListener {
     fn load_snapshot(
         &mut self,
         end: i64,
@@ -133,7 +133,7 @@ impl Listener for Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for QuorumListener {
     fn drop(&mut self) {
         self.progress.end(stopped());
     }
@@ -144,14 +144,14 @@ pub(crate) fn connect<M: StateMachine>(
     machine: Arc<RwLock<M>>,
     progress: Arc<Progress>,
     snapshot_after_bytes: usize,
-) -> (Feed, Applier<M>) {
+) -> (QuorumListener, Applier<M>) {
     let (events, inbox) = channel();
-    let feed = Feed { events, progress: progress.clone() };
+    let feed = QuorumListener { events, progress: progress.clone() };
     (feed, Applier { machine, progress, inbox, since_snapshot: 0, snapshot_after_bytes })
 }
 
 /// A snapshot that waits for its header from the quorum. Nothing is applied in the meantime.
-pub(crate) struct Due {
+pub(crate) struct PendingSnapshot {
     id: SnapshotId,
     last_timestamp: i64,
     pub(crate) header: Receiver<Result<SnapshotHeader, BeginSnapshotError>>,
@@ -191,7 +191,7 @@ impl<M: StateMachine> Applier<M> {
     }
 
     /// Applies a batch or restores a snapshot. Fails if the restore does, which leaves the state unknown.
-    pub(crate) fn handle(&mut self, event: Event) -> Result<Option<Due>, Error> {
+    pub(crate) fn handle(&mut self, event: Event) -> Result<Option<PendingSnapshot>, Error> {
         match event {
             Event::Commit(batch) => Ok(self.apply(&batch)),
             Event::Restore(end, snapshot) => match self.restore(end, snapshot) {
@@ -204,30 +204,30 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    fn apply(&mut self, batch: &Committed) -> Option<Due> {
+    fn apply(&mut self, batch: &Committed) -> Option<PendingSnapshot> {
         let mut waiting = self.progress.proposals.applied(batch.base_offset, batch.epoch).into_iter();
-        let mut answers = Vec::with_capacity(waiting.len());
+        let mut results = Vec::with_capacity(waiting.len());
         if !batch.values.is_empty() {
             let mut machine = self.machine.write();
             for command in &batch.values {
-                let answer = catch_unwind(AssertUnwindSafe(|| machine.apply(command)));
-                let answer = answer.map(Bytes::from).map_err(|panic| Error::Panicked(text_of(&*panic)));
-                self.progress.panics.fetch_add(u64::from(answer.is_err()), Ordering::Relaxed);
-                answers.extend(waiting.next().map(|to| (to, answer)));
+                let result = catch_unwind(AssertUnwindSafe(|| machine.apply(command)));
+                let result = result.map(Bytes::from).map_err(|panic| Error::Panicked(panic_message(&*panic)));
+                self.progress.panics.fetch_add(u64::from(result.is_err()), Ordering::Relaxed);
+                results.extend(waiting.next().map(|to| (to, result)));
             }
         }
         self.progress.commands.fetch_add(batch.values.len() as u64, Ordering::Relaxed);
         self.progress.applied.send_modify(|applied| applied.end = batch.last_offset + 1);
-        for (to, answer) in answers {
+        for (to, result) in results {
             // The caller may have stopped waiting.
-            let _ = to.send(answer);
+            let _ = to.send(result);
         }
         self.progress.backlog.fetch_sub(batch.size, Ordering::SeqCst);
         if self.progress.has_room()
             && self.progress.is_full.swap(false, Ordering::SeqCst)
             && let Some(quorum) = self.progress.quorum.get()
         {
-            quorum.go_on();
+            quorum.resume_delivery();
         }
         self.since_snapshot += batch.size;
         if self.since_snapshot < self.snapshot_after_bytes {
@@ -239,11 +239,15 @@ impl<M: StateMachine> Applier<M> {
         let (sender, header) = channel();
         let id = SnapshotId { epoch: batch.epoch, end_offset: batch.last_offset + 1 };
         quorum.snapshot_header(id, move |header| _ = sender.send(header));
-        Some(Due { id, last_timestamp: batch.timestamp, header })
+        Some(PendingSnapshot { id, last_timestamp: batch.timestamp, header })
     }
 
     /// Writes the pending snapshot with the header from the quorum.
-    pub(crate) fn make_snapshot(&self, due: &Due, header: Result<SnapshotHeader, BeginSnapshotError>) {
+    pub(crate) fn make_snapshot(
+        &self,
+        due: &PendingSnapshot,
+        header: Result<SnapshotHeader, BeginSnapshotError>,
+    ) {
         match header.map_err(|error| error.to_string()).and_then(|header| self.snapshot(due, header)) {
             Ok(()) => _ = self.progress.snapshots.fetch_add(1, Ordering::Relaxed),
             Err(why) => {
@@ -252,16 +256,16 @@ impl<M: StateMachine> Applier<M> {
         }
     }
 
-    fn snapshot(&self, due: &Due, header: SnapshotHeader) -> Result<(), String> {
+    fn snapshot(&self, due: &PendingSnapshot, header: SnapshotHeader) -> Result<(), String> {
         let quorum = self.progress.quorum.get().ok_or("the quorum is not open yet")?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
         let file = quorum.write_snapshot(due.id, header, due.last_timestamp, now);
         let file = file.map_err(|error| error.to_string())?;
-        let mut pieces = Pieces { file, piece: BytesMut::with_capacity(PIECE_BYTES) };
+        let mut pieces = SnapshotSink { file, piece: BytesMut::with_capacity(PIECE_BYTES) };
         let machine = self.machine.read();
         match catch_unwind(AssertUnwindSafe(|| machine.snapshot(&mut pieces))) {
             Ok(written) => written.map_err(|error| error.to_string())?,
-            Err(panic) => return Err(format!("the state machine panicked: {}", text_of(&*panic))),
+            Err(panic) => return Err(format!("the state machine panicked: {}", panic_message(&*panic))),
         }
         drop(machine);
         pieces.put().map_err(|error| error.to_string())?;
@@ -270,11 +274,11 @@ impl<M: StateMachine> Applier<M> {
     }
 
     fn restore(&mut self, end: i64, file: SnapshotReader) -> Result<(), String> {
-        let mut content = Content { file, batch: Vec::new().into_iter(), piece: Bytes::new() };
+        let mut content = SnapshotSource { file, batch: Vec::new().into_iter(), piece: Bytes::new() };
         let mut machine = self.machine.write();
         match catch_unwind(AssertUnwindSafe(|| machine.restore(&mut content))) {
             Ok(restored) => restored.map_err(|error| error.to_string())?,
-            Err(panic) => return Err(format!("the state machine panicked: {}", text_of(&*panic))),
+            Err(panic) => return Err(format!("the state machine panicked: {}", panic_message(&*panic))),
         }
         drop(machine);
         self.since_snapshot = 0;
@@ -283,18 +287,18 @@ impl<M: StateMachine> Applier<M> {
     }
 }
 
-fn text_of(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message").to_owned()
 }
 
 /// A writer that splits the state machine's output into snapshot records.
-struct Pieces {
+struct SnapshotSink {
     file: SnapshotWriter,
     piece: BytesMut,
 }
 
-impl Pieces {
+impl SnapshotSink {
     fn put(&mut self) -> io::Result<()> {
         if self.piece.is_empty() {
             return Ok(());
@@ -303,7 +307,7 @@ impl Pieces {
     }
 }
 
-impl Write for Pieces {
+impl Write for SnapshotSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let taken = bytes.len().min(PIECE_BYTES - self.piece.len());
         self.piece.extend_from_slice(&bytes[..taken]);
@@ -319,13 +323,13 @@ impl Write for Pieces {
 }
 
 /// A reader that joins a snapshot's records into the original byte stream.
-struct Content {
+struct SnapshotSource {
     file: SnapshotReader,
     batch: std::vec::IntoIter<Bytes>,
     piece: Bytes,
 }
 
-impl Read for Content {
+impl Read for SnapshotSource {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() {
             if let Some(next) = self.batch.next() {

@@ -16,7 +16,7 @@ use crate::{Error, Tls, network, settings};
 /// The connect timeout and the keepalive interval.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after a round in which no member knew a leader.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 
 /// A client of a cluster that fails over between its members.
 ///
@@ -28,7 +28,7 @@ pub struct Client {
     members: Vec<StateMachineClient<Channel>>,
     /// The index of the member to try first.
     at: AtomicUsize,
-    patience: Duration,
+    retry_timeout: Duration,
 }
 
 impl Client {
@@ -63,13 +63,13 @@ impl Client {
         if members.is_empty() {
             return Err(Error::Settings("a client needs the address of at least one member".to_owned()));
         }
-        Ok(Client { members, at: AtomicUsize::new(0), patience: Duration::from_secs(5) })
+        Ok(Client { members, at: AtomicUsize::new(0), retry_timeout: Duration::from_secs(5) })
     }
 
     /// Sets how long a call keeps retrying on other members. The default is 5 s.
     #[must_use]
-    pub fn patience(mut self, patience: Duration) -> Client {
-        self.patience = patience;
+    pub fn retry_timeout(mut self, retry_timeout: Duration) -> Client {
+        self.retry_timeout = retry_timeout;
         self
     }
 
@@ -80,12 +80,12 @@ impl Client {
     /// it was. After any other error it was not.
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Bytes, Error> {
         let command = command.into();
-        let mut search = Search::new(self);
+        let mut search = Retry::new(self);
         loop {
             let request = ProposeRequest { command: command.clone(), forwarded: false };
             match search.member().propose(request).await {
                 Ok(answer) => return Ok(answer.into_inner().answer),
-                Err(status) => search.go_on(status, false).await?,
+                Err(status) => search.try_next_member(status, false).await?,
             }
         }
     }
@@ -96,11 +96,11 @@ impl Client {
     /// [`Error::NoLeader`], [`Error::NoQueries`].
     pub async fn query(&self, query: impl Into<Bytes>) -> Result<Bytes, Error> {
         let query = query.into();
-        let mut search = Search::new(self);
+        let mut search = Retry::new(self);
         loop {
             match search.member().query(QueryRequest { query: query.clone() }).await {
                 Ok(answer) => return Ok(answer.into_inner().answer),
-                Err(status) => search.go_on(status, true).await?,
+                Err(status) => search.try_next_member(status, true).await?,
             }
         }
     }
@@ -110,27 +110,27 @@ impl Client {
     /// # Errors
     /// [`Error::NoLeader`]
     pub async fn status(&self) -> Result<StatusResponse, Error> {
-        let mut search = Search::new(self);
+        let mut search = Retry::new(self);
         loop {
             match search.member().status(StatusRequest {}).await {
                 Ok(status) if status.get_ref().leader_id >= 0 => return Ok(status.into_inner()),
-                Ok(_) => search.go_on(Error::NoLeader.into(), true).await?,
-                Err(status) => search.go_on(status, true).await?,
+                Ok(_) => search.try_next_member(Error::NoLeader.into(), true).await?,
+                Err(status) => search.try_next_member(status, true).await?,
             }
         }
     }
 }
 
 /// The retry state of one call.
-struct Search<'a> {
+struct Retry<'a> {
     client: &'a Client,
     until: Instant,
-    asked: usize,
+    attempts: usize,
 }
 
-impl Search<'_> {
-    fn new(client: &Client) -> Search<'_> {
-        Search { client, until: Instant::now() + client.patience, asked: 0 }
+impl Retry<'_> {
+    fn new(client: &Client) -> Retry<'_> {
+        Retry { client, until: Instant::now() + client.retry_timeout, attempts: 0 }
     }
 
     fn member(&self) -> StateMachineClient<Channel> {
@@ -139,7 +139,7 @@ impl Search<'_> {
     }
 
     /// Moves on to the next member if the call had no effect or is idempotent.
-    async fn go_on(&mut self, status: Status, is_harmless: bool) -> Result<(), Error> {
+    async fn try_next_member(&mut self, status: Status, is_idempotent: bool) -> Result<(), Error> {
         let error = match Error::from_status(&status) {
             Some(error) => error,
             None if was_refused(&status) => Error::NoLeader,
@@ -147,16 +147,16 @@ impl Search<'_> {
         };
         let tries_again = match error {
             Error::NoLeader | Error::Stopped(_) => true,
-            Error::Unknown => is_harmless,
+            Error::Unknown => is_idempotent,
             _ => false,
         };
         if !tries_again || Instant::now() >= self.until {
             return Err(error);
         }
         self.client.at.fetch_add(1, Ordering::Relaxed);
-        self.asked += 1;
-        if self.asked.is_multiple_of(self.client.members.len()) {
-            sleep(PAUSE).await;
+        self.attempts += 1;
+        if self.attempts.is_multiple_of(self.client.members.len()) {
+            sleep(RETRY_BACKOFF).await;
         }
         Ok(())
     }

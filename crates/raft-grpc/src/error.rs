@@ -4,9 +4,9 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
 /// The gRPC metadata key that names the error more precisely than the status code.
-const WORD: &str = "ottla-error";
+const ERROR_KEY: &str = "ottla-error";
 /// The gRPC metadata key for the text that some errors carry.
-const DETAIL: &str = "ottla-error-detail-bin";
+const DETAIL_KEY: &str = "ottla-error-detail-bin";
 
 /// The error of a call. Only [`Error::Unknown`] leaves open whether a command was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -80,10 +80,10 @@ impl Error {
 
     /// Decodes the error that another member returned, or returns `None` for a transport failure.
     pub(crate) fn from_status(status: &Status) -> Option<Error> {
-        let word = status.metadata().get(WORD)?.to_str().ok()?;
+        let word = status.metadata().get(ERROR_KEY)?.to_str().ok()?;
         let (word, numbers) = word.split_once(' ').unwrap_or((word, ""));
         // Members of earlier releases send the detail only in the status message.
-        let detail = || match status.metadata().get_bin(DETAIL).map(MetadataValue::to_bytes) {
+        let detail = || match status.metadata().get_bin(DETAIL_KEY).map(MetadataValue::to_bytes) {
             Some(Ok(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
             _ => status.message().to_owned(),
         };
@@ -122,10 +122,10 @@ impl From<Error> for Status {
         };
         let mut metadata = MetadataMap::new();
         if let Ok(word) = MetadataValue::try_from(word) {
-            metadata.insert(WORD, word);
+            metadata.insert(ERROR_KEY, word);
         }
         if let Error::Panicked(detail) | Error::Stopped(detail) | Error::Members(detail) = &error {
-            metadata.insert_bin(DETAIL, MetadataValue::from_bytes(detail.as_bytes()));
+            metadata.insert_bin(DETAIL_KEY, MetadataValue::from_bytes(detail.as_bytes()));
         }
         Status::with_metadata(code, error.to_string(), metadata)
     }
@@ -176,7 +176,7 @@ mod tests {
         assert_eq!(Error::from_status(&Status::unavailable("broken pipe")), None);
         // Members of earlier releases send the text only in the status message.
         let mut earlier = Status::failed_precondition("no member 9");
-        earlier.metadata_mut().insert(WORD, MetadataValue::from_static("members"));
+        earlier.metadata_mut().insert(ERROR_KEY, MetadataValue::from_static("members"));
         assert_eq!(Error::from_status(&earlier), Some(Error::Members("no member 9".into())));
     }
 }

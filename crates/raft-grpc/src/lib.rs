@@ -12,11 +12,12 @@
 //! state machine.
 
 mod apply;
+mod bootstrap;
 mod client;
 mod convert;
+mod deprecated;
 mod directory;
 mod error;
-mod founding;
 mod lease;
 mod machine;
 mod member;

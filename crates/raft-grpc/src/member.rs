@@ -19,7 +19,7 @@ use crate::proposals::{ProposalResult, stopped};
 use crate::{Error, LISTENER};
 
 /// The interval for retrying the leader lookup if no leader change arrives first.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const LEADER_LOOKUP_BACKOFF: Duration = Duration::from_millis(10);
 
 /// A type-erased call of the state machine's `query`.
 pub(crate) type Query = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
@@ -30,7 +30,7 @@ pub(crate) struct Member {
     pub(crate) id: i32,
     pub(crate) directory_id: Uuid,
     pub(crate) max_command_bytes: usize,
-    pub(crate) patience: Duration,
+    pub(crate) retry_timeout: Duration,
     pub(crate) read_lease: Duration,
     pub(crate) progress: Arc<Progress>,
     pub(crate) peers: Arc<Peers>,
@@ -83,9 +83,9 @@ impl Member {
         endpoints.get(LISTENER).cloned().map(Leader::At)
     }
 
-    fn search(&self) -> Search<'_> {
-        let news = self.progress.leadership.subscribe();
-        Search { member: self, until: Instant::now() + self.patience, news, has_asked: false }
+    fn search(&self) -> Retry<'_> {
+        let leader_changes = self.progress.leadership.subscribe();
+        Retry { member: self, until: Instant::now() + self.retry_timeout, leader_changes, is_retry: false }
     }
 
     /// Proposes a command, forwarding it to the leader if necessary.
@@ -93,15 +93,15 @@ impl Member {
         self.check_size(&command)?;
         let mut search = self.search();
         loop {
-            let answer = match search.next().await? {
+            let result = match search.next().await? {
                 Leader::Here => self.propose_here(command.clone()).await,
                 Leader::At(at) => {
                     self.forwarded.fetch_add(1, Ordering::Relaxed);
                     self.peers.propose(&at, command.clone()).await
                 }
             };
-            if answer != Err(Error::NoLeader) {
-                return answer;
+            if result != Err(Error::NoLeader) {
+                return result;
             }
         }
     }
@@ -109,8 +109,8 @@ impl Member {
     /// Proposes a command if this member is the leader.
     pub(crate) async fn propose_here(&self, command: Bytes) -> ProposalResult {
         self.check_size(&command)?;
-        let answered = self.progress.proposals.add(self.quorum()?, command);
-        answered.await.unwrap_or(Err(Error::Unknown))
+        let receiver = self.progress.proposals.add(self.quorum()?, command);
+        receiver.await.unwrap_or(Err(Error::Unknown))
     }
 
     /// [`Self::catch_up`], if this member leads.
@@ -134,9 +134,9 @@ impl Member {
 
     pub(crate) async fn read_index_here(&self) -> Result<i64, Error> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let (sender, answer) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         self.quorum()?.read_index(move |index| _ = sender.send(index));
-        match answer.await {
+        match result.await {
             Ok(index) => index.map_err(|_| Error::NoLeader),
             Err(_) => Err(self.check_open().err().unwrap_or_else(stopped)),
         }
@@ -154,9 +154,9 @@ impl Member {
 
     /// Passes a Raft request from this or another member to the local quorum.
     pub(crate) async fn exchange_here(&self, request: Request) -> Result<Response, Error> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         self.quorum()?.request(LISTENER, request, move |reply| _ = sender.send(reply));
-        answer.await.map_err(|_| self.check_open().err().unwrap_or_else(stopped))
+        result.await.map_err(|_| self.check_open().err().unwrap_or_else(stopped))
     }
 
     /// Grants `leader` a read lease if leases are enabled. Returns its duration in milliseconds, or 0.
@@ -222,20 +222,20 @@ impl Member {
     /// Checks that the reachable members still form a majority without member `id`. Adding a member needs no
     /// such check, because it is reachable when it is added.
     async fn check_majority_without(&self, id: i32, voters: &VoterSet) -> Result<(), Error> {
-        let mut asked = JoinSet::new();
+        let mut probes = JoinSet::new();
         for voter in voters.iter().filter(|voter| ![id, self.id].contains(&voter.key.id)).cloned() {
             let peers = self.peers.clone();
-            asked.spawn(async move {
-                let answer = match voter.endpoints.get(LISTENER) {
+            probes.spawn(async move {
+                let result = match voter.endpoints.get(LISTENER) {
                     Some(at) => peers.identify(at).await.ok(),
                     None => None,
                 };
                 // A member with a different directory id is not the same voter.
-                let directory = answer.and_then(|answer| Uuid::from_slice(&answer.directory_id).ok());
+                let directory = result.and_then(|result| Uuid::from_slice(&result.directory_id).ok());
                 (directory.is_none() || directory != voter.key.directory).then_some(voter.key.id)
             });
         }
-        let mut silent: Vec<i32> = asked.join_all().await.into_iter().flatten().collect();
+        let mut silent: Vec<i32> = probes.join_all().await.into_iter().flatten().collect();
         silent.sort_unstable();
         let left = voters.len() - 1;
         match left > 0 && left - silent.len() < left / 2 + 1 {
@@ -246,25 +246,25 @@ impl Member {
 }
 
 /// The retry state of a leader lookup, bounded by the member's timeout.
-struct Search<'a> {
+struct Retry<'a> {
     member: &'a Member,
     until: Instant,
-    news: watch::Receiver<Leadership>,
-    has_asked: bool,
+    leader_changes: watch::Receiver<Leadership>,
+    is_retry: bool,
 }
 
-impl Search<'_> {
+impl Retry<'_> {
     /// Returns the current leader. On a retry, it first waits for a short backoff or a leader change.
     async fn next(&mut self) -> Result<Leader, Error> {
         loop {
-            if std::mem::replace(&mut self.has_asked, true) {
+            if std::mem::replace(&mut self.is_retry, true) {
                 if Instant::now() >= self.until {
                     return Err(Error::NoLeader);
                 }
-                let _ = timeout(LOOK_AGAIN, self.news.changed()).await;
+                let _ = timeout(LEADER_LOOKUP_BACKOFF, self.leader_changes.changed()).await;
             }
             self.member.check_open()?;
-            self.news.mark_unchanged();
+            self.leader_changes.mark_unchanged();
             if let Some(leader) = self.member.leader() {
                 return Ok(leader);
             }

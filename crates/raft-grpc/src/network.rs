@@ -22,24 +22,24 @@ type Call = dyn Fn(http::Request<Body>) -> BoxFuture<http::Response<Body>, StdEr
 
 /// A connection to one member, shared by concurrent calls.
 #[derive(Clone)]
-pub(crate) struct Way(Arc<Call>);
+pub(crate) struct Connection(Arc<Call>);
 
-impl Way {
-    pub(crate) fn new<F>(call: impl Fn(http::Request<Body>) -> F + Send + Sync + 'static) -> Way
+impl Connection {
+    pub(crate) fn new<F>(call: impl Fn(http::Request<Body>) -> F + Send + Sync + 'static) -> Connection
     where
         F: Future<Output = Result<http::Response<Body>, StdError>> + Send + 'static,
     {
-        Way(Arc::new(move |request| Box::pin(call(request))))
+        Connection(Arc::new(move |request| Box::pin(call(request))))
     }
 }
 
-impl fmt::Debug for Way {
+impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Way")
+        f.write_str("Connection")
     }
 }
 
-impl Service<http::Request<Body>> for Way {
+impl Service<http::Request<Body>> for Connection {
     type Response = http::Response<Body>;
     type Error = StdError;
     type Future = BoxFuture<http::Response<Body>, StdError>;
@@ -58,7 +58,7 @@ impl Service<http::Request<Body>> for Way {
 pub(crate) trait Network: fmt::Debug + Send + Sync {
     /// Creates a new, lazy connection to this address. Must be called on the runtime, where the connection
     /// runs as a task.
-    fn way(&self, at: &HostPort) -> Result<Way, Status>;
+    fn connection(&self, at: &HostPort) -> Result<Connection, Status>;
 
     /// Returns whether the address refuses connections.
     async fn refuses(&self, at: &HostPort) -> bool;
@@ -74,10 +74,10 @@ pub(crate) struct Tcp {
 
 #[tonic::async_trait]
 impl Network for Tcp {
-    fn way(&self, at: &HostPort) -> Result<Way, Status> {
+    fn connection(&self, at: &HostPort) -> Result<Connection, Status> {
         let endpoint = endpoint(at, self.tls.as_ref(), self.timeout);
         let channel = endpoint.map_err(|error| Status::invalid_argument(error.to_string()))?.connect_lazy();
-        Ok(Way::new(move |request| {
+        Ok(Connection::new(move |request| {
             let mut channel = channel.clone();
             async move {
                 poll_fn(|context| channel.poll_ready(context)).await?;

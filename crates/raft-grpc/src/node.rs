@@ -13,19 +13,19 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
 use uuid::Uuid;
 
-use crate::apply::Feed;
+use crate::apply::QuorumListener;
 use crate::member::Member;
 use crate::metrics::{self, Metrics};
 use crate::network::{Tcp, client_tls};
 use crate::opening::{self, Opening, Parts};
-use crate::peers::Wire;
+use crate::peers::GrpcTransport;
 use crate::proposals::stopped;
-use crate::{Error, Settings, StateMachine, directory, founding, server};
+use crate::{Error, Settings, StateMachine, bootstrap, directory, server};
 
 /// The number of network threads, independent of the application's runtime.
 const THREADS: usize = 2;
 /// How long a stopping leader waits for a successor.
-const HANDOVER: Duration = Duration::from_millis(500);
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A running member of a cluster. Clones share the same member.
 ///
@@ -119,20 +119,20 @@ impl<M: StateMachine> Node<M> {
             }
         }
         let member = self.member.clone();
-        let room = self.forwards.clone().try_acquire_owned().map_err(|_| Error::Busy)?;
+        let permit = self.forwards.clone().try_acquire_owned().map_err(|_| Error::Busy)?;
         self.change(async move {
-            let _room = room;
+            let _permit = permit;
             member.propose(command).await
         })
         .await
     }
 
-    /// Runs `look` on the state. The read is linearizable: it sees every command that any member acknowledged
-    /// before this call. No command is applied while `look` runs.
+    /// Runs `reader` on the state. The read is linearizable: it sees every command that any member acknowledged
+    /// before this call. No command is applied while `reader` runs.
     ///
     /// # Errors
     /// [`Error::NoLeader`], [`Error::Stopped`].
-    pub async fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, Error> {
+    pub async fn read<R>(&self, reader: impl FnOnce(&M) -> R) -> Result<R, Error> {
         let here = if self.member.leads() { self.member.catch_up_here().await } else { Err(Error::NoLeader) };
         match here {
             Err(Error::NoLeader) => {
@@ -141,12 +141,12 @@ impl<M: StateMachine> Node<M> {
             }
             here => here?,
         }
-        Ok(look(&self.machine.read()))
+        Ok(reader(&self.machine.read()))
     }
 
-    /// Runs `look` on this member's current state, which may be stale.
-    pub fn read_local<R>(&self, look: impl FnOnce(&M) -> R) -> R {
-        look(&self.machine.read())
+    /// Runs `reader` on this member's current state, which may be stale.
+    pub fn read_local<R>(&self, reader: impl FnOnce(&M) -> R) -> R {
+        reader(&self.machine.read())
     }
 
     /// Removes a live or dead member from the cluster. A live one continues as a non-voter and rejoins when
@@ -191,7 +191,7 @@ impl<M: StateMachine> Node<M> {
         let (sender, stopped) = oneshot::channel();
         // Use a separate thread, because this shuts the runtime down.
         let stopping = std::thread::Builder::new().name("stopping".to_owned()).spawn(move || {
-            running.end(HANDOVER);
+            running.end(HANDOVER_TIMEOUT);
             _ = sender.send(());
         });
         if stopping.is_ok() {
@@ -243,7 +243,7 @@ fn listen(settings: &mut Settings) -> Result<TcpListener, Error> {
 struct Start {
     member: Arc<Member>,
     opening: Opening,
-    feed: Feed,
+    feed: QuorumListener,
     quorum: Arc<Mutex<Quorum>>,
 }
 
@@ -257,7 +257,7 @@ impl Start {
         }
         let context = runtime.clone();
         runtime.spawn(async move {
-            let voters = founding::agree(self.member.peers.clone(), own, self.opening.members()).await;
+            let voters = bootstrap::agree(self.member.peers.clone(), own, self.opening.members()).await;
             let member = self.member.clone();
             let opened = tokio::task::spawn_blocking(move || {
                 voters.map_or(Ok(()), |voters| self.opening.found(voters, now_ms()))?;
@@ -273,20 +273,20 @@ impl Start {
 
     fn open(self, runtime: &tokio::runtime::Handle) -> Result<(), Error> {
         let Start { member, opening, feed, quorum } = self;
-        std::thread::sleep(opening.is_bound_for()?);
+        std::thread::sleep(opening.lease_wait()?);
         let replica = opening.replica(Uuid::new_v4().as_u64_pair().0)?;
         let mut place = quorum.lock();
         if place.is_over {
             return Err(stopped());
         }
         let (peers, runtime) = (member.peers.clone(), runtime.clone());
-        let wire = |quorum| Wire { peers, runtime, quorum, has_voted: false };
+        let wire = |quorum| GrpcTransport { peers, runtime, quorum, has_voted: false };
         let (driver, quorum) = Driver::start(DriverConfig::new(replica), feed, wire)
             .map_err(|error| Error::Directory(error.to_string()))?;
         place.driver = Some(driver);
         // The state machine had no handle with which to resume delivery, and may have caught up in the
         // meantime.
-        quorum.go_on();
+        quorum.resume_delivery();
         let quorum = member.progress.quorum.get_or_init(|| quorum);
         member.check_open().inspect_err(|_| _ = quorum.shutdown(0))
     }

@@ -11,13 +11,13 @@ use parking_lot::RwLock;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use crate::apply::{self, Applier, Feed, Progress};
+use crate::apply::{self, Applier, Progress, QuorumListener};
 use crate::directory::Opened;
 use crate::member::Member;
 use crate::network::Network;
 use crate::peers::Peers;
-use crate::proposals::{Proposals, Room};
-use crate::{Error, LISTENER, Settings, StateMachine, founding, lease};
+use crate::proposals::{Proposals, QueueLimits};
+use crate::{Error, LISTENER, Settings, StateMachine, bootstrap, lease};
 
 /// Small segments, so that the log that a snapshot covers can be deleted soon.
 const SEGMENT_BYTES: u32 = 32 * 1024 * 1024;
@@ -26,7 +26,7 @@ const SEGMENT_BYTES: u32 = 32 * 1024 * 1024;
 pub(crate) struct Parts<M> {
     pub(crate) member: Arc<Member>,
     pub(crate) machine: Arc<RwLock<M>>,
-    pub(crate) feed: Feed,
+    pub(crate) feed: QuorumListener,
     pub(crate) applier: Applier<M>,
 }
 
@@ -37,21 +37,21 @@ pub(crate) fn assemble<M: StateMachine>(
     machine: M,
     network: Arc<dyn Network>,
 ) -> Parts<M> {
-    let room = Room { commands: settings.max_waiting_commands, bytes: settings.max_waiting_bytes };
-    let progress = Progress::new(Proposals::new(room));
+    let limits = QueueLimits { commands: settings.max_waiting_commands, bytes: settings.max_waiting_bytes };
+    let progress = Progress::new(Proposals::new(limits));
     let machine = Arc::new(RwLock::new(machine));
     let (feed, applier) = apply::connect(machine.clone(), progress.clone(), settings.snapshot_after_bytes);
-    let asked = machine.clone();
+    let queried = machine.clone();
     let member = Arc::new(Member {
         cluster_id: settings.cluster.clone(),
         id: settings.id,
         directory_id,
         max_command_bytes: settings.max_command_bytes,
-        patience: settings.patience,
+        retry_timeout: settings.patience,
         read_lease: settings.read_lease,
         peers: Peers::new(&settings.cluster, network, settings.leader_timeout),
         progress,
-        query: Box::new(move |query| asked.read().query(query)),
+        query: Box::new(move |query| queried.read().query(query)),
         reads: AtomicU64::new(0),
         forwarded: AtomicU64::new(0),
         changing: Mutex::default(),
@@ -84,18 +84,18 @@ impl Opening {
     pub(crate) fn founder(&self) -> Result<Option<Voter>, Error> {
         let founder = self.members.iter().min_by_key(|(id, _)| *id);
         let Some((id, at)) = founder.filter(|(id, _)| *id == self.settings.id) else { return Ok(None) };
-        let is_new = founding::is_new(self.log_dir())?;
-        Ok(is_new.then(|| founding::voter(*id, self.directory.id, at)))
+        let is_new = bootstrap::is_new(self.log_dir())?;
+        Ok(is_new.then(|| bootstrap::voter(*id, self.directory.id, at)))
     }
 
     /// Bootstraps the cluster by writing the initial voters.
     pub(crate) fn found(&self, voters: VoterSet, now_ms: i64) -> Result<(), Error> {
-        founding::found(self.log_dir(), voters, now_ms)
+        bootstrap::found(self.log_dir(), voters, now_ms)
     }
 
     /// Returns how long to wait before [`Self::replica`], until any lease granted before a restart has
     /// expired.
-    pub(crate) fn is_bound_for(&self) -> Result<Duration, Error> {
+    pub(crate) fn lease_wait(&self) -> Result<Duration, Error> {
         lease::outstanding(self.log_dir())
     }
 
@@ -120,7 +120,7 @@ impl Opening {
         let mut raft = Config::new(settings.cluster.clone(), settings.id, self.directory.id);
         raft.listener = LISTENER.to_owned();
         raft.endpoints = Endpoints::single(LISTENER, crate::settings::host_port(&settings.address)?);
-        raft.kraft_versions = founding::VERSIONS;
+        raft.kraft_versions = bootstrap::VERSIONS;
         raft.bootstrap = self.members.iter().map(|(_, at)| at.clone()).collect();
         raft.auto_join = true;
         raft.fetch_timeout_ms = leader_timeout;

@@ -18,14 +18,14 @@ use crate::messages::state_machine_client::StateMachineClient;
 use crate::messages::{
     IdentifyRequest, IdentifyResponse, ProposeRequest, ReadIndexRequest, RemoveMemberRequest,
 };
-use crate::network::{Network, Way};
+use crate::network::{Connection, Network};
 
 /// A fetch response has at least one batch, which can be up to 8 MiB.
 pub(crate) const MAX_PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The two connections to each member. Raft has its own, so that it never queues behind commands.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-enum Lane {
+enum ConnectionKind {
     Raft,
     Commands,
 }
@@ -37,9 +37,9 @@ pub(crate) struct Peers {
     network: Arc<dyn Network>,
     /// The timeout for Raft requests.
     timeout: Duration,
-    ways: Mutex<HashMap<(HostPort, Lane), Way>>,
+    connections: Mutex<HashMap<(HostPort, ConnectionKind), Connection>>,
     /// The last error for each address, cleared by the next success.
-    troubles: Mutex<BTreeMap<HostPort, String>>,
+    last_errors: Mutex<BTreeMap<HostPort, String>>,
 }
 
 impl Peers {
@@ -48,45 +48,46 @@ impl Peers {
             cluster_id: cluster_id.to_owned(),
             network,
             timeout,
-            ways: Mutex::default(),
-            troubles: Mutex::default(),
+            connections: Mutex::default(),
+            last_errors: Mutex::default(),
         })
     }
 
-    fn way(&self, at: &HostPort, lane: Lane) -> Result<Way, Status> {
-        let mut ways = self.ways.lock();
-        let key = (at.clone(), lane);
-        if let Some(way) = ways.get(&key) {
-            return Ok(way.clone());
+    fn connection(&self, at: &HostPort, kind: ConnectionKind) -> Result<Connection, Status> {
+        let mut connections = self.connections.lock();
+        let key = (at.clone(), kind);
+        if let Some(connection) = connections.get(&key) {
+            return Ok(connection.clone());
         }
-        let way = self.network.way(at)?;
-        ways.insert(key, way.clone());
-        Ok(way)
+        let connection = self.network.connection(at)?;
+        connections.insert(key, connection.clone());
+        Ok(connection)
     }
 
-    fn raft(&self, at: &HostPort) -> Result<PeerClient<Way>, Status> {
-        Ok(PeerClient::new(self.way(at, Lane::Raft)?).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
+    fn raft(&self, at: &HostPort) -> Result<PeerClient<Connection>, Status> {
+        Ok(PeerClient::new(self.connection(at, ConnectionKind::Raft)?)
+            .max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
     }
 
     /// Records the outcome of a call for the metrics.
-    fn noted<T>(&self, at: &HostPort, outcome: Result<T, Status>) -> Result<T, Status> {
+    fn record_outcome<T>(&self, at: &HostPort, outcome: Result<T, Status>) -> Result<T, Status> {
         match &outcome {
-            Ok(_) => _ = self.troubles.lock().remove(at),
+            Ok(_) => _ = self.last_errors.lock().remove(at),
             Err(status) => {
                 let text = format!("{}: {}", status.code(), status.message());
-                self.troubles.lock().insert(at.clone(), text);
+                self.last_errors.lock().insert(at.clone(), text);
             }
         }
         outcome
     }
 
     /// Returns the last error for each address.
-    pub(crate) fn troubles(&self) -> BTreeMap<String, String> {
-        let troubles = self.troubles.lock();
-        troubles.iter().map(|(at, what)| (format!("{}:{}", at.host, at.port), what.clone())).collect()
+    pub(crate) fn last_errors(&self) -> BTreeMap<String, String> {
+        let last_errors = self.last_errors.lock();
+        last_errors.iter().map(|(at, error)| (format!("{}:{}", at.host, at.port), error.clone())).collect()
     }
 
-    async fn in_time<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    async fn with_timeout<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
         let late = |_| Err(Status::deadline_exceeded("the request timed out"));
         tokio::time::timeout(self.timeout, call).await.unwrap_or_else(late)
     }
@@ -96,27 +97,27 @@ impl Peers {
         let request = request_to_wire(&self.cluster_id, request)
             .ok_or_else(|| Status::internal("this request type is not sent between members"))?;
         let mut client = self.raft(at)?;
-        let answered = self.in_time(client.exchange(request)).await;
-        let answered = answered.and_then(|answer| {
+        let result = self.with_timeout(client.exchange(request)).await;
+        let result = result.and_then(|answer| {
             let answer = answer.into_inner();
             let promised_ms = promised_ms(&answer);
             let response =
                 response_from_wire(answer).map_err(|error| Status::data_loss(error.to_string()))?;
             Ok((response, promised_ms))
         });
-        self.noted(at, answered)
+        self.record_outcome(at, result)
     }
 
     /// Returns the identity of the member at this address.
     pub(crate) async fn identify(&self, at: &HostPort) -> Result<IdentifyResponse, Status> {
         let request = IdentifyRequest { cluster_id: self.cluster_id.clone() };
         let mut client = self.raft(at)?;
-        let answered = self.in_time(client.identify(request)).await.map(tonic::Response::into_inner);
-        let answered = answered.and_then(|answer| match answer.cluster_id == self.cluster_id {
+        let result = self.with_timeout(client.identify(request)).await.map(tonic::Response::into_inner);
+        let result = result.and_then(|answer| match answer.cluster_id == self.cluster_id {
             true => Ok(answer),
             false => Err(Status::failed_precondition(format!("belongs to cluster '{}'", answer.cluster_id))),
         });
-        self.noted(at, answered)
+        self.record_outcome(at, result)
     }
 
     /// Gets the read index for a linearizable read from the leader.
@@ -132,9 +133,9 @@ impl Peers {
 
     /// Forwards a command to the leader.
     pub(crate) async fn propose(&self, at: &HostPort, command: Bytes) -> Result<Bytes, Error> {
-        let way = self.way(at, Lane::Commands).map_err(|_| Error::NoLeader)?;
+        let connection = self.connection(at, ConnectionKind::Commands).map_err(|_| Error::NoLeader)?;
         // The command's size was already checked, and the state machine's result has no limit.
-        let mut client = StateMachineClient::new(way).max_decoding_message_size(usize::MAX);
+        let mut client = StateMachineClient::new(connection).max_decoding_message_size(usize::MAX);
         match client.propose(ProposeRequest { command, forwarded: true }).await {
             Ok(answer) => Ok(answer.into_inner().answer),
             Err(status) => Err(failure(&status)),
@@ -143,9 +144,9 @@ impl Peers {
 
     /// Forwards a member removal to the leader.
     pub(crate) async fn remove(&self, at: &HostPort, id: i32, force: bool) -> Result<(), Error> {
-        let way = self.way(at, Lane::Commands).map_err(|_| Error::NoLeader)?;
+        let connection = self.connection(at, ConnectionKind::Commands).map_err(|_| Error::NoLeader)?;
         let request = RemoveMemberRequest { id, force, forwarded: true };
-        match StateMachineClient::new(way).remove_member(request).await {
+        match StateMachineClient::new(connection).remove_member(request).await {
             Ok(_) => Ok(()),
             Err(status) => Err(failure(&status)),
         }
@@ -174,7 +175,7 @@ fn failure(status: &Status) -> Error {
 }
 
 /// The quorum's gRPC transport.
-pub(crate) struct Wire {
+pub(crate) struct GrpcTransport {
     pub(crate) peers: Arc<Peers>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) quorum: Handle,
@@ -182,7 +183,7 @@ pub(crate) struct Wire {
     pub(crate) has_voted: bool,
 }
 
-impl Transport for Wire {
+impl Transport for GrpcTransport {
     fn send(&mut self, to: Destination, correlation: u64, request: Request) {
         self.has_voted = self.has_voted || self.quorum.status().is_voter;
         if self.has_voted && matches!(request, Request::AddVoter(_)) {

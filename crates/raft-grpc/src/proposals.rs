@@ -21,7 +21,7 @@ const RECORD_BYTES: usize = 32;
 
 /// The queue's limits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct QueueLimits {
     pub(crate) commands: usize,
     pub(crate) bytes: usize,
 }
@@ -29,7 +29,7 @@ pub(crate) struct Room {
 /// This member's commands that have no result yet.
 #[derive(Debug)]
 pub(crate) struct Proposals {
-    room: Room,
+    limits: QueueLimits,
     queue: Mutex<Queue>,
 }
 
@@ -66,19 +66,19 @@ struct Used {
 #[derive(Debug)]
 struct Waiting {
     command: Bytes,
-    answer: oneshot::Sender<ProposalResult>,
+    sender: oneshot::Sender<ProposalResult>,
 }
 
 #[derive(Debug)]
 struct Appended {
     at: Proposed,
     bytes: usize,
-    answers: Vec<oneshot::Sender<ProposalResult>>,
+    senders: Vec<oneshot::Sender<ProposalResult>>,
 }
 
 impl Proposals {
-    pub(crate) fn new(room: Room) -> Arc<Proposals> {
-        Arc::new(Proposals { room, queue: Mutex::default() })
+    pub(crate) fn new(limits: QueueLimits) -> Arc<Proposals> {
+        Arc::new(Proposals { limits, queue: Mutex::default() })
     }
 
     /// Queues a command and asks the quorum to collect it, unless that is already pending.
@@ -87,30 +87,30 @@ impl Proposals {
         quorum: &Handle,
         command: Bytes,
     ) -> oneshot::Receiver<ProposalResult> {
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let mut queue = self.queue.lock();
-        let refusal = queue.closed.clone().or_else(|| {
-            let full = queue.used.commands >= self.room.commands
-                || queue.used.bytes + command.len() > self.room.bytes;
+        let rejection = queue.closed.clone().or_else(|| {
+            let full = queue.used.commands >= self.limits.commands
+                || queue.used.bytes + command.len() > self.limits.bytes;
             full.then_some(Error::Busy)
         });
-        if let Some(refusal) = refusal {
+        if let Some(rejection) = rejection {
             queue.counts.refused += 1;
             drop(queue);
             // The receiver is still here.
-            let _ = answer.send(Err(refusal));
-            return answered;
+            let _ = sender.send(Err(rejection));
+            return receiver;
         }
         queue.counts.taken += 1;
         queue.used.commands += 1;
         queue.used.bytes += command.len();
-        queue.waiting.push_back(Waiting { command, answer });
+        queue.waiting.push_back(Waiting { command, sender });
         let call = !std::mem::replace(&mut queue.is_called, true);
         drop(queue);
         if call {
             self.call(quorum);
         }
-        answered
+        receiver
     }
 
     fn call(self: &Arc<Self>, quorum: &Handle) {
@@ -142,8 +142,8 @@ impl Proposals {
             .pop_front_if(|first| (first.at.base_offset, first.at.epoch) == (base_offset, epoch))
         {
             Some(batch) => {
-                queue.release(batch.answers.len(), batch.bytes);
-                batch.answers
+                queue.release(batch.senders.len(), batch.bytes);
+                batch.senders
             }
             None => Vec::new(),
         }
@@ -156,13 +156,13 @@ impl Proposals {
         let refused = std::mem::take(&mut queue.waiting);
         queue.release(refused.len(), refused.iter().map(|waiting| waiting.command.len()).sum());
         drop(queue);
-        refuse(refused.into_iter().map(|waiting| waiting.answer), &why);
+        fail_all(refused.into_iter().map(|waiting| waiting.sender), &why);
     }
 
     /// Fails the appended commands with [`Error::Unknown`], because the state machine has stopped.
     pub(crate) fn abandon(&self) {
         let lost = std::mem::take(&mut self.queue.lock().appended);
-        refuse(lost.into_iter().flat_map(|batch| batch.answers), &Error::Unknown);
+        fail_all(lost.into_iter().flat_map(|batch| batch.senders), &Error::Unknown);
     }
 
     /// Returns the reason if the queue is closed.
@@ -183,10 +183,10 @@ impl Queue {
     }
 }
 
-fn refuse(answers: impl Iterator<Item = oneshot::Sender<ProposalResult>>, why: &Error) {
-    for answer in answers {
+fn fail_all(senders: impl Iterator<Item = oneshot::Sender<ProposalResult>>, why: &Error) {
+    for sender in senders {
         // The caller may have stopped waiting.
-        let _ = answer.send(Err(why.clone()));
+        let _ = sender.send(Err(why.clone()));
     }
 }
 
@@ -206,8 +206,8 @@ impl Gather for Batch {
             self.proposals.call(&self.quorum);
         }
         let mut commands = Vec::with_capacity(batch.len());
-        for Waiting { command, answer } in batch {
-            self.taken.push((answer, command.len()));
+        for Waiting { command, sender } in batch {
+            self.taken.push((sender, command.len()));
             commands.push(command);
         }
         commands
@@ -216,8 +216,8 @@ impl Gather for Batch {
     fn appended(&mut self, at: Proposed) {
         self.at = Some(at);
         let bytes = self.taken.iter().map(|(_, bytes)| bytes).sum();
-        let answers = std::mem::take(&mut self.taken).into_iter().map(|(answer, _)| answer).collect();
-        self.proposals.queue.lock().appended.push_back(Appended { at, bytes, answers });
+        let senders = std::mem::take(&mut self.taken).into_iter().map(|(sender, _)| sender).collect();
+        self.proposals.queue.lock().appended.push_back(Appended { at, bytes, senders });
     }
 
     fn settled(self: Box<Self>, outcome: Result<Proposed, ProposeError>) {
@@ -231,14 +231,14 @@ impl Gather for Batch {
             };
             queue.release(self.taken.len(), self.taken.iter().map(|(_, bytes)| bytes).sum());
             drop(queue);
-            return refuse(self.taken.into_iter().map(|(answer, _)| answer), &why);
+            return fail_all(self.taken.into_iter().map(|(sender, _)| sender), &why);
         };
         // A later leader may commit or truncate it.
         let Some(lost) = queue.appended.iter().position(|batch| batch.at == at) else { return };
         let Some(batch) = queue.appended.remove(lost) else { return };
-        queue.release(batch.answers.len(), batch.bytes);
+        queue.release(batch.senders.len(), batch.bytes);
         drop(queue);
-        refuse(batch.answers.into_iter(), &Error::Unknown);
+        fail_all(batch.senders.into_iter(), &Error::Unknown);
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use ottla_raft::message::ApiVersionsResponse;
-use ottla_raft::{Fault, Request as RaftAsks, Response as RaftAnswers};
+use ottla_raft::{Fault, Request as RaftRequest, Response as RaftResponse};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::body::Body;
@@ -17,12 +17,12 @@ use tonic::{Code, Request, Response, Status};
 use tonic_health::ServingStatus;
 use tonic_health::server::{HealthReporter, HealthService};
 
+use crate::bootstrap::VERSIONS;
 use crate::convert::{address_to_wire, request_from_wire, response_to_wire};
-use crate::founding::VERSIONS;
 use crate::member::Member;
 use crate::messages as wire;
 use crate::messages::peer_server::{Peer, PeerServer};
-use crate::messages::raft_response::Body as AnswerBody;
+use crate::messages::raft_response::Body as ResponseBody;
 use crate::messages::state_machine_server::{StateMachine, StateMachineServer};
 use crate::network::WINDOW_BYTES;
 use crate::peers::MAX_PEER_MESSAGE_BYTES;
@@ -86,9 +86,9 @@ pub(crate) fn services(member: Arc<Member>, tls: Option<&Tls>) -> Result<Service
 pub(crate) fn routes(member: &Arc<Member>) -> Routes {
     let largest = member.max_command_bytes + ENVELOPE_BYTES;
     Routes::default()
-        .with(PeerServer::new(ForPeers(member.clone())).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
-        .with(StateMachineServer::new(ForPrograms(member.clone())).max_decoding_message_size(largest))
-        .telling_limit(member.max_command_bytes)
+        .with(PeerServer::new(PeerService(member.clone())).max_decoding_message_size(MAX_PEER_MESSAGE_BYTES))
+        .with(StateMachineServer::new(ClientService(member.clone())).max_decoding_message_size(largest))
+        .with_size_limit_error(member.max_command_bytes)
 }
 
 /// Converts tonic's rejection of an oversized message into [`Error::TooLarge`]. Nothing else here returns
@@ -106,14 +106,14 @@ fn too_large(status: &Status, limit: usize) -> Option<Error> {
 
 /// Keeps the health service up to date: a member is SERVING while it knows a leader.
 async fn report_health(member: Arc<Member>, health: HealthReporter) {
-    let mut news = member.progress.leadership.subscribe();
+    let mut leader_changes = member.progress.leadership.subscribe();
     loop {
-        let is_well = news.borrow_and_update().leader.is_some();
-        let status = if is_well { ServingStatus::Serving } else { ServingStatus::NotServing };
-        for service in ["", StateMachineServer::<ForPrograms>::NAME] {
+        let is_serving = leader_changes.borrow_and_update().leader.is_some();
+        let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
+        for service in ["", StateMachineServer::<ClientService>::NAME] {
             health.set_service_status(service, status).await;
         }
-        if news.changed().await.is_err() {
+        if leader_changes.changed().await.is_err() {
             return;
         }
     }
@@ -138,18 +138,18 @@ impl Routes {
     }
 
     /// Makes the last added service return [`Error::TooLarge`] for any message above its limit.
-    fn telling_limit(mut self, limit: usize) -> Routes {
+    fn with_size_limit_error(mut self, limit: usize) -> Routes {
         let Some((name, route)) = self.0.pop() else { return self };
-        let telling: Route = Arc::new(move |request| {
+        let wrapped: Route = Arc::new(move |request| {
             let answer = route(request);
             Box::pin(async move {
                 let Ok(answer) = answer.await;
-                let refusal =
+                let rejection =
                     Status::from_header_map(answer.headers()).and_then(|status| too_large(&status, limit));
-                Ok::<_, Infallible>(refusal.map_or(answer, |refusal| Status::from(refusal).into_http()))
+                Ok::<_, Infallible>(rejection.map_or(answer, |rejection| Status::from(rejection).into_http()))
             })
         });
-        self.0.push((name, telling));
+        self.0.push((name, wrapped));
         self
     }
 }
@@ -168,18 +168,18 @@ impl Service<http::Request<Body>> for Routes {
         match self.0.iter().find(|(known, _)| *known == name) {
             Some((_, route)) => route(request),
             None => {
-                let refusal = Status::unimplemented(format!("there is no service '{name}' here"));
-                Box::pin(async move { Ok(refusal.into_http()) })
+                let rejection = Status::unimplemented(format!("there is no service '{name}' here"));
+                Box::pin(async move { Ok(rejection.into_http()) })
             }
         }
     }
 }
 
 /// The service for other members.
-struct ForPeers(Arc<Member>);
+struct PeerService(Arc<Member>);
 
 #[tonic::async_trait]
-impl Peer for ForPeers {
+impl Peer for PeerService {
     async fn identify(
         &self,
         _: Request<wire::IdentifyRequest>,
@@ -205,19 +205,19 @@ impl Peer for ForPeers {
         let request = request_from_wire(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let begun = match &request {
-            RaftAsks::BeginQuorumEpoch(begin) => Some((begin.leader_id, begin.epoch)),
+            RaftRequest::BeginQuorumEpoch(begin) => Some((begin.leader_id, begin.epoch)),
             _ => None,
         };
         let response = match request {
-            RaftAsks::ApiVersions => {
+            RaftRequest::ApiVersions => {
                 let kraft_versions = Some(VERSIONS);
-                RaftAnswers::ApiVersions(ApiVersionsResponse { error: Fault::None, kraft_versions })
+                RaftResponse::ApiVersions(ApiVersionsResponse { error: Fault::None, kraft_versions })
             }
             request => self.0.exchange_here(request).await?,
         };
         let mut response = response_to_wire(response)
             .ok_or_else(|| Status::internal("this response type is not sent between members"))?;
-        if let (Some((leader, epoch)), Some(AnswerBody::BeginEpoch(answer))) = (begun, &mut response.body)
+        if let (Some((leader, epoch)), Some(ResponseBody::BeginEpoch(answer))) = (begun, &mut response.body)
             && response.error == 0
         {
             answer.promised_ms = self.0.promise(leader, epoch).await;
@@ -237,10 +237,10 @@ impl Peer for ForPeers {
 }
 
 /// The service for clients, and for members that forward to the leader.
-struct ForPrograms(Arc<Member>);
+struct ClientService(Arc<Member>);
 
 #[tonic::async_trait]
-impl StateMachine for ForPrograms {
+impl StateMachine for ClientService {
     async fn propose(
         &self,
         request: Request<wire::ProposeRequest>,

@@ -45,6 +45,7 @@ pub struct Settings {
     pub snapshot_after_bytes: usize,
     /// How long a call keeps looking for a leader before it fails with [`Error::NoLeader`]. The default is 5
     /// s.
+    #[doc(alias = "retry_timeout")]
     pub patience: Duration,
     /// The election timeout: how long a leader may be silent before it is replaced. The default is 1 s. A
     /// leader that refuses connections is replaced immediately.
@@ -123,27 +124,27 @@ impl Settings {
 
     /// Validates the settings without I/O, and returns the members with parsed addresses.
     pub(crate) fn check(&self) -> Result<Vec<(i32, HostPort)>, Error> {
-        let refuse = |what: String| Err(Error::Settings(what));
+        let invalid = |reason: String| Err(Error::Settings(reason));
         if self.cluster.is_empty() {
-            return refuse("the cluster needs a name".to_owned());
+            return invalid("the cluster needs a name".to_owned());
         }
         if self.id < 0 {
-            return refuse(format!("the member's id is {}; it must not be negative", self.id));
+            return invalid(format!("the member's id is {}; it must not be negative", self.id));
         }
         if self.max_command_bytes == 0 || self.max_command_bytes > LARGEST_COMMAND {
-            return refuse(format!(
+            return invalid(format!(
                 "max_command_bytes is {}; it must be between 1 and {LARGEST_COMMAND}",
                 self.max_command_bytes
             ));
         }
         if self.max_waiting_commands == 0 || self.max_waiting_bytes < self.max_command_bytes {
-            return refuse(
+            return invalid(
                 "max_waiting_commands and max_waiting_bytes must allow at least one command".to_owned(),
             );
         }
         if self.read_lease > self.leader_timeout / 2 {
             let (lease, timeout) = (self.read_lease, self.leader_timeout);
-            return refuse(format!(
+            return invalid(format!(
                 "read_lease is {lease:?}; it must be at most half of leader_timeout, {timeout:?}"
             ));
         }
@@ -152,10 +153,10 @@ impl Settings {
         for (id, address) in &self.members {
             let at = host_port(address)?;
             if members.iter().any(|(other, _)| other == id) {
-                return refuse(format!("member {id} is listed twice"));
+                return invalid(format!("member {id} is listed twice"));
             }
             if *id == self.id && at != own {
-                return refuse(format!("member {id} is listed at {address}, and is at {}", self.address));
+                return invalid(format!("member {id} is listed at {address}, and is at {}", self.address));
             }
             members.push((*id, at));
         }
@@ -180,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_work_is_refused_with_its_reason() {
+    fn invalid_settings_are_rejected_with_a_reason() {
         let good = || Settings::new("c", 1, "localhost:7001", "d");
         let refused = |settings: Settings, why: &str| {
             let error = settings.check().unwrap_err().to_string();

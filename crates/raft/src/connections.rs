@@ -122,11 +122,11 @@ impl Connections {
 
     /// Returns the peer of the in-flight request with this correlation id.
     pub(crate) fn expected_from(&self, correlation: u64) -> Option<i32> {
-        self.asked(correlation).map(|(id, _)| id)
+        self.in_flight_request(correlation).map(|(id, _)| id)
     }
 
     /// Returns the peer and the send time of the in-flight request with this correlation id.
-    pub(crate) fn asked(&self, correlation: u64) -> Option<(i32, Millis)> {
+    pub(crate) fn in_flight_request(&self, correlation: u64) -> Option<(i32, Millis)> {
         self.links.iter().find_map(|(id, link)| match link {
             Link::Awaiting { correlation: waiting, until } if *waiting == correlation => {
                 Some((*id, until - self.timeout_ms))
@@ -136,9 +136,9 @@ impl Connections {
     }
 
     /// Completes a request and starts the backoff if it failed. Does nothing if the request was reset.
-    pub(crate) fn answered(&mut self, correlation: u64, well: bool, now: Millis) {
+    pub(crate) fn complete_request(&mut self, correlation: u64, succeeded: bool, now: Millis) {
         let Some(id) = self.expected_from(correlation) else { return };
-        if well {
+        if succeeded {
             self.links.remove(&id);
         } else {
             self.links.insert(id, Link::BackingOff { until: now + self.backoff_ms });

@@ -20,7 +20,6 @@
 //! The caller owns the log. The node keeps only a [`LogView`]: the start and end offsets, epochs and
 //! snapshots. [`invariants`] lists the numbered rules that it asserts.
 
-mod answer;
 mod config;
 mod connections;
 pub mod effect;
@@ -31,6 +30,7 @@ mod log_view;
 pub mod message;
 mod node;
 mod outcome;
+mod response;
 pub mod role;
 mod serve;
 mod transition;

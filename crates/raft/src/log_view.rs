@@ -19,7 +19,7 @@ impl SnapshotId {
     pub const BOOTSTRAP: SnapshotId = SnapshotId { epoch: 0, end_offset: 0 };
 }
 
-/// Where an epoch ends in some log.
+/// An epoch and its end offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EpochEnd {
     /// The epoch.

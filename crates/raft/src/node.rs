@@ -30,7 +30,7 @@ pub struct Node {
     pub(crate) high_watermark: Option<Offset>,
     pub(crate) effects: VecDeque<Effect>,
     pub(crate) correlation: u64,
-    pub(crate) read_answers: VecDeque<(ReadId, Result<Offset, NotLeader>)>,
+    pub(crate) completed_reads: VecDeque<(ReadId, Result<Offset, NotLeader>)>,
     flush: Option<(u64, Offset)>,
     flush_token: u64,
     pub(crate) announced: LeaderAndEpoch,
@@ -65,7 +65,7 @@ impl Node {
             high_watermark: None,
             effects: VecDeque::new(),
             correlation: 0,
-            read_answers: VecDeque::new(),
+            completed_reads: VecDeque::new(),
             flush: None,
             flush_token: 0,
             announced: LeaderAndEpoch { leader: None, epoch: -1, epoch_start: None },
@@ -107,8 +107,8 @@ impl Node {
 
     /// Reports that the [`Effect::Flush`] with this token has completed.
     pub fn handle_flushed(&mut self, now: Millis, token: u64) {
-        if let Some((asked, up_to)) = self.flush
-            && asked == token
+        if let Some((pending, up_to)) = self.flush
+            && pending == token
         {
             self.flush = None;
             self.log.set_flushed(up_to);
@@ -139,7 +139,7 @@ impl Node {
         Ok(Proposed { base_offset, last_offset, epoch: self.epoch })
     }
 
-    /// Asks a leader to step down, if it still leads `epoch`.
+    /// Resigns if this node is still the leader of `epoch`.
     pub fn resign(&mut self, now: Millis, epoch: LeaderEpoch) {
         if let Role::Leader(role) = &mut self.role
             && self.epoch == epoch
@@ -257,7 +257,7 @@ impl Node {
     /// Returns whether this node may start an election. A voter may. So may a former voter whose removal is
     /// not known to be committed: if the others lack that change, they may need its vote or its log, and
     /// could otherwise stay without a leader (Raft dissertation, 4.2.2).
-    pub(crate) fn may_run(&self) -> bool {
+    pub(crate) fn may_start_election(&self) -> bool {
         let unsettled =
             self.voters_offset().is_some_and(|set| self.high_watermark.is_none_or(|hw| hw <= set));
         let was_voter = self.voters.previous().is_some_and(|before| before.contains(&self.config.key()));
@@ -311,7 +311,7 @@ impl Node {
                 role.reads.voters_changed(next);
             }
         }
-        self.answer_parked(now, |parked| parked.fetch.offset <= last_offset);
+        self.complete_parked_fetches(now, |parked| parked.fetch.offset <= last_offset);
         last_offset
     }
 

@@ -73,7 +73,7 @@ pub enum UpgradeError {
     /// Only leaders upgrade.
     #[error(transparent)]
     NotLeader(#[from] NotLeader),
-    /// The level cannot be reached from here; the text says why.
+    /// The requested level is not a valid upgrade.
     #[error("invalid update of kraft.version from {from} to {to}: {why}")]
     Invalid {
         /// Finalized level.

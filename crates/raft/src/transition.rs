@@ -64,12 +64,12 @@ impl Node {
     /// Returns the first election time of a node that starts without a leader. Unlike Kafka, it need not wait
     /// for a timeout: if a leader exists, the voters in contact with it reject the pre-vote and name it.
     /// Nodes that start together therefore elect a leader quickly.
-    fn first_election(&mut self, now: Millis, patient: Millis) -> Millis {
+    fn first_election(&mut self, now: Millis, regular_deadline: Millis) -> Millis {
         if !self.config.early_start {
-            return patient;
+            return regular_deadline;
         }
         // Leave time to discover an existing leader.
-        now + EARLY_STEP_MS + self.early_turn(None)
+        now + EARLY_STEP_MS + self.early_election_delay(None)
     }
 
     /// Returns a random time in [T, 2T) from now, where T is the election timeout.
@@ -108,7 +108,7 @@ impl Node {
             self.persist();
         }
         match old {
-            Role::Leader(old) => self.dismiss_leader(*old),
+            Role::Leader(old) => self.fail_leader_requests(*old),
             Role::Follower(Follower { download: Some(download), .. }) if !download.installing => {
                 self.effects.push_back(Effect::AbandonSnapshot { id: download.id });
             }
@@ -118,19 +118,19 @@ impl Node {
     }
 
     /// Fails all requests that were waiting on the former leader.
-    fn dismiss_leader(&mut self, old: Leader) {
+    fn fail_leader_requests(&mut self, old: Leader) {
         for parked in old.parked {
-            let response = self.fetch_refusal(Fault::NotLeaderOrFollower, &parked.listener);
+            let response = self.fetch_error_response(Fault::NotLeaderOrFollower, &parked.listener);
             self.reply(parked.request, response);
         }
         let mut reads = old.reads;
-        self.refuse_reads(reads.take_all());
-        let refusal = || ChangeResponse { error: Fault::NotLeaderOrFollower, message: None };
+        self.reject_reads(reads.take_all());
+        let rejection = || ChangeResponse { error: Fault::NotLeaderOrFollower, message: None };
         if let Some(request) = old.adding.and_then(|adding| adding.request) {
-            self.reply(request, Response::AddVoter(refusal()));
+            self.reply(request, Response::AddVoter(rejection()));
         }
         if let Some(removing) = old.removing {
-            self.reply(removing.request, Response::RemoveVoter(refusal()));
+            self.reply(removing.request, Response::RemoveVoter(rejection()));
         }
     }
 
@@ -159,7 +159,7 @@ impl Node {
         };
         let election_at = match inherited {
             // A removed voter runs only as a last resort, so it waits longer.
-            _ if !self.is_voter() && self.may_run() => {
+            _ if !self.is_voter() && self.may_start_election() => {
                 self.election_deadline(now) + 4 * self.config.election_timeout_ms
             }
             _ if !self.is_voter() => NEVER,

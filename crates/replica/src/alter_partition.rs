@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use ottla_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response};
 use ottla_replication::BrokerId;
-use ottla_replication::leader::{AlterPartitionAnswer, InSync, Proposal, Recovery, Refusal};
+use ottla_replication::leader::{AlterIsrError, AlterPartitionResult, InSync, Proposal, Recovery};
 use uuid::Uuid;
 
 /// A partition: its topic's id and its index.
@@ -40,23 +40,23 @@ pub fn alter_partition<'a>(
     AlterPartitionRequest { broker_id, broker_epoch, topics }
 }
 
-/// Returns each partition's result, for [`Replica::answered`](crate::Replica::answered). The map is empty
-/// after a top-level error; treat that as [`Refusal::Other`] for every partition.
+/// Returns each partition's result, for [`crate::Replica::handle_alter_partition_response`]. The map is empty
+/// after a top-level error; treat that as [`AlterIsrError::Other`] for every partition.
 #[must_use]
-pub fn altered_partitions(response: &AlterPartitionResponse) -> BTreeMap<Key, AlterPartitionAnswer> {
+pub fn altered_partitions(response: &AlterPartitionResponse) -> BTreeMap<Key, AlterPartitionResult> {
     if response.error_code != 0 {
         return BTreeMap::new();
     }
-    let answers = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|data| ((topic.topic_id, data.partition_index), answer(data)))
+    let results = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|data| ((topic.topic_id, data.partition_index), partition_result(data)))
     });
-    answers.collect()
+    results.collect()
 }
 
-fn answer(data: &alter_partition_response::PartitionData) -> AlterPartitionAnswer {
-    AlterPartitionAnswer::Refused(match ErrorCode::from_i16(data.error_code) {
+fn partition_result(data: &alter_partition_response::PartitionData) -> AlterPartitionResult {
+    AlterPartitionResult::Refused(match ErrorCode::from_i16(data.error_code) {
         Some(ErrorCode::None) => {
-            return AlterPartitionAnswer::Committed {
+            return AlterPartitionResult::Committed {
                 leader_epoch: data.leader_epoch,
                 partition_epoch: data.partition_epoch,
                 isr: data.isr.clone(),
@@ -66,14 +66,14 @@ fn answer(data: &alter_partition_response::PartitionData) -> AlterPartitionAnswe
                 },
             };
         }
-        Some(ErrorCode::OperationNotAttempted) => Refusal::OperationNotAttempted,
-        Some(ErrorCode::IneligibleReplica) => Refusal::IneligibleReplica,
-        Some(ErrorCode::UnknownTopicOrPartition) => Refusal::UnknownTopicOrPartition,
-        Some(ErrorCode::UnknownTopicId) => Refusal::UnknownTopicId,
-        Some(ErrorCode::FencedLeaderEpoch) => Refusal::FencedLeaderEpoch,
-        Some(ErrorCode::InvalidUpdateVersion) => Refusal::InvalidUpdateVersion,
-        Some(ErrorCode::InvalidRequest) => Refusal::InvalidRequest,
-        Some(ErrorCode::NewLeaderElected) => Refusal::NewLeaderElected,
-        _ => Refusal::Other,
+        Some(ErrorCode::OperationNotAttempted) => AlterIsrError::OperationNotAttempted,
+        Some(ErrorCode::IneligibleReplica) => AlterIsrError::IneligibleReplica,
+        Some(ErrorCode::UnknownTopicOrPartition) => AlterIsrError::UnknownTopicOrPartition,
+        Some(ErrorCode::UnknownTopicId) => AlterIsrError::UnknownTopicId,
+        Some(ErrorCode::FencedLeaderEpoch) => AlterIsrError::FencedLeaderEpoch,
+        Some(ErrorCode::InvalidUpdateVersion) => AlterIsrError::InvalidUpdateVersion,
+        Some(ErrorCode::InvalidRequest) => AlterIsrError::InvalidRequest,
+        Some(ErrorCode::NewLeaderElected) => AlterIsrError::NewLeaderElected,
+        _ => AlterIsrError::Other,
     })
 }

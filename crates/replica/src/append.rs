@@ -49,7 +49,7 @@ impl TransactionCheck {
 
 /// The reason why a batch was not appended.
 #[derive(Debug)]
-pub enum AppendRefusal {
+pub enum AppendRejection {
     /// The partition does not accept appends now.
     Code(ErrorCode),
     /// The batch failed validation.
@@ -96,8 +96,8 @@ impl Replica {
         wall_ms: i64,
         guard: Option<VerificationGuard>,
         host: &impl Host,
-    ) -> Result<Appended, AppendRefusal> {
-        self.check_leader(-1).map_err(AppendRefusal::Code)?;
+    ) -> Result<Appended, AppendRejection> {
+        self.check_leader(-1).map_err(AppendRejection::Code)?;
         let mut append = LeaderAppend::from_client(wall_ms, self.leader_epoch);
         if accepted.batch.is_transactional() {
             append.transaction = TransactionCheck { guard, version: 0 }.with(host);
@@ -148,19 +148,19 @@ impl Replica {
         let transaction = check.with(host);
         let append = LeaderAppend { now_ms: wall_ms, leader_epoch, origin: Origin::Coordinator, transaction };
         let accepted = Accepted { batch, timestamp: (TimestampType::CreateTime, batch.max_timestamp) };
-        self.write(&append, accepted, host).map_err(|refusal| match refusal {
-            AppendRefusal::Code(code) => code,
-            AppendRefusal::Rejected(_) => ErrorCode::UnknownServerError,
+        self.write(&append, accepted, host).map_err(|rejection| match rejection {
+            AppendRejection::Code(code) => code,
+            AppendRejection::Rejected(_) => ErrorCode::UnknownServerError,
             // The transaction has ended, or the marker comes from a fenced coordinator.
-            AppendRefusal::Sequence(code, message) => {
+            AppendRejection::Sequence(code, message) => {
                 info!("partition {self:?} rejected a coordinator's batch: {message}");
                 code
             }
-            AppendRefusal::Full(message) => {
+            AppendRejection::Full(message) => {
                 error!("failed to append to partition {self:?}: {message}; delete topics, lower their retention or enlarge the disk");
                 ErrorCode::KafkaStorageError
             }
-            AppendRefusal::Storage(message) => {
+            AppendRejection::Storage(message) => {
                 error!("failed to append to partition {self:?}: {message}");
                 ErrorCode::KafkaStorageError
             }
@@ -172,11 +172,11 @@ impl Replica {
         append: &LeaderAppend,
         accepted: Accepted<'_>,
         host: &impl Host,
-    ) -> Result<Appended, AppendRefusal> {
+    ) -> Result<Appended, AppendRejection> {
         let (Some(log), Role::Leads(leader)) = (&mut self.log, &mut self.role) else {
-            return Err(AppendRefusal::Code(ErrorCode::NotLeaderOrFollower));
+            return Err(AppendRejection::Code(ErrorCode::NotLeaderOrFollower));
         };
-        let appended = log.append_as_leader(append, &[accepted]).map_err(refusal)?;
+        let appended = log.append_as_leader(append, &[accepted]).map_err(rejection)?;
         let mut flush_due = appended.flush_due;
         if appended.duplicate {
             // The original batch may not be flushed yet.
@@ -207,16 +207,16 @@ impl Replica {
     }
 }
 
-fn refusal(error: AppendError) -> AppendRefusal {
+fn rejection(error: AppendError) -> AppendRejection {
     let code = match &error {
         AppendError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
         AppendError::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
         AppendError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
         AppendError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
-        AppendError::Storage(Error::DiskFull { .. }) => return AppendRefusal::Full(error.to_string()),
-        AppendError::Storage(error) => return AppendRefusal::Storage(error.to_string()),
-        other => return AppendRefusal::Storage(other.to_string()),
+        AppendError::Storage(Error::DiskFull { .. }) => return AppendRejection::Full(error.to_string()),
+        AppendError::Storage(error) => return AppendRejection::Storage(error.to_string()),
+        other => return AppendRejection::Storage(other.to_string()),
     };
-    AppendRefusal::Sequence(code, error.to_string())
+    AppendRejection::Sequence(code, error.to_string())
 }

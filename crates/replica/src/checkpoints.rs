@@ -78,53 +78,53 @@ impl Checkpoints {
 /// files are rewritten.
 #[derive(Debug, Default)]
 pub struct Unopened {
-    held: HashMap<Name, Checkpoints>,
+    present: HashMap<Name, Checkpoints>,
     /// Entries of partitions that are no longer in the directory.
-    gone: HashMap<Name, Checkpoints>,
+    absent: HashMap<Name, Checkpoints>,
 }
 
 impl Unopened {
     /// Returns whether the partition is in the directory and not open yet.
     #[must_use]
     pub fn holds(&self, topic: &Arc<str>, index: i32) -> bool {
-        self.held.contains_key(&(topic.clone(), index))
+        self.present.contains_key(&(topic.clone(), index))
     }
 
     /// Returns whether every partition of the directory has been opened.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.present.is_empty()
     }
 
     /// Returns the topic and index of each unopened partition.
     pub fn names(&self) -> impl Iterator<Item = (&str, i32)> {
-        self.held.keys().map(|(topic, index)| (&**topic, *index))
+        self.present.keys().map(|(topic, index)| (&**topic, *index))
     }
 
     /// Removes and returns the checkpoints of a partition that is about to be opened or created. Pass them to
     /// [`CheckpointFiles::opened`].
     pub fn take(&mut self, topic: &Arc<str>, index: i32) -> Checkpoints {
         let name = (topic.clone(), index);
-        let taken = self.held.remove(&name).or_else(|| self.gone.remove(&name)).unwrap_or_default();
-        if self.held.is_empty() {
+        let taken = self.present.remove(&name).or_else(|| self.absent.remove(&name)).unwrap_or_default();
+        if self.present.is_empty() {
             // Free the map's capacity.
-            self.held = HashMap::new();
+            self.present = HashMap::new();
         }
         taken
     }
 
     /// Records that an unopened partition's directory was renamed, so its entries are no longer written.
-    pub fn put_aside(&mut self, topic: &Arc<str>, index: i32) {
+    pub fn mark_renamed(&mut self, topic: &Arc<str>, index: i32) {
         let name = (topic.clone(), index);
-        if let Some(said) = self.held.remove(&name) {
-            self.gone.insert(name, said);
+        if let Some(checkpoints) = self.present.remove(&name) {
+            self.absent.insert(name, checkpoints);
         }
     }
 
     /// Returns the entries that a checkpoint file must keep for the unopened partitions.
     pub fn entries(&self, kind: CheckpointKind) -> impl Iterator<Item = CheckpointEntry> {
-        self.held.iter().filter_map(move |((topic, index), said)| {
-            let offset = said.of_kind(kind).filter(|offset| *offset > 0)?;
+        self.present.iter().filter_map(move |((topic, index), checkpoints)| {
+            let offset = checkpoints.of_kind(kind).filter(|offset| *offset > 0)?;
             Some(CheckpointEntry { topic: topic.clone(), partition: *index, offset })
         })
     }
@@ -135,9 +135,9 @@ impl Unopened {
 pub struct CheckpointFiles {
     dir: LogDir,
     /// The last content read from or written to each file.
-    said: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
+    contents: HashMap<CheckpointKind, Vec<CheckpointEntry>>,
     /// The number of log truncations so far.
-    cuts: u64,
+    truncations: u64,
 }
 
 impl CheckpointFiles {
@@ -149,9 +149,9 @@ impl CheckpointFiles {
         dir: &LogDir,
         partitions: impl IntoIterator<Item = Name>,
     ) -> Result<(CheckpointFiles, Unopened), Error> {
-        let mut files = CheckpointFiles { dir: dir.clone(), said: HashMap::new(), cuts: 0 };
-        let held = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
-        let mut unopened = Unopened { held, gone: HashMap::new() };
+        let mut files = CheckpointFiles { dir: dir.clone(), contents: HashMap::new(), truncations: 0 };
+        let present = partitions.into_iter().map(|name| (name, Checkpoints::default())).collect();
+        let mut unopened = Unopened { present, absent: HashMap::new() };
         for kind in KINDS {
             let entries = match dir.read_checkpoint(kind) {
                 // Losing this file only means that the logs are compacted from the start again, so they are
@@ -166,14 +166,14 @@ impl CheckpointFiles {
             };
             for CheckpointEntry { topic, partition, offset } in &entries {
                 let name = (topic.clone(), *partition);
-                let said = match unopened.held.get_mut(&name) {
-                    Some(said) => said,
-                    None => unopened.gone.entry(name).or_default(),
+                let checkpoints = match unopened.present.get_mut(&name) {
+                    Some(checkpoints) => checkpoints,
+                    None => unopened.absent.entry(name).or_default(),
                 };
-                *said.of_kind_mut(kind) = *offset;
+                *checkpoints.of_kind_mut(kind) = *offset;
             }
             if !entries.is_empty() {
-                files.said.insert(kind, entries);
+                files.contents.insert(kind, entries);
             }
         }
         Ok((files, unopened))
@@ -181,23 +181,23 @@ impl CheckpointFiles {
 
     /// Returns a partition's offset in one checkpoint file.
     #[must_use]
-    pub fn says(&self, kind: CheckpointKind, topic: &str, index: i32) -> Option<i64> {
-        let entry = self.said.get(&kind)?.iter().find(|it| it.partition == index && *it.topic == *topic);
+    pub fn offset(&self, kind: CheckpointKind, topic: &str, index: i32) -> Option<i64> {
+        let entry = self.contents.get(&kind)?.iter().find(|it| it.partition == index && *it.topic == *topic);
         entry.map(|entry| entry.offset)
     }
 
     /// Returns the number of log truncations so far. Read it before collecting the offsets for
     /// [`CheckpointFiles::write`].
     #[must_use]
-    pub fn cuts(&self) -> u64 {
-        self.cuts
+    pub fn truncations(&self) -> u64 {
+        self.truncations
     }
 
     /// Writes a checkpoint file, unless its content is unchanged: an idle node writes nothing. `entries` must
     /// cover both the open and the [unopened](Unopened::entries) partitions.
     ///
     /// Returns whether the file is up to date. The recovery point and cleaner checkpoints are not written if
-    /// a log was truncated after `cuts` was read, because `entries` may then be ahead of that log.
+    /// a log was truncated after `truncations` was read, because `entries` may then be ahead of that log.
     ///
     /// # Errors
     /// The file could not be written.
@@ -205,16 +205,17 @@ impl CheckpointFiles {
         &mut self,
         kind: CheckpointKind,
         mut entries: Vec<CheckpointEntry>,
-        cuts: u64,
+        truncations: u64,
     ) -> Result<bool, Error> {
-        let vouches = matches!(kind, CheckpointKind::RecoveryPoint | CheckpointKind::Cleaner);
-        if vouches && cuts != self.cuts && !mutant::is("checkpoint-of-before-a-cut") {
+        let must_not_exceed_log = matches!(kind, CheckpointKind::RecoveryPoint | CheckpointKind::Cleaner);
+        if must_not_exceed_log && truncations != self.truncations && !mutant::is("checkpoint-of-before-a-cut")
+        {
             return Ok(false);
         }
         entries.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        if self.said.get(&kind) != Some(&entries) {
+        if self.contents.get(&kind) != Some(&entries) {
             self.dir.write_checkpoint(kind, entries.clone())?;
-            self.said.insert(kind, entries);
+            self.contents.insert(kind, entries);
         }
         Ok(true)
     }
@@ -231,13 +232,13 @@ impl CheckpointFiles {
         recovery_point: i64,
         first_dirty: i64,
     ) -> Result<(), Error> {
-        self.cuts += 1;
+        self.truncations += 1;
         self.lower_one(CheckpointKind::RecoveryPoint, topic, index, recovery_point)?;
         self.lower_one(CheckpointKind::Cleaner, topic, index, first_dirty)
     }
 
     fn lower_one(&mut self, kind: CheckpointKind, topic: &str, index: i32, offset: i64) -> Result<(), Error> {
-        let Some(entries) = self.said.get_mut(&kind) else { return Ok(()) };
+        let Some(entries) = self.contents.get_mut(&kind) else { return Ok(()) };
         let is_above =
             |it: &CheckpointEntry| it.partition == index && it.offset > offset && *it.topic == *topic;
         let Some(at) = entries.iter().position(is_above) else { return Ok(()) };
@@ -255,8 +256,14 @@ impl CheckpointFiles {
     ///
     /// # Errors
     /// A file could not be written.
-    pub fn opened(&mut self, said: &Checkpoints, log: &Log, topic: &str, index: i32) -> Result<(), Error> {
-        match said.exceed(log) {
+    pub fn opened(
+        &mut self,
+        checkpoints: &Checkpoints,
+        log: &Log,
+        topic: &str,
+        index: i32,
+    ) -> Result<(), Error> {
+        match checkpoints.exceed(log) {
             true => self.lower(topic, index, log.recovery_point(), log.first_dirty()),
             false => Ok(()),
         }
@@ -290,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_vouched_for_that_a_log_has_not() {
+    fn checkpoints_are_never_ahead_of_the_log() {
         let temp = tempfile::tempdir().expect("a directory");
         let dir = LogDir::open(temp.path(), DirOptions::default()).expect("a log directory");
         let points = || dir.read_checkpoint(CheckpointKind::RecoveryPoint).expect("readable");
@@ -298,30 +305,31 @@ mod tests {
         let kind = CheckpointKind::RecoveryPoint;
         dir.write_checkpoint(kind, ["gone", "later", "shorter"].map(|topic| entry(topic, 70))).expect("room");
 
-        let held = ["later", "shorter"].map(|topic| (topic.into(), 0));
-        let (mut files, mut unopened) = CheckpointFiles::read(&dir, held).expect("readable");
-        for (topic, is_held) in [("gone", false), ("shorter", true)] {
+        let present = ["later", "shorter"].map(|topic| (topic.into(), 0));
+        let (mut files, mut unopened) = CheckpointFiles::read(&dir, present).expect("readable");
+        for (topic, is_throttled) in [("gone", false), ("shorter", true)] {
             let name: Arc<str> = topic.into();
-            assert_eq!(unopened.holds(&name, 0), is_held);
-            let said = unopened.take(&name, 0);
-            assert_eq!(said.recovery_point, 70, "{topic}");
-            let opened = opening(&dir, topic, 1, is_held.then_some(said)).open().expect("an empty log");
+            assert_eq!(unopened.holds(&name, 0), is_throttled);
+            let checkpoints = unopened.take(&name, 0);
+            assert_eq!(checkpoints.recovery_point, 70, "{topic}");
+            let opened =
+                opening(&dir, topic, 1, is_throttled.then_some(checkpoints)).open().expect("an empty log");
             let Opened::Log(log, _) = opened else { panic!("{topic} has its own id") };
-            files.opened(&said, &log, topic, 0).expect("room");
-            assert_eq!(files.says(kind, topic, 0), Some(0));
+            files.opened(&checkpoints, &log, topic, 0).expect("room");
+            assert_eq!(files.offset(kind, topic, 0), Some(0));
         }
         assert_eq!(points(), [entry("gone", 0), entry("later", 70), entry("shorter", 0)]);
 
         // An unopened partition keeps its entry.
         let entries = [entry("shorter", 5)].into_iter().chain(unopened.entries(kind)).collect();
-        let cuts = files.cuts();
-        assert!(files.write(kind, entries, cuts).expect("room"));
+        let truncations = files.truncations();
+        assert!(files.write(kind, entries, truncations).expect("room"));
         assert_eq!(points(), [entry("later", 70), entry("shorter", 5)]);
         files.lower("shorter", 0, 2, 0).expect("room");
-        let outrun = files.write(kind, vec![entry("shorter", 9)], cuts).expect("room");
-        assert!(!outrun, "it was said before the log was cut");
-        assert_eq!(files.says(kind, "shorter", 0), Some(2));
-        unopened.put_aside(&"later".into(), 0);
+        let outrun = files.write(kind, vec![entry("shorter", 9)], truncations).expect("room");
+        assert!(!outrun, "it was checkpoints before the log was cut");
+        assert_eq!(files.offset(kind, "shorter", 0), Some(2));
+        unopened.mark_renamed(&"later".into(), 0);
         assert!(unopened.is_empty());
         assert_eq!(unopened.take(&"later".into(), 0).recovery_point, 70, "another one may get its name");
     }

@@ -1,7 +1,7 @@
 //! Log compaction of one replica, step by step (Kafka's `Cleaner`).
 //!
 //! Steps that need the replica are short; the long ones need only its files. A [`Cleaning`] therefore borrows
-//! the replica from its [`Holder`] for each step. In between, the replica can serve requests, be truncated or
+//! the replica from its [`ReplicaOwner`] for each step. In between, the replica can serve requests, be truncated or
 //! be removed.
 
 use ottla_log::{
@@ -12,7 +12,7 @@ use ottla_log::{
 use crate::Replica;
 
 /// The owner of a replica whose log is being compacted.
-pub trait Holder {
+pub trait ReplicaOwner {
     /// Runs `act` on the replica. Returns `None` if the replica was removed or its log was replaced.
     fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R>;
 
@@ -53,7 +53,7 @@ pub struct Compacted {
 
 /// The outcome of one compaction step.
 #[derive(Debug, Clone, Copy)]
-pub enum Turn {
+pub enum CleaningStep {
     /// More steps are needed.
     GoesOn,
     /// The compaction has finished.
@@ -74,57 +74,57 @@ impl Cleaning {
     ///
     /// # Errors
     /// The disk failed, or a batch cannot be read. The log stays as it is.
-    pub fn turn(
+    pub fn step(
         &mut self,
-        holder: &mut impl Holder,
-        tools: &mut Compactor,
+        owner: &mut impl ReplicaOwner,
+        compactor: &mut Compactor,
         pace: Pace<'_>,
-    ) -> Result<Turn, Error> {
-        let Some((compaction, from)) = &mut self.begun else { return self.begin(holder) };
-        let step = match compaction.step(tools, pace) {
+    ) -> Result<CleaningStep, Error> {
+        let Some((compaction, from)) = &mut self.begun else { return self.begin(owner) };
+        let step = match compaction.step(compactor, pace) {
             // The source segments were truncated or deleted in the meantime.
-            Err(_) if !holder.lend(|replica| replica.has_sources_of(compaction)).unwrap_or(false) => {
-                return Ok(Turn::Stopped);
+            Err(_) if !owner.lend(|replica| replica.has_sources_of(compaction)).unwrap_or(false) => {
+                return Ok(CleaningStep::Stopped);
             }
             step => step?,
         };
         let rewritten = match step {
             CompactionStep::Rewritten(rewritten) => rewritten,
-            CompactionStep::Stopped => return Ok(Turn::Stopped),
+            CompactionStep::Stopped => return Ok(CleaningStep::Stopped),
             CompactionStep::Done => {
-                let to = holder.lend(|replica| Some(replica.log_mut()?.end_compaction(compaction))).flatten();
-                let Some(to) = to else { return Ok(Turn::Stopped) };
-                holder.write_checkpoint(CheckpointKind::Cleaner);
-                return Ok(Turn::Done(Compacted { counts: compaction.counts(), dirty: (*from, to) }));
+                let to = owner.lend(|replica| Some(replica.log_mut()?.end_compaction(compaction))).flatten();
+                let Some(to) = to else { return Ok(CleaningStep::Stopped) };
+                owner.write_checkpoint(CheckpointKind::Cleaner);
+                return Ok(CleaningStep::Done(Compacted { counts: compaction.counts(), dirty: (*from, to) }));
             }
         };
         let replace = |replica: &mut Replica| Some(replica.log_mut()?.replace_segments(rewritten));
-        let Some(replaced) = holder.lend(replace).flatten() else { return Ok(Turn::Stopped) };
+        let Some(replaced) = owner.lend(replace).flatten() else { return Ok(CleaningStep::Stopped) };
         // The source segments were truncated or deleted in the meantime. What remains of them is still dirty.
-        let Some(replaced) = replaced? else { return Ok(Turn::Stopped) };
+        let Some(replaced) = replaced? else { return Ok(CleaningStep::Stopped) };
         replaced.settle()?;
-        Ok(Turn::GoesOn)
+        Ok(CleaningStep::GoesOn)
     }
 
     /// Flushes the segments to be compacted, then starts the compaction. Compaction leaves offset gaps, which
     /// recovery accepts as such only below the checkpointed recovery point.
-    fn begin(&mut self, holder: &mut impl Holder) -> Result<Turn, Error> {
-        let now_ms = holder.wall_ms();
-        let work = holder.lend(|replica| replica.log_mut().map(Log::flush_work_of_completed)).flatten();
-        let Some(work) = work else { return Ok(Turn::Stopped) };
+    fn begin(&mut self, owner: &mut impl ReplicaOwner) -> Result<CleaningStep, Error> {
+        let now_ms = owner.wall_ms();
+        let work = owner.lend(|replica| replica.log_mut().map(Log::flush_work_of_completed)).flatten();
+        let Some(work) = work else { return Ok(CleaningStep::Stopped) };
         if let Some(work) = work? {
-            let flushed = holder.flush(work)?;
-            holder.lend(|replica| replica.log_mut().map(|log| log.flushed(&flushed, now_ms)));
+            let flushed = owner.flush(work)?;
+            owner.lend(|replica| replica.log_mut().map(|log| log.flushed(&flushed, now_ms)));
         }
-        holder.write_checkpoint(CheckpointKind::RecoveryPoint);
+        owner.write_checkpoint(CheckpointKind::RecoveryPoint);
         let begin = |replica: &mut Replica| {
             let rules = replica.compaction_rules()?;
             let log = replica.log_mut()?;
             let from = log.first_dirty();
             Some(log.begin_compaction(&rules, now_ms).map(|begun| begun.map(|it| (Box::new(it), from))))
         };
-        self.begun = holder.lend(begin).flatten().transpose()?.flatten();
-        Ok(if self.begun.is_some() { Turn::GoesOn } else { Turn::Stopped })
+        self.begun = owner.lend(begin).flatten().transpose()?.flatten();
+        Ok(if self.begun.is_some() { CleaningStep::GoesOn } else { CleaningStep::Stopped })
     }
 }
 

@@ -17,24 +17,24 @@ pub struct Effects {
     /// offset, a watermark, the log start offset or the role changed.
     pub wakes: bool,
     /// Whether the leader or the next follower request changed, so the fetcher must call
-    /// [`Replica::question`] again.
+    /// [`Replica::next_request`] again.
     pub asks_anew: bool,
-    /// An ISR change to send to the controller. Pass the response to [`Replica::answered`].
+    /// An ISR change to send to the controller. Pass the response to [`Replica::handle_alter_partition_response`].
     pub proposal: Option<Proposal>,
 }
 
 /// The offsets at the last [`Replica::take_effects`], kept to detect changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shown {
+pub(crate) struct NotifiedOffsets {
     log_start: i64,
     high_watermark: i64,
     /// Tracked only on a leader, whose followers read up to it.
     log_end: Option<i64>,
 }
 
-impl Shown {
-    pub(crate) fn of(log: &Log, role: &Role) -> Shown {
-        Shown {
+impl NotifiedOffsets {
+    pub(crate) fn of(log: &Log, role: &Role) -> NotifiedOffsets {
+        NotifiedOffsets {
             log_start: log.log_start(),
             high_watermark: log.high_watermark(),
             log_end: matches!(role, Role::Leads(_)).then(|| log.log_end()),
@@ -49,14 +49,14 @@ impl Replica {
     pub fn take_effects(&mut self) -> Effects {
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(log) = &self.log {
-            let now = Shown::of(log, &self.role);
-            if now != self.shown {
-                let is_heard = now.log_end != self.shown.log_end || !mutant::is("watermark-unheard");
-                effects.wakes |= is_heard;
-                if now.high_watermark != self.shown.high_watermark {
+            let now = NotifiedOffsets::of(log, &self.role);
+            if now != self.notified {
+                let should_wake = now.log_end != self.notified.log_end || !mutant::is("watermark-unheard");
+                effects.wakes |= should_wake;
+                if now.high_watermark != self.notified.high_watermark {
                     effects.high_watermark = Some(now.high_watermark);
                 }
-                self.shown = now;
+                self.notified = now;
             }
         }
         effects

@@ -5,7 +5,7 @@ use ottla_log::{ReadUpTo, Slice};
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
 use ottla_replication::follower::Fetch;
-use ottla_replication::leader::FetchRefused;
+use ottla_replication::leader::FetchRejection;
 use ottla_replication::{BrokerId, Ends, EpochEnd, compare_ends};
 use tracing::{debug, error};
 
@@ -92,7 +92,8 @@ impl Replica {
         if let Reader::Replica { id, broker_epoch, counts } = reader
             && diverging.is_none()
         {
-            (owes_watermark, joining) = self.count(fetch, (id, broker_epoch), counts, host)?;
+            (owes_watermark, joining) =
+                self.update_follower_state(fetch, (id, broker_epoch), counts, host)?;
         }
         let Some(log) = &self.log else { return Err(ErrorCode::UnknownTopicOrPartition) };
         let mut read = FetchRead {
@@ -114,8 +115,8 @@ impl Replica {
             Reader::Client { committed: false, .. } => (read.high_watermark, ReadUpTo::HighWatermark),
         };
         read.behind = fetch.offset < up_to;
-        let is_held = joining && !host.may_send();
-        if diverging.is_some() || !read.behind || is_held || (max_bytes == 0 && !at_least_one) {
+        let is_throttled = joining && !host.may_send();
+        if diverging.is_some() || !read.behind || is_throttled || (max_bytes == 0 && !at_least_one) {
             return Ok(read);
         }
         let fetched = log.read(fetch.offset, max_bytes, at_least_one, until).map_err(|error| {
@@ -134,7 +135,7 @@ impl Replica {
 
     /// Records the fetch offset as the follower's log end offset. Returns whether the follower has not been
     /// sent the high watermark yet, and whether it is outside the ISR.
-    fn count(
+    fn update_follower_state(
         &mut self,
         fetch: &Fetch,
         (id, broker_epoch): (BrokerId, i64),
@@ -148,15 +149,15 @@ impl Replica {
         let (offset, start) = (fetch.offset, fetch.log_start);
         let progress = leader.follower_fetched(id, broker_epoch, offset, start, host, host.now_ms());
         let (owes, joining) = (leader.owes_watermark(id), !leader.isr().contains(&id));
-        let progress = progress.map_err(|refused| {
-            debug!("rejected a follower fetch for partition {self:?}: {refused}");
-            match refused {
+        let progress = progress.map_err(|rejection| {
+            debug!("rejected a follower fetch for partition {self:?}: {rejection}");
+            match rejection {
                 // The follower has newer metadata than this broker and should retry.
-                FetchRefused::NotAReplica(_) if fetch.leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
-                FetchRefused::NotAReplica(_) | FetchRefused::StaleBrokerEpoch { .. } => {
+                FetchRejection::NotAReplica(_) if fetch.leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
+                FetchRejection::NotAReplica(_) | FetchRejection::StaleBrokerEpoch { .. } => {
                     ErrorCode::NotLeaderOrFollower
                 }
-                FetchRefused::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+                FetchRejection::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             }
         })?;
         self.advance(progress);

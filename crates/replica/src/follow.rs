@@ -6,7 +6,7 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{Entry, mutant};
 use ottla_replication::EpochEnd;
 use ottla_replication::follower::{
-    AppendFailure, Fetch, FetchAnswer, FetchError, Next, OffsetQuery, OffsetsError, Step,
+    AppendFailure, Fetch, FetchError, FetchResult, Next, OffsetQuery, OffsetsError, Step,
 };
 use tracing::{error, info, warn};
 
@@ -15,7 +15,7 @@ use crate::{Host, Replica};
 
 /// The next request that a follower sends to its leader.
 #[derive(Debug, Clone, Copy)]
-pub enum Question {
+pub enum FollowerRequest {
     /// A Fetch request.
     Fetch(Fetch),
     /// A ListOffsets request for the leader's log start or log end offset.
@@ -44,18 +44,18 @@ pub struct Fetched<'a> {
 
 impl Replica {
     /// Returns the next request for the leader, after truncating the local log if that is due.
-    pub fn question(&mut self, host: &impl Host) -> Question {
+    pub fn next_request(&mut self, host: &impl Host) -> FollowerRequest {
         loop {
-            let Role::Follows(follower) = &self.role else { return Question::Nothing };
+            let Role::Follows(follower) = &self.role else { return FollowerRequest::Nothing };
             match follower.next(host.now_ms()) {
                 // A fetch from the log end would let this replica rejoin the ISR with what may be a hole.
                 Next::Fetch(fetch) => match self.log.as_ref().and_then(Log::unverified_gap) {
                     Some(gap) => self.truncate(gap, host),
-                    None => return Question::Fetch(fetch),
+                    None => return FollowerRequest::Fetch(fetch),
                 },
-                Next::AskOffset(query) => return Question::Offset(query),
-                Next::Wait { until_ms } => return Question::Wait { until_ms },
-                Next::Stopped(_) => return Question::Nothing,
+                Next::AskOffset(query) => return FollowerRequest::Offset(query),
+                Next::Wait { until_ms } => return FollowerRequest::Wait { until_ms },
+                Next::Stopped(_) => return FollowerRequest::Nothing,
                 Next::Truncate { to } => self.truncate(to, host),
             }
         }
@@ -65,44 +65,49 @@ impl Replica {
     /// for a stale response.
     pub fn fetched(
         &mut self,
-        asked: &Fetch,
-        answer: Result<Fetched<'_>, ErrorCode>,
+        request: &Fetch,
+        response: Result<Fetched<'_>, ErrorCode>,
         host: &impl Host,
     ) -> usize {
-        let (answer, records) = match answer {
-            Err(error) => (FetchAnswer::Error(fetch_error(error)), &[][..]),
-            Ok(Fetched { diverging: Some(end), .. }) => (FetchAnswer::Diverging(end), &[][..]),
+        let (response, records) = match response {
+            Err(error) => (FetchResult::Error(fetch_error(error)), &[][..]),
+            Ok(Fetched { diverging: Some(end), .. }) => (FetchResult::Diverging(end), &[][..]),
             Ok(Fetched { records, high_watermark, log_start, .. }) => match span(records) {
-                Ok(span) => (FetchAnswer::Records { span, high_watermark, log_start }, records),
+                Ok(span) => (FetchResult::Records { span, high_watermark, log_start }, records),
                 Err(why) => {
                     error!("failed to parse the records fetched from the leader of {self:?}: {why}");
-                    (FetchAnswer::Error(FetchError::Other), &[][..])
+                    (FetchResult::Error(FetchError::Other), &[][..])
                 }
             },
         };
         let (Some(log), Role::Follows(follower)) = (&self.log, &mut self.role) else { return 0 };
-        let mut asked = *asked;
+        let mut request = *request;
         if mutant::is("former-leader-heard")
             && let Next::Fetch(present) = follower.next(host.now_ms())
         {
-            asked = present;
+            request = present;
         }
-        let step = follower.fetched(&asked, answer, |epoch| log.end_of_epoch(epoch), host.now_ms());
-        self.carry_out(step, records, host)
+        let step = follower.fetched(&request, response, |epoch| log.end_of_epoch(epoch), host.now_ms());
+        self.apply_step(step, records, host)
     }
 
     /// Handles the leader's ListOffsets response.
-    pub fn offset_answered(&mut self, asked: &OffsetQuery, answer: Result<i64, ErrorCode>, host: &impl Host) {
+    pub fn handle_list_offsets_response(
+        &mut self,
+        request: &OffsetQuery,
+        response: Result<i64, ErrorCode>,
+        host: &impl Host,
+    ) {
         let Role::Follows(follower) = &mut self.role else { return };
-        let answer = answer.map_err(|error| match error {
+        let response = response.map_err(|error| match error {
             ErrorCode::FencedLeaderEpoch => OffsetsError::FencedLeaderEpoch,
             _ => OffsetsError::Other,
         });
-        let step = follower.offset_answered(asked, answer, host.now_ms());
-        self.carry_out(step, &[], host);
+        let step = follower.handle_list_offsets_response(request, response, host.now_ms());
+        self.apply_step(step, &[], host);
     }
 
-    fn carry_out(&mut self, step: Step, records: &[u8], host: &impl Host) -> usize {
+    fn apply_step(&mut self, step: Step, records: &[u8], host: &impl Host) -> usize {
         match step {
             Step::Stale | Step::Nothing => {}
             Step::Truncate { to, lost } => {
@@ -131,14 +136,14 @@ impl Replica {
                 {
                     return 0;
                 }
-                self.append_as_told(append.up_to_epoch, records, host);
+                self.append_fetched(append.up_to_epoch, records, host);
                 return records.len();
             }
         }
         0
     }
 
-    fn append_as_told(&mut self, up_to_epoch: i32, records: &[u8], host: &impl Host) {
+    fn append_fetched(&mut self, up_to_epoch: i32, records: &[u8], host: &impl Host) {
         let (Some(log), Role::Follows(follower)) = (&mut self.log, &mut self.role) else { return };
         let end = log.log_end();
         let mut appended = Ok(());
@@ -170,7 +175,7 @@ impl Replica {
                 follower.log_start_raised(log.log_start());
             }
             Err(error) if is_transient(&error) => {
-                follower.had_no_room(host.now_ms());
+                follower.retry_append_later(host.now_ms());
             }
             Err(error) => {
                 follower.append_failed(failure(&error), host.now_ms());

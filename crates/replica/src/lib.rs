@@ -4,12 +4,13 @@ mod alter_partition;
 mod append;
 mod checkpoints;
 mod compact;
+mod deprecated;
 mod effects;
 mod fetch;
 mod flush;
 mod follow;
 mod host;
-mod look_up;
+mod lookup;
 mod open;
 mod produced;
 mod replica;
@@ -17,15 +18,43 @@ mod role;
 mod storage;
 
 pub use alter_partition::{alter_partition, altered_partitions};
-pub use append::{AppendRefusal, Appended, TransactionCheck};
+pub use append::{AppendRejection, Appended, TransactionCheck};
 pub use checkpoints::{CheckpointFiles, Checkpoints, Unopened};
-pub use compact::{Backlog, Cleaning, Compacted, Holder, Turn};
+pub use compact::{Backlog, Cleaning, CleaningStep, Compacted, ReplicaOwner};
 pub use effects::Effects;
 pub use fetch::{FetchRead, Reader};
-pub use follow::{Fetched, Question};
+pub use follow::{Fetched, FollowerRequest};
 pub use host::Host;
-pub use look_up::{Asker, FoundOffset, Moment, Producer};
+pub use lookup::{FoundOffset, OffsetSpec, Producer, Requester};
 pub use open::{Opened, Opening};
-pub use produced::{ProduceRules, Tools};
+pub use produced::{CompressionBuffers, ProduceRules};
 pub use replica::Replica;
 pub use storage::log_config;
+
+/// Deprecated name of [`FollowerRequest`].
+#[deprecated(note = "renamed to `FollowerRequest`")]
+pub use self::FollowerRequest as Question;
+
+/// Deprecated name of [`Requester`].
+#[deprecated(note = "renamed to `Requester`")]
+pub use self::Requester as Asker;
+
+/// Deprecated name of [`OffsetSpec`].
+#[deprecated(note = "renamed to `OffsetSpec`")]
+pub use self::OffsetSpec as Moment;
+
+/// Deprecated name of [`AppendRejection`].
+#[deprecated(note = "renamed to `AppendRejection`")]
+pub use self::AppendRejection as AppendRefusal;
+
+/// Deprecated name of [`CleaningStep`].
+#[deprecated(note = "renamed to `CleaningStep`")]
+pub use self::CleaningStep as Turn;
+
+/// Deprecated name of [`ReplicaOwner`].
+#[deprecated(note = "renamed to `ReplicaOwner`")]
+pub use self::ReplicaOwner as Holder;
+
+/// Deprecated name of [`CompressionBuffers`].
+#[deprecated(note = "renamed to `CompressionBuffers`")]
+pub type Tools = CompressionBuffers;

@@ -7,18 +7,18 @@ use ottla_protocol::ErrorCode;
 use ottla_records::validate::{self, Accepted, Rejected, Rules};
 use ottla_records::{Batch, Compression, Compressor, DecompressError, Decompressor, TimestampType, builder};
 
-use crate::AppendRefusal;
+use crate::AppendRejection;
 
 /// The most decompressed bytes of a batch held in memory. Larger batches are streamed.
-const HELD_BYTES: usize = 16 << 20;
+const MAX_DECOMPRESSED_BYTES: usize = 16 << 20;
 /// The default of `max.decompressed.message.bytes`, which no record can exceed.
 const NO_LIMIT: i32 = i32::MAX - 8;
 /// The buffer capacity that a thread keeps between appends.
-const KEPT_BYTES: usize = 1 << 20;
+const RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
 /// The per-thread compression state that appends reuse.
 #[derive(Default)]
-pub struct Tools {
+pub struct CompressionBuffers {
     /// Decompresses batches for validation.
     pub decompressor: Decompressor,
     /// Recompresses batches when the topic's `compression.type` differs from the producer's.
@@ -48,7 +48,7 @@ impl ProduceRules {
             // A batch that consumers cannot read must not be acknowledged, even with a valid CRC. Apache
             // Kafka checks this too.
             inspect_compressed: true,
-            max_decompressed_bytes: HELD_BYTES,
+            max_decompressed_bytes: MAX_DECOMPRESSED_BYTES,
         };
         let limit = Some(config.max_decompressed_message_bytes).filter(|limit| *limit < NO_LIMIT);
         let max_record_bytes = limit.and_then(|limit| usize::try_from(limit).ok());
@@ -64,26 +64,26 @@ impl ProduceRules {
         &self,
         records: &[u8],
         wall_ms: i64,
-        tools: &mut Tools,
-        append: impl FnOnce(Accepted<'_>) -> Result<R, AppendRefusal>,
-    ) -> Result<R, AppendRefusal> {
-        let accepted = validate::produced(records, &self.rules, wall_ms, &mut tools.decompressor);
-        let appended = accepted.map_err(AppendRefusal::Rejected).and_then(|accepted| {
+        buffers: &mut CompressionBuffers,
+        append: impl FnOnce(Accepted<'_>) -> Result<R, AppendRejection>,
+    ) -> Result<R, AppendRejection> {
+        let accepted = validate::produced(records, &self.rules, wall_ms, &mut buffers.decompressor);
+        let appended = accepted.map_err(AppendRejection::Rejected).and_then(|accepted| {
             self.check_sizes(&accepted.batch)?;
             let Some(codec) = self.other_codec(accepted.batch.compression()) else { return append(accepted) };
-            let bytes = self.recompress(&accepted.batch, codec, tools)?;
+            let bytes = self.recompress(&accepted.batch, codec, buffers)?;
             let batch = Batch::parse(&bytes).expect("REPLICA-1 a batch that was built can be parsed");
             append(Accepted { batch, timestamp: accepted.timestamp })
         });
-        tools.decompressor.shrink(KEPT_BYTES);
+        buffers.decompressor.shrink(RETAINED_BUFFER_BYTES);
         appended
     }
 
-    fn check_sizes(&self, batch: &Batch<'_>) -> Result<(), AppendRefusal> {
+    fn check_sizes(&self, batch: &Batch<'_>) -> Result<(), AppendRejection> {
         let Some(max) = self.max_record_bytes else { return Ok(()) };
-        match validate::oversized_record(batch, max).map_err(AppendRefusal::Rejected)? {
+        match validate::oversized_record(batch, max).map_err(AppendRejection::Rejected)? {
             None => Ok(()),
-            Some(size) => Err(AppendRefusal::Sequence(
+            Some(size) => Err(AppendRejection::Sequence(
                 ErrorCode::InvalidRecord,
                 format!(
                     "Invalid record size {size}: it exceeds the configured maximum record size of {max} (max.decompressed.message.bytes)"
@@ -96,10 +96,17 @@ impl ProduceRules {
         &self,
         batch: &Batch<'_>,
         (codec, level): (Compression, Option<i32>),
-        tools: &mut Tools,
-    ) -> Result<Vec<u8>, AppendRefusal> {
-        let (Tools { decompressor, compressor }, max) = (tools, self.rules.max_batch_bytes);
-        let bytes = match builder::recompress(batch, codec, level, decompressor, compressor, HELD_BYTES) {
+        buffers: &mut CompressionBuffers,
+    ) -> Result<Vec<u8>, AppendRejection> {
+        let (CompressionBuffers { decompressor, compressor }, max) = (buffers, self.rules.max_batch_bytes);
+        let bytes = match builder::recompress(
+            batch,
+            codec,
+            level,
+            decompressor,
+            compressor,
+            MAX_DECOMPRESSED_BYTES,
+        ) {
             Err(DecompressError::TooLarge { .. }) => {
                 // Recompression stops at the limit, so the real size is unknown: report one byte more.
                 builder::recompress_passing(batch, codec, level, max)
@@ -108,11 +115,11 @@ impl ProduceRules {
             bytes => bytes.map(Ok),
         };
         let bytes = bytes
-            .map_err(|error| AppendRefusal::Sequence(ErrorCode::CorruptMessage, error.to_string()))?
-            .map_err(AppendRefusal::Rejected)?;
+            .map_err(|error| AppendRejection::Sequence(ErrorCode::CorruptMessage, error.to_string()))?
+            .map_err(AppendRejection::Rejected)?;
         // `max.message.bytes` also applies after recompression.
         match bytes.len() > max {
-            true => Err(AppendRefusal::Rejected(Rejected::TooLarge { size: bytes.len(), max })),
+            true => Err(AppendRejection::Rejected(Rejected::TooLarge { size: bytes.len(), max })),
             false => Ok(bytes),
         }
     }

@@ -7,7 +7,7 @@ use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_replication::{Follower, Leader};
 
-use crate::effects::{Effects, Shown};
+use crate::effects::{Effects, NotifiedOffsets};
 use crate::flush::SegmentFlush;
 use crate::role::Role;
 use crate::storage::log_config;
@@ -24,7 +24,7 @@ pub struct Replica {
     pub(crate) leader_epoch: i32,
     pub(crate) config: Arc<TopicRules>,
     pub(crate) effects: Effects,
-    pub(crate) shown: Shown,
+    pub(crate) notified: NotifiedOffsets,
     pub(crate) segment_flush: SegmentFlush,
 }
 
@@ -35,7 +35,7 @@ impl Replica {
         let role = Role::Idle;
         Replica {
             leader_epoch: log.latest_epoch().unwrap_or(-1),
-            shown: Shown::of(&log, &role),
+            notified: NotifiedOffsets::of(&log, &role),
             log: Some(log),
             role,
             config,

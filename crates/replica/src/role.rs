@@ -6,7 +6,7 @@ use ottla_config::TopicRules;
 use ottla_log::Log;
 use ottla_protocol::ErrorCode;
 use ottla_records::mutant;
-use ottla_replication::leader::{self, Acks, AlterPartitionAnswer, Assignment, Leader, Progress, Proposal};
+use ottla_replication::leader::{self, Acks, AlterPartitionResult, Assignment, Leader, Progress, Proposal};
 use ottla_replication::{BrokerId, Follower, follower};
 
 use crate::{Host, Replica};
@@ -77,9 +77,9 @@ impl Replica {
         self.apply_config(config);
         self.flush_before_new_role(host);
         let Some(log) = &self.log else { return };
-        let goes_on = matches!(&self.role, Role::Follows(follower)
+        let is_unchanged = matches!(&self.role, Role::Follows(follower)
             if follower.leader() == leader && follower.leader_epoch() == leader_epoch);
-        if goes_on {
+        if is_unchanged {
             return;
         }
         let settings = follower::Settings { fetch_backoff_ms: host.fetch_backoff_ms() };
@@ -143,9 +143,14 @@ impl Replica {
     }
 
     /// Handles the controller's AlterPartition response to `proposal`.
-    pub fn answered(&mut self, proposal: &Proposal, answer: AlterPartitionAnswer, host: &impl Host) {
+    pub fn handle_alter_partition_response(
+        &mut self,
+        proposal: &Proposal,
+        response: AlterPartitionResult,
+        host: &impl Host,
+    ) {
         let Role::Leads(leader) = &mut self.role else { return };
-        let progress = leader.answered(proposal, answer, host, host.now_ms());
+        let progress = leader.handle_alter_partition_response(proposal, response, host, host.now_ms());
         self.advance(progress);
     }
 

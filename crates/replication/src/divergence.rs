@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_outside_is_out_of_range() {
+    fn an_offset_outside_the_log_is_out_of_range() {
         assert_eq!(compare(3, Some(1)), Ends::OutOfRange);
         assert_eq!(compare(3, None), Ends::OutOfRange);
         assert_eq!(compare(21, None), Ends::OutOfRange);

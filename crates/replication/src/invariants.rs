@@ -81,8 +81,8 @@ pub(crate) fn fetched_is_appended(
 }
 
 /// 9: after a truncation, the log ends at or before the requested offset.
-pub(crate) fn truncation_is_done(told: Offset, found: Offset) {
-    invariant!(9, found <= told, "the log ends at {found} after a truncation to {told}");
+pub(crate) fn truncation_is_done(requested: Offset, found: Offset) {
+    invariant!(9, found <= requested, "the log ends at {found} after a truncation to {requested}");
 }
 
 /// 10: a follower's high watermark decreases only through a truncation below it.
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "REPLICATION-4: ")]
-    fn a_stranger_in_sync_panics() {
+    fn a_non_replica_in_the_isr_panics() {
         in_sync_are_replicas(&[1, 4], &[1, 2, 3], None);
     }
 

@@ -17,6 +17,7 @@
 //! are Kafka's.
 
 mod brokers;
+mod deprecated;
 mod divergence;
 pub mod follower;
 mod invariants;

@@ -29,7 +29,7 @@ fn leader() -> Leader {
 }
 
 #[test]
-fn the_first_append_after_a_rest_costs_nobody_its_place() {
+fn the_first_append_after_an_idle_period_does_not_shrink_the_isr() {
     let (mut leader, later) = (leader(), 10 * LAG);
     assert!(leader.out_of_sync(later).is_empty(), "it has everything");
     let brokers = Heard(Some(later - 400));
@@ -41,7 +41,7 @@ fn the_first_append_after_a_rest_costs_nobody_its_place() {
 }
 
 #[test]
-fn who_was_not_heard_of_for_long_leaves_with_the_first_append() {
+fn a_silent_follower_leaves_the_isr_after_the_next_append() {
     let (mut leader, later) = (leader(), 10 * LAG);
     let _ = leader.appended(11, &Heard(Some(5)), later);
     assert_eq!(leader.out_of_sync(later + 1), [2]);
@@ -51,7 +51,7 @@ fn who_was_not_heard_of_for_long_leaves_with_the_first_append() {
 }
 
 #[test]
-fn who_leaves_the_partition_out_is_not_waited_for() {
+fn a_follower_that_drops_the_partition_leaves_the_isr_early() {
     let brokers = Heard(Some(0));
     let mut leader = leader();
     assert!(leader.follower_left(2, 100, &brokers, 200).proposal.is_none(), "it has everything");

@@ -45,7 +45,7 @@ pub(crate) async fn count(
     start: Instant,
     stop: Arc<AtomicBool>,
 ) -> Result<Seen> {
-    let client = Client::new(&members)?.patience(Duration::from_secs(10));
+    let client = Client::new(&members)?.retry_timeout(Duration::from_secs(10));
     let (mut seen, mut turn) = (Seen::default(), number);
     let mut last_running = Instant::now();
     loop {

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_number_can_do_is_allowed() {
+    fn linearizable_histories_are_accepted() {
         assert!(check(&[]));
         assert!(check(&[(Set(5), 1, 2), (Get(5), 3, 4), (Add(2, Some(7)), 5, 6), (Get(7), 7, 8)]));
         // Concurrent operations, in either order.

@@ -55,7 +55,7 @@ async fn run(seconds: u64) -> Result<()> {
     let count = |number| tokio::spawn(clients::count(number, members.addresses.clone(), start, stop.clone()));
     let clients: Vec<_> = (0..CLIENTS).map(count).collect();
 
-    let client = Client::new(&members.addresses)?.patience(Duration::from_secs(60));
+    let client = Client::new(&members.addresses)?.retry_timeout(Duration::from_secs(60));
     let mut kills = 0;
     while kills == 0 || start.elapsed() < Duration::from_secs(seconds) {
         tokio::time::sleep(Duration::from_millis(700)).await;
@@ -76,10 +76,10 @@ async fn run(seconds: u64) -> Result<()> {
     for client in clients {
         seen.add(client.await??);
     }
-    judge(seen, kills)
+    check_history(seen, kills)
 }
 
-fn judge(mut seen: Seen, kills: usize) -> Result<()> {
+fn check_history(mut seen: Seen, kills: usize) -> Result<()> {
     let operations: usize = seen.histories.values().map(Vec::len).sum();
     println!("{operations} operations, {} with an unknown outcome, {kills} kills", seen.unknown);
     println!("longest silence: {} ms", seen.longest_silence().as_millis());

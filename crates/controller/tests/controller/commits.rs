@@ -19,7 +19,7 @@ fn config(name: &str, value: &str) -> (MetadataRecord, i16) {
 }
 
 #[test]
-fn answers_leave_with_their_commit_and_in_order() {
+fn responses_are_sent_on_commit_in_order() {
     let mut node = Node::start(NEVER);
     node.lead(1);
     assert_eq!(node.answers(), []);
@@ -45,11 +45,11 @@ fn a_controller_is_active_once_its_first_records_are_committed() {
     assert_eq!(node.active, [Some(1)]);
     node.quorum_elects(Some(2), 2, false);
     assert_eq!(node.active, [Some(1), None]);
-    assert!(node.controller.turn(0).is_none());
+    assert!(node.controller.begin_decision(0).is_none());
 }
 
 #[test]
-fn who_loses_the_lead_promises_nothing_and_goes_back() {
+fn losing_leadership_fails_pending_responses_and_reverts() {
     let mut node = Node::start(NEVER);
     node.lead(1);
     let committed = node.controller.controller().image().clone();
@@ -61,16 +61,16 @@ fn who_loses_the_lead_promises_nothing_and_goes_back() {
 }
 
 #[test]
-fn a_refused_proposal_ends_the_lead() {
+fn a_failed_append_makes_the_controller_resign() {
     let mut node = Node::start(NEVER);
     node.lead(7);
     let committed = node.controller.controller().image().clone();
     node.decide(Decision::of(vec![config("retention.ms", "1")], "refused"));
-    node.controller.refused(6, &"of a former lead");
+    node.controller.append_failed(6, &"of a former lead");
     node.carry_out();
     assert_eq!((node.answers(), node.resigned.clone()), (vec![], vec![]));
-    node.controller.refused(7, &"the batch was not appended");
-    node.controller.refused(7, &"nor was the one after it");
+    node.controller.append_failed(7, &"the batch was not appended");
+    node.controller.append_failed(7, &"nor was the one after it");
     node.carry_out();
     assert_eq!(node.answers(), [("refused", Err(NotCommitted::NotController))]);
     assert_eq!((node.resigned.clone(), node.active.last()), (vec![7], Some(&None)));
@@ -78,7 +78,7 @@ fn a_refused_proposal_ends_the_lead() {
 }
 
 #[test]
-fn what_no_batch_can_hold_changes_nothing() {
+fn an_oversized_decision_changes_nothing() {
     let mut node = Node::start(NEVER);
     node.lead(1);
     let (before, next) = (node.controller.controller().image().clone(), node.controller.next_offset());
@@ -90,7 +90,7 @@ fn what_no_batch_can_hold_changes_nothing() {
 }
 
 #[test]
-fn a_node_that_stops_tells_whoever_waits() {
+fn stopping_fails_pending_responses() {
     let mut node = Node::start(NEVER);
     node.lead(1);
     node.decide(Decision::of(vec![config("retention.ms", "1")], "waits"));
@@ -100,7 +100,7 @@ fn a_node_that_stops_tells_whoever_waits() {
 }
 
 #[test]
-fn only_the_active_controller_has_chores() {
+fn only_the_active_controller_runs_periodic_tasks() {
     let mut node = Node::start(Periods { no_op_ms: Some(500), ..NEVER });
     assert_eq!(node.controller.next_timeout(), i64::MAX);
     node.lead(1);

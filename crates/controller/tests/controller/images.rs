@@ -7,7 +7,7 @@ use ottla_quorum::Listener;
 const PERIODS: Periods = Periods { no_op_ms: Some(1), balance_ms: None, unclean_ms: i64::MAX / 2 };
 
 #[test]
-fn the_image_shows_what_is_committed_when_it_is_asked_for() {
+fn publishing_shows_the_committed_records() {
     let mut node = Node::start(PERIODS);
     node.lead(1);
     assert_eq!(node.loader.image().provenance.offset, -1, "nothing was published yet");

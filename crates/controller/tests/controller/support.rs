@@ -121,7 +121,7 @@ impl Node {
 
     /// Appends a decision and returns the offset of its last record.
     pub(crate) fn decide(&mut self, decision: Decision<&'static str>) -> i64 {
-        assert!(self.controller.turn(0).is_some(), "it leads");
+        assert!(self.controller.begin_decision(0).is_some(), "it leads");
         self.controller.append(decision);
         self.carry_out();
         self.controller.next_offset() - 1

@@ -19,9 +19,9 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         if epoch_start.is_none() {
             for waiting in self.waiting.drain(..) {
                 let lost = ProposeError::LeadershipLost { epoch: waiting.proposed.epoch };
-                let fate =
+                let outcome =
                     if mutant::is("lost-lead-acknowledged") { Ok(waiting.proposed) } else { Err(lost) };
-                self.settled.push((waiting.done, fate));
+                self.settled.push((waiting.done, outcome));
             }
         }
         self.gaining = None;

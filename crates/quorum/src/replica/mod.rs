@@ -25,7 +25,9 @@ use crate::batches::{self, Decoded};
 use crate::handle::{BeginSnapshotError, Done, Gather, ProposeError, ReadDone, Stopped};
 use crate::listener::{Listener, ReplyTo, Status, Transport};
 use crate::metadata_log::{LogLimits, MetadataLog};
-use crate::snapshots::{Download, Partials, Retention, SnapshotHeader, SnapshotStore, SnapshotWriter};
+use crate::snapshots::{
+    Download, PartialFileNames, Retention, SnapshotHeader, SnapshotStore, SnapshotWriter,
+};
 use crate::state_file;
 
 pub use error::QuorumError;
@@ -69,7 +71,7 @@ struct Waiting {
     done: Done,
 }
 
-/// The Raft state machine with its log, snapshots, listener and transport. Call [`Self::settle`] after each
+/// The Raft state machine with its log, snapshots, listener and transport. Call [`Self::process_effects`] after each
 /// event; it blocks on disk I/O.
 pub struct Replica<L, T> {
     node: Node,
@@ -79,7 +81,7 @@ pub struct Replica<L, T> {
     log_dir: LogDir,
     directory: PathBuf,
     /// Shared with the handle, which writes snapshots on its callers' threads.
-    pub(crate) partials: Partials,
+    pub(crate) partials: PartialFileNames,
     retention: Retention,
     listener: L,
     transport: T,
@@ -101,7 +103,7 @@ pub struct Replica<L, T> {
     gaining: Option<LeaderAndEpoch>,
     stopped: Option<bool>,
     /// Notices that were logged, and when.
-    told: HashMap<String, i64>,
+    logged_notices: HashMap<String, i64>,
     /// The peers that responded with INCONSISTENT_CLUSTER_ID.
     strangers: BTreeSet<i32>,
 }
@@ -132,7 +134,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             download: None,
             log_dir,
             directory,
-            partials: Partials::default(),
+            partials: PartialFileNames::default(),
             retention,
             listener,
             transport,
@@ -147,10 +149,10 @@ impl<L: Listener, T: Transport> Replica<L, T> {
             committed: -1,
             gaining: None,
             stopped: None,
-            told: HashMap::new(),
+            logged_notices: HashMap::new(),
             strangers: BTreeSet::new(),
         };
-        replica.settle(now)?;
+        replica.process_effects(now)?;
         Ok(replica)
     }
 
@@ -193,21 +195,21 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         }
     }
 
-    /// Handles the expired timers. Follow with [`Self::settle`].
+    /// Handles the expired timers. Follow with [`Self::process_effects`].
     pub fn timeout(&mut self, now: Time) {
         self.node.handle_timeout(now.monotonic);
     }
 
-    /// Appends a proposal. `done` is called with its outcome. Follow with [`Self::settle`].
+    /// Appends a proposal. `done` is called with its outcome. Follow with [`Self::process_effects`].
     pub fn propose(&mut self, now: Time, epoch: Option<LeaderEpoch>, values: Vec<Bytes>, done: Done) {
         match self.try_propose(now, epoch, values) {
             Ok(proposed) if mutant::is("acknowledge-early") => self.settled.push((done, Ok(proposed))),
             Ok(proposed) => self.waiting.push_back(Waiting { proposed, done }),
-            Err(refusal) => done(Err(refusal)),
+            Err(error) => done(Err(error)),
         }
     }
 
-    /// Appends what has gathered as one batch. Follow with [`Self::settle`].
+    /// Appends what has gathered as one batch. Follow with [`Self::process_effects`].
     pub fn propose_gathered(&mut self, now: Time, mut gather: Box<dyn Gather>) {
         let values = gather.take();
         if values.is_empty() {
@@ -219,7 +221,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
                 let done: Done = Box::new(move |outcome| gather.settled(outcome));
                 self.waiting.push_back(Waiting { proposed, done });
             }
-            Err(refusal) => gather.settled(Err(refusal)),
+            Err(error) => gather.settled(Err(error)),
         }
     }
 
@@ -242,7 +244,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         Ok(self.node.propose(now.monotonic, values)?)
     }
 
-    /// Requests a linearizable read. Follow with [`Self::settle`].
+    /// Requests a linearizable read. Follow with [`Self::process_effects`].
     pub fn read_index(&mut self, now: Time, done: ReadDone) {
         self.next_read += 1;
         let id = ReadId(self.next_read);
@@ -250,7 +252,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.read_index(now.monotonic, id);
     }
 
-    /// An inbound request. Follow with [`Self::settle`].
+    /// An inbound request. Follow with [`Self::process_effects`].
     pub fn request(&mut self, now: Time, listener: &str, request: Request, reply: ReplyTo) {
         self.next_request += 1;
         let id = RequestId(self.next_request);
@@ -258,7 +260,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.handle_request(now.monotonic, id, listener, request);
     }
 
-    /// Handles the response to one of this node's requests. Follow with [`Self::settle`].
+    /// Handles the response to one of this node's requests. Follow with [`Self::process_effects`].
     pub fn response(&mut self, now: Time, correlation: u64, mut response: Option<Response>) {
         if let Some(Response::Fetch(fetch)) = &mut response {
             match batches::describe_run(&fetch.records) {
@@ -272,7 +274,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.node.handle_response(now.monotonic, correlation, response);
     }
 
-    /// A peer's endpoint refuses connections. Follow with [`Self::settle`].
+    /// A peer's endpoint refuses connections. Follow with [`Self::process_effects`].
     pub fn peer_refused(&mut self, now: Time, peer: i32) {
         self.node.handle_peer_refused(now.monotonic, peer);
     }
@@ -383,7 +385,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     }
 
     fn fail_waiting(mut self, why: impl Fn(&Proposed) -> ProposeError) -> Self {
-        self.answer_proposals();
+        self.complete_proposals();
         for waiting in self.waiting.drain(..) {
             (waiting.done)(Err(why(&waiting.proposed)));
         }
@@ -391,14 +393,14 @@ impl<L: Listener, T: Transport> Replica<L, T> {
     }
 
     /// Carries out all pending effects in order, then runs the callbacks of the completed proposals.
-    pub fn settle(&mut self, now: Time) -> Result<(), QuorumError> {
+    pub fn process_effects(&mut self, now: Time) -> Result<(), QuorumError> {
         let worked = self.work(now);
-        self.answer_proposals();
+        self.complete_proposals();
         worked
     }
 
-    /// The first half of [`Self::settle`]: carries out the effects. The caller can then publish its state
-    /// before [`Self::answer_proposals`] notifies the proposers.
+    /// The first half of [`Self::process_effects`]: carries out the effects. The caller can then publish its state
+    /// before [`Self::complete_proposals`] notifies the proposers.
     pub fn work(&mut self, now: Time) -> Result<(), QuorumError> {
         while let Some(effect) = self.node.poll_effect() {
             self.carry_out(now, effect)?;
@@ -406,16 +408,16 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         if self.delivered < self.committed {
             self.deliver(self.committed)?;
         }
-        while let Some((id, answer)) = self.node.poll_read() {
+        while let Some((id, result)) = self.node.poll_read() {
             if let Some(done) = self.reads.remove(&id) {
-                done(answer);
+                done(result);
             }
         }
         Ok(())
     }
 
     /// Runs the callbacks of the proposals that were committed or failed since the last call.
-    pub fn answer_proposals(&mut self) {
+    pub fn complete_proposals(&mut self) {
         for (done, result) in self.settled.drain(..) {
             done(result);
         }
@@ -461,7 +463,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
                 self.deliver(to)?;
             }
             Effect::LeaderChanged(change) => self.leader_changed(change),
-            Effect::Notice(notice) => self.tell(now, &notice),
+            Effect::Notice(notice) => self.log_notice(now, &notice),
             Effect::ShutdownComplete { graceful } => self.stopped = Some(graceful),
         }
         Ok(())
@@ -469,14 +471,14 @@ impl<L: Listener, T: Transport> Replica<L, T> {
 
     /// Logs a notice, rate-limited by its text: a peer that is retried every few milliseconds may return the
     /// same error each time.
-    fn tell(&mut self, now: Time, notice: &Notice) {
+    fn log_notice(&mut self, now: Time, notice: &Notice) {
         if let Notice::UnexpectedError { peer, code } = notice
             && *code == ottla_raft::Fault::InconsistentClusterId.code()
         {
             self.strangers.insert(*peer);
         }
-        self.told.retain(|_, at| now.monotonic - *at < REPEAT_NOTICE_MS);
-        if let Entry::Vacant(entry) = self.told.entry(notice.to_string()) {
+        self.logged_notices.retain(|_, at| now.monotonic - *at < REPEAT_NOTICE_MS);
+        if let Entry::Vacant(entry) = self.logged_notices.entry(notice.to_string()) {
             tracing::warn!("{notice}");
             entry.insert(now.monotonic);
         }

@@ -20,7 +20,7 @@ pub use reader::{SnapshotBatch, SnapshotReader};
 pub use store::{Retention, SnapshotStore};
 pub use writer::SnapshotWriter;
 
-pub(crate) use writer::{Download, Partials, write_bootstrap, write_dynamic_bootstrap};
+pub(crate) use writer::{Download, PartialFileNames, write_bootstrap, write_dynamic_bootstrap};
 
 /// The metadata in a snapshot's first batch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -115,7 +115,7 @@ mod tests {
     fn partial_files_are_numbered_for_each_replica() {
         let id = SnapshotId { epoch: 7, end_offset: 1234 };
         let names = || {
-            let partials = super::Partials::default();
+            let partials = super::PartialFileNames::default();
             [partials.path(Path::new("d"), id), partials.clone().path(Path::new("d"), id)]
         };
         let [first, second] = names();

@@ -152,19 +152,19 @@ impl SnapshotReader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshots::{Partials, SnapshotWriter};
+    use crate::snapshots::{PartialFileNames, SnapshotWriter};
     use ottla_log::fs::RealDisk;
     use ottla_raft::SnapshotId;
 
     #[test]
-    fn what_was_written_is_read() {
+    fn a_snapshot_round_trips() {
         let directory = tempfile::tempdir().expect("a directory");
         let id = SnapshotId { epoch: 3, end_offset: 50 };
         let header = SnapshotHeader { last_contained_timestamp: 77, ..Default::default() };
         let mut writer = SnapshotWriter::create(
             Arc::new(RealDisk),
             directory.path(),
-            &Partials::default(),
+            &PartialFileNames::default(),
             id,
             &header,
             99,
@@ -186,13 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn cut_and_changed_files_are_refused() {
+    fn truncated_and_corrupt_files_are_rejected() {
         let directory = tempfile::tempdir().expect("a directory");
         let id = SnapshotId { epoch: 1, end_offset: 9 };
         let mut writer = SnapshotWriter::create(
             Arc::new(RealDisk),
             directory.path(),
-            &Partials::default(),
+            &PartialFileNames::default(),
             id,
             &SnapshotHeader::default(),
             1,

@@ -33,7 +33,7 @@ pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     known: BTreeMap<SnapshotId, u64>,
-    doomed: Vec<(TimestampMs, PathBuf)>,
+    pending_deletion: Vec<(TimestampMs, PathBuf)>,
 }
 
 impl SnapshotStore {
@@ -42,8 +42,12 @@ impl SnapshotStore {
     pub fn recover(disk: Arc<dyn Disk>, directory: &Path, log_start: Offset) -> Result<Self, SnapshotError> {
         let io = |source| SnapshotError::Io { path: directory.to_owned(), source };
         let names = disk.list(directory).map_err(io)?;
-        let mut store =
-            Self { disk, directory: directory.to_owned(), known: BTreeMap::new(), doomed: Vec::new() };
+        let mut store = Self {
+            disk,
+            directory: directory.to_owned(),
+            known: BTreeMap::new(),
+            pending_deletion: Vec::new(),
+        };
         for entry in names {
             let Some((id, stage)) = entry.name.to_str().and_then(parse_file_name) else { continue };
             let path = directory.join(&entry.name);
@@ -121,7 +125,7 @@ impl SnapshotStore {
             to.push(".deleted");
             let to = PathBuf::from(to);
             match self.disk.rename(&from, &to) {
-                Ok(()) => self.doomed.push((now, to)),
+                Ok(()) => self.pending_deletion.push((now, to)),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(source) => return Err(SnapshotError::Io { path: from, source }),
             }
@@ -132,7 +136,7 @@ impl SnapshotStore {
     /// Removes the files that were retired `delay_ms` ago or earlier. Readers may have them open until then.
     pub(crate) fn sweep(&mut self, delay_ms: i64, now: TimestampMs) {
         let disk = &self.disk;
-        self.doomed.retain(|(since, path)| {
+        self.pending_deletion.retain(|(since, path)| {
             if now - since < delay_ms {
                 return true;
             }
@@ -147,13 +151,13 @@ impl SnapshotStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshots::{Partials, SnapshotHeader, SnapshotWriter};
+    use crate::snapshots::{PartialFileNames, SnapshotHeader, SnapshotWriter};
     use ottla_log::fs::RealDisk;
 
     fn write(directory: &Path, end_offset: i64, timestamp: i64) -> SnapshotId {
         let id = SnapshotId { epoch: 1, end_offset };
         let header = SnapshotHeader { last_contained_timestamp: timestamp, ..Default::default() };
-        SnapshotWriter::create(Arc::new(RealDisk), directory, &Partials::default(), id, &header, 0)
+        SnapshotWriter::create(Arc::new(RealDisk), directory, &PartialFileNames::default(), id, &header, 0)
             .and_then(SnapshotWriter::finish)
             .expect("written");
         id

@@ -26,9 +26,9 @@ const BATCH_OVERHEAD: usize = 61;
 /// Numbers a replica's partial files, so that a local snapshot and a download with the same id have different
 /// names. Leftover files are removed at startup, so the numbering can restart.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Partials(Arc<AtomicU64>);
+pub(crate) struct PartialFileNames(Arc<AtomicU64>);
 
-impl Partials {
+impl PartialFileNames {
     pub(super) fn path(&self, directory: &Path, id: SnapshotId) -> PathBuf {
         let name = super::file_name(id);
         let stem = name.trim_end_matches(".checkpoint");
@@ -60,7 +60,7 @@ impl SnapshotWriter {
     pub(crate) fn create(
         disk: Arc<dyn Disk>,
         directory: &Path,
-        partials: &Partials,
+        partials: &PartialFileNames,
         id: SnapshotId,
         header: &SnapshotHeader,
         now: TimestampMs,
@@ -179,7 +179,7 @@ impl Download {
     pub(crate) fn create(
         disk: Arc<dyn Disk>,
         directory: &Path,
-        partials: &Partials,
+        partials: &PartialFileNames,
         id: SnapshotId,
     ) -> Result<Self, SnapshotError> {
         let temporary = partials.path(directory, id);
@@ -245,7 +245,14 @@ pub(crate) fn write_dynamic_bootstrap(
 ) -> Result<(), SnapshotError> {
     let content = ottla_raft::SnapshotContent { kraft_version: Some(kraft_version), voters: Some(voters) };
     let header = SnapshotHeader { last_contained_timestamp: now, content };
-    SnapshotWriter::create(disk, directory, &Partials::default(), SnapshotId::BOOTSTRAP, &header, now)?
-        .finish()
-        .map(drop)
+    SnapshotWriter::create(
+        disk,
+        directory,
+        &PartialFileNames::default(),
+        SnapshotId::BOOTSTRAP,
+        &header,
+        now,
+    )?
+    .finish()
+    .map(drop)
 }

@@ -67,7 +67,7 @@ fn live(replica: &mut Life, recorder: &Recorder, ledger: &Rc<RefCell<Ledger>>) -
             });
             replica.propose(now(round), None, vec![Bytes::from(text)], done);
         }
-        replica.settle(now(round)).ok()?;
+        replica.process_effects(now(round)).ok()?;
         if round % 2 == 1 {
             let status = replica.status();
             let id = SnapshotId { epoch: status.last_epoch, end_offset: status.high_watermark };
@@ -112,13 +112,13 @@ fn cut_at(cut: u64, seed: u64) -> u64 {
     let (more, done) = (Arc::new(Mutex::new(None)), Bytes::from_static(b"more"));
     let outcome = more.clone();
     replica.propose(now(101), None, vec![done], Box::new(move |result| *outcome.lock() = Some(result)));
-    replica.settle(now(101)).unwrap_or_else(|error| panic!("{place}: {error}"));
+    replica.process_effects(now(101)).unwrap_or_else(|error| panic!("{place}: {error}"));
     assert!(matches!(*more.lock(), Some(Ok(_))), "{place}: does not commit any more");
     calls
 }
 
 #[test]
-fn every_promise_survives_a_power_cut_at_any_point() {
+fn acknowledged_records_survive_power_loss_at_any_point() {
     let whole = cut_at(u64::MAX / 2, 0);
     assert!(whole > 60, "only {whole} points to try: the life is too short");
     for seed in 0..5 {
@@ -131,7 +131,7 @@ fn every_promise_survives_a_power_cut_at_any_point() {
 /// The process is killed between a write and its sync. The next process finds the records and counts them, so
 /// it must make them and their directory durable before it sends anything.
 #[test]
-fn what_a_killed_process_left_is_durable_before_it_counts() {
+fn unsynced_records_are_flushed_at_startup() {
     let disk = SimDisk::new();
     disk.create_dir(Path::new("/d")).expect("made");
     disk.sync_dir(Path::new("/")).expect("synced");
@@ -139,7 +139,7 @@ fn what_a_killed_process_left_is_durable_before_it_counts() {
     replica.propose(now(1), None, vec![Bytes::from_static(b"unsynced")], Box::new(|_| ()));
     // Killed mid-step: the batch is written by the next call, but never synced.
     disk.fail_at(disk.calls() + 1, Fault::Error(std::io::ErrorKind::Other));
-    replica.settle(now(1)).expect_err("the disk fails");
+    replica.process_effects(now(1)).expect_err("the disk fails");
     drop(replica);
     let segment = Path::new("/d/__cluster_metadata-0/00000000000000000000.log");
     let length = |disk: &SimDisk| disk.stat(segment).expect("readable").map(|stat| stat.len as usize);
@@ -182,7 +182,7 @@ fn a_vote_in_a_new_directory_is_durable() {
         *seen.lock() = Some((vote.granted, text));
     };
     replica.request(now(1), "CONTROLLER", Request::Vote(vote), Box::new(reply));
-    replica.settle(now(1)).expect("the disk works");
+    replica.process_effects(now(1)).expect("the disk works");
     let (granted, text) = granted.lock().take().expect("answered");
     assert!(granted);
     assert!(text.is_some_and(|text| text.contains("\"votedId\":2")), "the vote could be forgotten");

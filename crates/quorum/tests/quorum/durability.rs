@@ -86,7 +86,7 @@ impl DiskFile for WatchedFile {
 }
 
 #[test]
-fn every_answer_follows_an_fsync_and_many_share_one() {
+fn every_acknowledgement_follows_an_fsync_and_many_share_one() {
     let directory = tempfile::tempdir().expect("a directory");
     let disk = Watched::default();
     let syncs = disk.syncs.clone();
@@ -118,7 +118,7 @@ fn every_answer_follows_an_fsync_and_many_share_one() {
 }
 
 #[test]
-fn a_failed_fsync_is_the_end_and_nothing_is_promised() {
+fn a_failed_fsync_stops_the_quorum_without_acknowledging() {
     let directory = tempfile::tempdir().expect("a directory");
     let disk = Watched::default();
     let broken = disk.broken.clone();

@@ -51,7 +51,7 @@ fn a_restart_replays_everything_in_the_next_epoch() {
 }
 
 #[test]
-fn a_listener_without_room_is_given_more_when_it_has_some() {
+fn delivery_resumes_after_backpressure() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
     let large = "x".repeat(100_000);
@@ -72,7 +72,7 @@ fn a_listener_without_room_is_given_more_when_it_has_some() {
     assert_eq!(node.texts().len(), first, "still no room");
     assert!(outcome.try_recv().is_err(), "an answer follows what the listener has seen");
     node.seen.lock().most = None;
-    node.handle.go_on();
+    node.handle.resume_delivery();
     assert!(outcome.recv().expect("an answer").is_ok());
     let texts = node.texts();
     assert!(texts.len() == 11 && texts[10] == "last" && node.is_active());
@@ -109,7 +109,7 @@ fn a_dynamic_quorum_starts_from_its_first_voters() {
 }
 
 #[test]
-fn proposals_are_refused_for_a_reason() {
+fn rejected_proposals_report_their_reason() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
     let try_propose = |epoch, values| node.handle.propose_and_wait(epoch, values);
@@ -171,20 +171,20 @@ fn a_snapshot_begins_in_the_turn_of_the_next_proposal() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
     let id = SnapshotId { epoch: 1, end_offset: node.propose(&["a"]).last_offset + 1 };
-    let ((stands, is_standing), (go_on, goes_on)) = (channel(), channel::<()>());
+    let ((stands, is_standing), (resume_delivery, goes_on)) = (channel(), channel::<()>());
     node.handle.hold(move || _ = (stands.send(()), goes_on.recv()));
     is_standing.recv().expect("held");
     let (answer, header) = channel();
     node.handle.propose(None, vec![Bytes::from_static(b"b")], drop);
     node.handle.snapshot_header(id, move |header| _ = answer.send(header));
-    drop(go_on);
+    drop(resume_delivery);
     header.recv().expect("answered").expect("committed and between batches");
     node.stop();
 }
 
 /// `metadata.max.retention.*`: a newer snapshot lets the older one and the log before it be deleted.
 #[test]
-fn surplus_history_goes_and_what_is_left_is_enough() {
+fn retention_keeps_enough_history_to_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let metadata = directory.path().join(ottla_quorum::METADATA_DIRECTORY);
     let config = || {
@@ -244,7 +244,7 @@ impl Gather for Two {
 }
 
 #[test]
-fn what_gathered_is_one_batch_and_is_told_where_it_is() {
+fn gathered_values_form_one_batch_and_learn_their_offsets() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = Node::start(directory.path(), fixed(1, &[1]));
     let (sender, told) = channel();

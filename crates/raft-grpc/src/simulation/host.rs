@@ -17,12 +17,12 @@ use uuid::Uuid;
 
 use super::Plan;
 use super::net::{Net, PORT, View};
-use crate::apply::{Applier, Due};
+use crate::apply::{Applier, PendingSnapshot};
 use crate::member::Member;
 use crate::opening::{self, Opening, Parts};
-use crate::peers::Wire;
+use crate::peers::GrpcTransport;
 use crate::proposals::stopped;
-use crate::{Error, Settings, StateMachine, directory, founding, server};
+use crate::{Error, Settings, StateMachine, bootstrap, directory, server};
 
 const CLUSTER: &str = "simulated";
 const DIRECTORY: &str = "/d";
@@ -199,19 +199,19 @@ impl Host {
         *self.process.lock() = Some((member.clone(), machine));
         let opening = Opening::new(settings, members, directory);
         if let Some(own) = opening.founder()?
-            && let Some(voters) = founding::agree(member.peers.clone(), own, opening.members()).await
+            && let Some(voters) = bootstrap::agree(member.peers.clone(), own, opening.members()).await
         {
             opening.found(voters, self.now().wall)?;
         }
         if !self.plan.forgets_promises {
-            sleep(opening.is_bound_for()? * 1_000 / self.rate as u32).await;
+            sleep(opening.lease_wait()? * 1_000 / self.rate as u32).await;
         }
         let replica = opening.replica(self.random.lock().bits())?;
         let (peers, runtime) = (member.peers.clone(), tokio::runtime::Handle::current());
-        let wire = |quorum| Wire { peers, runtime, quorum, has_voted: false };
+        let wire = |quorum| GrpcTransport { peers, runtime, quorum, has_voted: false };
         let opened = Engine::open(replica, feed, wire, self.now());
         let (mut engine, quorum) = opened.map_err(|error| Error::Directory(error.to_string()))?;
-        quorum.go_on();
+        quorum.resume_delivery();
         member.progress.quorum.get_or_init(|| quorum);
 
         let mut due = None;
@@ -227,8 +227,8 @@ impl Host {
             }
             if !arrived.is_empty() || now.monotonic >= engine.due() {
                 self.disk.lock().set_time(now.wall);
-                let turned = engine.turn(now, arrived);
-                if turned.is_err() || engine.is_over() {
+                let turned = engine.poll(now, arrived);
+                if turned.is_err() || engine.is_stopped() {
                     let ended = engine.end(now, turned);
                     return ended.map_err(|error| Error::Stopped(error.to_string()));
                 }
@@ -254,7 +254,7 @@ impl Host {
 }
 
 /// Applies all queued events.
-fn apply(applier: &mut Applier<Number>, due: &mut Option<Due>) -> Result<(), Error> {
+fn apply(applier: &mut Applier<Number>, due: &mut Option<PendingSnapshot>) -> Result<(), Error> {
     loop {
         if let Some(snapshot) = due.take() {
             match snapshot.header.try_recv() {

@@ -9,11 +9,11 @@
 //! failing seed may therefore need a few runs to reproduce.
 
 mod clients;
+mod faults;
 #[path = "../../../../examples/replicated-state/src/history.rs"]
 mod history;
 mod host;
 mod net;
-mod troubles;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use clients::Seen;
+use faults::Faults;
 use host::Host;
 use net::Net;
 use ottla_base::random::Random;
-use troubles::Troubles;
 
 /// How long faults are injected.
-const TROUBLE: Duration = Duration::from_secs(8);
+const FAULT_DURATION: Duration = Duration::from_secs(8);
 /// The simulated time within which every client must be served after the faults end.
 const RECOVERY: Duration = Duration::from_secs(20);
 
@@ -70,19 +70,19 @@ fn run(seed: u64, plan: Plan) {
             .iter()
             .map(|host| tokio::spawn(clients::count(host.clone(), seen.clone(), random.bits())))
             .collect();
-        let mut troubles = Troubles::new(hosts, net, random);
-        while start.elapsed() < TROUBLE {
-            troubles.next().await;
+        let mut faults = Faults::new(hosts, net, random);
+        while start.elapsed() < FAULT_DURATION {
+            faults.next().await;
         }
-        troubles.end().await;
+        faults.end().await;
         let (healed, before) = (Instant::now(), seen.answers());
         while !seen.has_served_all_since(&before) {
             assert!(
                 healed.elapsed() < RECOVERY,
-                "seed {seed}: not everybody is served: {}",
-                troubles.summary()
+                "seed {seed}: some clients are not served: {}",
+                faults.summary()
             );
-            troubles.check().await;
+            faults.check().await;
             sleep(Duration::from_millis(20)).await;
         }
         seen.stop();
@@ -105,7 +105,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 }
 
 #[test]
-fn what_clients_see_is_linearizable_whatever_happens() {
+fn client_history_is_linearizable_under_faults() {
     for seed in seeds(9) {
         run(seed, Plan::of(seed));
     }
@@ -117,7 +117,7 @@ fn what_clients_see_is_linearizable_whatever_happens() {
 #[test]
 fn bugs_are_found() {
     let leases = Plan { lease_ms: 400, ..Plan::default() };
-    assert!(is_found(0..20, Plan { reads_unasked: true, ..Plan::default() }), "reads that ask nobody");
+    assert!(is_found(0..20, Plan { reads_unasked: true, ..Plan::default() }), "reads without a read index");
     assert!(is_found(0..40, Plan { forgets_promises: true, ..leases }), "promises that a crash forgets");
     let blind = Plan { shrinks: true, removes_blindly: true, ..Plan::default() };
     assert!(is_found(0..40, blind), "members taken out when the rest is no majority");

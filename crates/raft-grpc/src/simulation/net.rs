@@ -15,7 +15,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 
-use crate::network::{Network, Way};
+use crate::network::{Connection, Network};
 use crate::server::Routes;
 
 /// Members listen on this port and those after it, by their numbers.
@@ -140,9 +140,9 @@ fn member(at: &HostPort) -> i32 {
 
 #[tonic::async_trait]
 impl Network for View {
-    fn way(&self, at: &HostPort) -> Result<Way, Status> {
+    fn connection(&self, at: &HostPort) -> Result<Connection, Status> {
         let (net, from, to) = (self.net.clone(), self.from, member(at));
-        Ok(Way::new(move |request| {
+        Ok(Connection::new(move |request| {
             let net = net.clone();
             async move { net.call(from, to, request).await }
         }))

@@ -4,7 +4,7 @@
 
 mod cluster;
 mod digest;
+mod failures;
 mod generated;
 mod members;
 mod services;
-mod troubles;

@@ -15,10 +15,11 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use crate::cluster::{Cluster, Journal, TIMEOUT, eventually};
 
 #[tokio::test]
-async fn programs_elsewhere_propose_and_ask() {
+async fn remote_clients_propose_and_query() {
     let mut cluster = Cluster::start(3);
-    let client =
-        Client::new(cluster.members.iter().map(|(_, address)| address)).expect("addresses").patience(TIMEOUT);
+    let client = Client::new(cluster.members.iter().map(|(_, address)| address))
+        .expect("addresses")
+        .retry_timeout(TIMEOUT);
     assert_eq!(client.propose("a").await.expect("applied"), "1");
     assert_eq!(client.query("last").await.expect("answered"), "a");
     assert_eq!(client.query("what?").await, Err(Error::NoQueries));
@@ -33,7 +34,7 @@ async fn programs_elsewhere_propose_and_ask() {
 #[tokio::test]
 async fn a_command_of_any_size_above_the_limit_is_too_large() {
     let cluster = Cluster::start(1);
-    let client = Client::new([&cluster.members[0].1]).expect("an address").patience(TIMEOUT);
+    let client = Client::new([&cluster.members[0].1]).expect("an address").retry_timeout(TIMEOUT);
     let limit = 1 << 20;
     // The last size exceeds the flow control window.
     for size in [limit + 1, 2 * limit, 10 * limit] {
@@ -51,9 +52,9 @@ async fn health_and_reflection_are_served() {
     let mut health = HealthClient::new(channel.clone());
     for service in ["", "ottla.raft.v1.StateMachine"] {
         let request = HealthCheckRequest { service: service.to_owned() };
-        let mut news = health.watch(request).await.expect("watched").into_inner();
+        let mut leader_changes = health.watch(request).await.expect("watched").into_inner();
         // 1 is SERVING. It may be reported shortly after the leader is known.
-        while news.message().await.expect("read").expect("it goes on").status != 1 {}
+        while leader_changes.message().await.expect("read").expect("it goes on").status != 1 {}
     }
     let ask = MessageRequest::ListServices(String::new());
     let request = ServerReflectionRequest { host: String::new(), message_request: Some(ask) };
@@ -114,13 +115,13 @@ async fn with_tls_only_those_with_a_certificate_are_let_in() {
     cluster.node(2).propose("a").await.expect("applied");
     cluster.everybody_has(&["a"]).await;
     let addresses = || cluster.members.iter().map(|(_, address)| address);
-    let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").patience(TIMEOUT);
+    let known = Client::with_tls(addresses(), &authority.tls()).expect("certificates").retry_timeout(TIMEOUT);
     assert_eq!(known.query("last").await.expect("answered"), "a");
     let patience = std::time::Duration::from_millis(200);
     let stranger =
-        Client::with_tls(addresses(), &Authority::new().tls()).expect("certificates").patience(patience);
+        Client::with_tls(addresses(), &Authority::new().tls()).expect("certificates").retry_timeout(patience);
     assert!(stranger.query("last").await.is_err());
-    let plain = Client::new(addresses()).expect("addresses").patience(patience);
+    let plain = Client::new(addresses()).expect("addresses").retry_timeout(patience);
     assert!(plain.query("last").await.is_err());
     eventually("no trouble among members", || cluster.node(1).metrics().troubles.is_empty());
 

@@ -19,22 +19,22 @@ impl Node {
         let Role::Candidate(role) = &self.role else { return now };
         let (election_at, tally) = (role.election_at, role.tally.clone());
         if self.is_stopping() {
-            return self.ask_for_votes(now, &tally, false).min(self.stop_deadline());
+            return self.send_vote_requests(now, &tally, false).min(self.stop_deadline());
         }
         if now >= election_at {
             self.become_prospective(now);
             return now;
         }
-        self.ask_for_votes(now, &tally, false).min(election_at)
+        self.send_vote_requests(now, &tally, false).min(election_at)
     }
 
     /// Sends Vote to every voter that has not responded. Returns when to try again.
-    pub(crate) fn ask_for_votes(&mut self, now: Millis, tally: &Tally, pre_vote: bool) -> Millis {
+    pub(crate) fn send_vote_requests(&mut self, now: Millis, tally: &Tally, pre_vote: bool) -> Millis {
         if tally.is_lost() {
             return NEVER;
         }
         let mut wake = NEVER;
-        for voter in tally.unheard() {
+        for voter in tally.unrecorded_voters() {
             let request = VoteRequest {
                 cluster_id: Some(self.config.cluster_id.clone()),
                 voter: Some(voter),

@@ -50,7 +50,7 @@ impl Node {
     /// fetch timeout. Voters do so in id order with some jitter, to avoid a split vote. The report is only a
     /// hint: if the leader is alive, the voters in contact with it reject the pre-vote.
     pub fn handle_peer_refused(&mut self, now: Millis, peer: i32) {
-        let wait = self.early_turn(Some(peer));
+        let wait = self.early_election_delay(Some(peer));
         let from = now.max(self.free_to_vote_at());
         let longest = self.voters().len() as Millis * EARLY_STEP_MS;
         if self.config.early_election
@@ -67,7 +67,7 @@ impl Node {
     }
 
     /// Returns this voter's delay before an early election, which lets lower ids (except `gone`) go first.
-    pub(crate) fn early_turn(&mut self, gone: Option<i32>) -> Millis {
+    pub(crate) fn early_election_delay(&mut self, gone: Option<i32>) -> Millis {
         let own = self.config.node_id;
         let rank = self.voters().ids().filter(|id| Some(*id) != gone && *id < own).count() as Millis;
         rank * EARLY_STEP_MS + self.random.below(EARLY_STEP_MS / 2)
@@ -81,7 +81,7 @@ impl Node {
         }
         if !self.is_voter() {
             return match self.join_request() {
-                Some(request) if now >= update_at => self.send_voter_upkeep(now, request),
+                Some(request) if now >= update_at => self.send_voter_update(now, request),
                 Some(_) => self.fetch_from_best(now).min(update_at),
                 None => self.fetch_from_best(now),
             };
@@ -91,11 +91,11 @@ impl Node {
             return now;
         }
         let wake = match self.update_request() {
-            Some(request) if now >= update_at => self.send_voter_upkeep(now, request),
+            Some(request) if now >= update_at => self.send_voter_update(now, request),
             Some(_) => self.fetch_from_best(now).min(update_at),
             None => {
                 if now >= update_at {
-                    self.postpone_voter_upkeep(now);
+                    self.postpone_voter_update(now);
                 }
                 self.fetch_from_best(now)
             }
@@ -140,16 +140,16 @@ impl Node {
         })
     }
 
-    fn send_voter_upkeep(&mut self, now: Millis, request: Request) -> Millis {
+    fn send_voter_update(&mut self, now: Millis, request: Request) -> Millis {
         let Some(leader) = self.leader_destination() else { return NEVER };
         let (sent, wake) = self.try_send(now, leader, |_| request);
         if sent {
-            self.postpone_voter_upkeep(now);
+            self.postpone_voter_update(now);
         }
         wake
     }
 
-    pub(crate) fn postpone_voter_upkeep(&mut self, now: Millis) {
+    pub(crate) fn postpone_voter_update(&mut self, now: Millis) {
         let period = self.config.fetch_timeout_ms;
         if let Role::Follower(role) = &mut self.role {
             role.update_voter_at = now + period;

@@ -122,7 +122,7 @@ impl Leader {
     }
 
     /// Records a valid fetch, and resets the check-quorum timer once a majority has fetched.
-    pub(crate) fn heard_from(&mut self, key: &ReplicaKey, local: i32, now: Millis, timeout: Millis) {
+    pub(crate) fn record_voter_fetch(&mut self, key: &ReplicaKey, local: i32, now: Millis, timeout: Millis) {
         if key.id != local && self.is_voter(key) {
             self.heard.insert(key.id);
         }
@@ -186,7 +186,7 @@ impl Node {
         if !alone {
             wake = wake.min(role.begin_at);
         }
-        self.answer_parked(now, |parked| parked.until <= now);
+        self.complete_parked_fetches(now, |parked| parked.until <= now);
         self.expire_changes(now);
         wake = wake.min(self.drive_reads(now));
         let Role::Leader(role) = &self.role else { return now };
@@ -243,16 +243,16 @@ impl Node {
         role.high_watermark = Some(reached);
         self.set_high_watermark(reached);
         self.changes_committed(now);
-        self.answer_parked(now, |_| true);
+        self.complete_parked_fetches(now, |_| true);
     }
 
     /// Completes the parked fetches that `due` selects.
-    pub(crate) fn answer_parked(&mut self, _now: Millis, due: impl Fn(&ParkedFetch) -> bool) {
+    pub(crate) fn complete_parked_fetches(&mut self, _now: Millis, due: impl Fn(&ParkedFetch) -> bool) {
         let Role::Leader(role) = &mut self.role else { return };
         let (ready, parked): (Vec<_>, Vec<_>) = role.parked.drain(..).partition(due);
         role.parked = parked;
         for fetch in ready {
-            let (response, read) = self.fetch_answer(&fetch.fetch, &fetch.listener);
+            let (response, read) = self.fetch_response(&fetch.fetch, &fetch.listener);
             self.effects.push_back(Effect::Reply { request: fetch.request, response, read });
         }
     }

@@ -39,9 +39,9 @@ pub(crate) struct Promise {
 }
 
 impl Promise {
-    fn new(asked_at: Millis, for_ms: Millis) -> Promise {
+    fn new(sent_at: Millis, for_ms: Millis) -> Promise {
         let relied_on = for_ms.clamp(0, LONGEST_MS) * 4 / 5 - ROUNDED_MS;
-        Promise { renew_at: asked_at + relied_on / 2, until: asked_at + relied_on }
+        Promise { renew_at: sent_at + relied_on / 2, until: sent_at + relied_on }
     }
 }
 
@@ -75,11 +75,11 @@ impl Node {
     /// request `correlation`. Call it before handling the response. With leases from a majority, the leader
     /// completes [`Self::read_index`] immediately.
     pub fn handle_promise(&mut self, correlation: u64, for_ms: Millis) {
-        let Some((voter, asked_at)) = self.connections.asked(correlation) else { return };
+        let Some((voter, sent_at)) = self.connections.in_flight_request(correlation) else { return };
         if let Role::Leader(role) = &mut self.role
             && correlation >= role.reads.promised_since
         {
-            role.reads.promises.insert(voter, Promise::new(asked_at, for_ms));
+            role.reads.promises.insert(voter, Promise::new(sent_at, for_ms));
         }
     }
 
@@ -104,12 +104,12 @@ impl Node {
             return false;
         }
         let answer = |read: ReadId| (read, Ok::<Offset, _>(index));
-        self.read_answers.extend(role.reads.take_all().map(answer));
+        self.completed_reads.extend(role.reads.take_all().map(answer));
         if now >= lease.renew_at {
             let is_old = |id: &i32| role.reads.promises.get(id).is_none_or(|it| now >= it.renew_at);
             let voters = role.voters.values().map(|voter| voter.key);
             let old: Vec<_> = voters.filter(|key| key.id != local && is_old(&key.id)).collect();
-            self.ask_whether_it_leads(now, old);
+            self.send_begin_quorum_epoch(now, old);
         }
         true
     }

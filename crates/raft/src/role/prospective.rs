@@ -25,18 +25,18 @@ impl Node {
         let Role::Prospective(role) = &self.role else { return now };
         let (election_at, tally) = (role.election_at, role.tally.clone());
         if self.is_stopping() {
-            return self.ask_for_votes(now, &tally, true).min(self.stop_deadline());
+            return self.send_vote_requests(now, &tally, true).min(self.stop_deadline());
         }
         if now >= election_at {
-            self.lose_pre_election(now);
+            self.lose_pre_vote(now);
             return now;
         }
-        self.ask_for_votes(now, &tally, true).min(election_at)
+        self.send_vote_requests(now, &tally, true).min(election_at)
     }
 
     /// Returns to the previous leader if its endpoints are known; otherwise becomes unattached in the same
     /// epoch.
-    pub(crate) fn lose_pre_election(&mut self, now: Millis) {
+    pub(crate) fn lose_pre_vote(&mut self, now: Millis) {
         let Role::Prospective(role) = &self.role else { return };
         match (role.leader, role.leader_endpoints.clone()) {
             (Some(leader), endpoints) if !endpoints.is_empty() => {

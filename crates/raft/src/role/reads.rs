@@ -56,19 +56,19 @@ impl Node {
             Role::Leader(role) if !role.resign_requested && self.stopping.is_none() => {
                 role.reads.waiting.push(read);
             }
-            _ => self.refuse_reads(std::iter::once(read)),
+            _ => self.reject_reads(std::iter::once(read)),
         }
         self.drive(now);
     }
 
     /// Returns the next completed read, with the offset before which everything must be applied.
     pub fn poll_read(&mut self) -> Option<(ReadId, Result<Offset, NotLeader>)> {
-        self.read_answers.pop_front()
+        self.completed_reads.pop_front()
     }
 
-    pub(crate) fn refuse_reads(&mut self, reads: impl Iterator<Item = ReadId>) {
-        let refusal = NotLeader { leader: self.leader(), epoch: self.epoch };
-        self.read_answers.extend(reads.map(|read| (read, Err(refusal))));
+    pub(crate) fn reject_reads(&mut self, reads: impl Iterator<Item = ReadId>) {
+        let rejection = NotLeader { leader: self.leader(), epoch: self.epoch };
+        self.completed_reads.extend(reads.map(|read| (read, Err(rejection))));
     }
 
     /// Starts a round if reads are waiting, contacts the voters that have not confirmed yet, and completes
@@ -97,24 +97,24 @@ impl Node {
                 break;
             }
             let Some(Round { reads, index, .. }) = role.reads.round.take() else { return NEVER };
-            self.read_answers.extend(reads.into_iter().map(|read| (read, Ok(index))));
+            self.completed_reads.extend(reads.into_iter().map(|read| (read, Ok(index))));
         }
-        self.ask_for_confirmation(now)
+        self.send_confirmation_requests(now)
     }
 
-    fn ask_for_confirmation(&mut self, now: Millis) -> Millis {
+    fn send_confirmation_requests(&mut self, now: Millis) -> Millis {
         let local = self.config.node_id;
         let Role::Leader(role) = &self.role else { return NEVER };
         let Some(round) = &role.reads.round else { return NEVER };
         let silent = role.voters.values().map(|voter| voter.key);
         let silent: Vec<ReplicaKey> =
             silent.filter(|key| key.id != local && !round.confirmed.contains(&key.id)).collect();
-        self.ask_whether_it_leads(now, silent)
+        self.send_begin_quorum_epoch(now, silent)
     }
 
     /// Sends BeginQuorumEpoch to `voters`. A successful response shows that the voter has not voted in a
     /// later epoch. Returns when to retry.
-    pub(super) fn ask_whether_it_leads(&mut self, now: Millis, voters: Vec<ReplicaKey>) -> Millis {
+    pub(super) fn send_begin_quorum_epoch(&mut self, now: Millis, voters: Vec<ReplicaKey>) -> Millis {
         voters.into_iter().fold(NEVER, |wake, voter| {
             let request = Request::BeginQuorumEpoch(self.begin_request(voter));
             wake.min(self.send_to_voter(now, voter.id, request))

@@ -52,7 +52,7 @@ impl Tally {
     }
 
     /// Returns the voters that have not responded.
-    pub(crate) fn unheard(&self) -> Vec<ReplicaKey> {
+    pub(crate) fn unrecorded_voters(&self) -> Vec<ReplicaKey> {
         self.0.values().filter(|(_, ballot)| *ballot == Ballot::Unknown).map(|(key, _)| *key).collect()
     }
 

@@ -17,7 +17,7 @@ pub struct Unattached {
 
 impl Node {
     pub(crate) fn drive_unattached(&mut self, now: Millis, election_at: Millis) -> Millis {
-        if self.may_run() {
+        if self.may_start_election() {
             let election_at = election_at.max(self.free_to_vote_at());
             if self.is_stopping() {
                 return self.stop_deadline();

@@ -14,7 +14,7 @@ impl Node {
 
     fn describe(&mut self, now: Millis, listener: &str) -> DescribeResponse {
         let (local, leader, end) = (self.key(), self.leader_info(listener), self.log.end());
-        let mut answer = DescribeResponse {
+        let mut response = DescribeResponse {
             error: Fault::NotLeaderOrFollower,
             leader,
             high_watermark: -1,
@@ -22,7 +22,7 @@ impl Node {
             observers: Vec::new(),
             now,
         };
-        let Role::Leader(role) = &mut self.role else { return answer };
+        let Role::Leader(role) = &mut self.role else { return response };
         role.forget_silent_observers(now, local);
         let info = |progress: &Progress| {
             let own = progress.key.covers(&local);
@@ -35,10 +35,10 @@ impl Node {
                 endpoints: progress.endpoints.clone(),
             }
         };
-        answer.error = Fault::None;
-        answer.high_watermark = role.high_watermark.unwrap_or(-1);
-        answer.voters = role.voters.values().map(info).collect();
-        answer.observers = role.observers.values().map(info).collect();
-        answer
+        response.error = Fault::None;
+        response.high_watermark = role.high_watermark.unwrap_or(-1);
+        response.voters = role.voters.values().map(info).collect();
+        response.observers = role.observers.values().map(info).collect();
+        response
     }
 }

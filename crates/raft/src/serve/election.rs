@@ -12,7 +12,7 @@ impl Node {
         if self.is_other_cluster(&vote.cluster_id) {
             return self.reply(request, Response::Refused(Fault::InconsistentClusterId));
         }
-        let (error, granted) = match self.judge_vote(now, &vote) {
+        let (error, granted) = match self.evaluate_vote(now, &vote) {
             Ok(granted) => (Fault::None, granted),
             Err(error) => (error, false),
         };
@@ -20,7 +20,7 @@ impl Node {
         self.reply(request, Response::Vote(VoteResponse { error, leader, granted }));
     }
 
-    fn judge_vote(&mut self, now: Millis, vote: &VoteRequest) -> Result<bool, Fault> {
+    fn evaluate_vote(&mut self, now: Millis, vote: &VoteRequest) -> Result<bool, Fault> {
         // A standard candidate has raised its epoch past its log; a prospective one has not.
         let last_possible = if vote.pre_vote { vote.epoch } else { vote.epoch.saturating_sub(1) };
         if vote.end_offset < 0 || vote.last_epoch < 0 || vote.last_epoch > last_possible {
@@ -33,7 +33,7 @@ impl Node {
         if vote.epoch > self.epoch {
             self.become_unattached(now, vote.epoch, None);
         }
-        if !self.is_meant(&vote.voter) {
+        if !self.is_addressed_here(&vote.voter) {
             return Err(Fault::InvalidVoterKey);
         }
         let up_to_date = self.log.is_behind_or_equal(vote.last_epoch, vote.end_offset);
@@ -90,7 +90,7 @@ impl Node {
         if error.is_none() {
             let endpoints = self.addresses(begin.leader_id, begin.endpoints);
             error = match self.adopt(now, Some(begin.leader_id), begin.epoch, endpoints) {
-                Ok(_) if !self.is_meant(&begin.voter) => Fault::InvalidVoterKey,
+                Ok(_) if !self.is_addressed_here(&begin.voter) => Fault::InvalidVoterKey,
                 Ok(_) => Fault::None,
                 Err(fault) => fault,
             };

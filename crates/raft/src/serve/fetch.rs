@@ -24,27 +24,27 @@ impl Node {
             || fetch.last_epoch < 0
             || fetch.last_epoch > fetch.epoch;
         if malformed {
-            let refusal = self.fetch_refusal(Fault::InvalidRequest, listener);
-            return self.reply(request, refusal);
+            let rejection = self.fetch_error_response(Fault::InvalidRequest, listener);
+            return self.reply(request, rejection);
         }
         let leads_itself = self.is_leader() && fetch.replica.id == self.config.node_id;
         if leads_itself {
             // Two nodes share an id, or a wrong address makes this node fetch from itself.
-            let refusal = self.fetch_refusal(Fault::InvalidRequest, listener);
-            return self.reply(request, refusal);
+            let rejection = self.fetch_error_response(Fault::InvalidRequest, listener);
+            return self.reply(request, rejection);
         }
-        let judged = self.judge_fetch(&fetch);
-        if judged == Ok(Validity::Valid) {
+        let validity = self.validate_fetch(&fetch);
+        if validity == Ok(Validity::Valid) {
             self.replica_fetched(now, &fetch);
         }
-        let (response, read) = self.fetch_answer(&fetch, listener);
+        let (response, read) = self.fetch_response(&fetch, listener);
         // A follower with a stale high watermark gets a response immediately (KIP-1166).
         let watermark = match &self.role {
             Role::Leader(role) => role.high_watermark.unwrap_or(-1),
             _ => -1,
         };
-        let nothing_to_say = judged == Ok(Validity::Valid) && read.is_none();
-        if nothing_to_say && fetch.max_wait_ms > 0 && fetch.high_watermark >= watermark {
+        let has_no_data = validity == Ok(Validity::Valid) && read.is_none();
+        if has_no_data && fetch.max_wait_ms > 0 && fetch.high_watermark >= watermark {
             let until = now + Millis::from(fetch.max_wait_ms);
             let parked = ParkedFetch { request, listener: listener.to_owned(), fetch, until };
             if let Role::Leader(role) = &mut self.role {
@@ -55,7 +55,7 @@ impl Node {
         self.effects.push_back(Effect::Reply { request, response, read });
     }
 
-    fn judge_fetch(&self, fetch: &FetchRequest) -> Result<Validity, Fault> {
+    fn validate_fetch(&self, fetch: &FetchRequest) -> Result<Validity, Fault> {
         match self.check_leader_request(fetch.epoch) {
             Fault::None => {}
             fault => return Err(fault),
@@ -78,34 +78,34 @@ impl Node {
         let (end, local, timeout) = (self.log.end(), self.config.node_id, self.check_quorum_timeout());
         let Role::Leader(role) = &mut self.role else { return };
         role.progress(fetch.replica).fetched(now, fetch.offset, end);
-        role.heard_from(&fetch.replica, local, now, timeout);
+        role.record_voter_fetch(&fetch.replica, local, now, timeout);
         if role.is_voter(&fetch.replica) {
             self.advance_watermark(now);
         }
     }
 
     /// Builds the response for the current state, and the log read that fills it.
-    pub(crate) fn fetch_answer(&self, fetch: &FetchRequest, listener: &str) -> (Response, Option<Read>) {
-        let validity = match self.judge_fetch(fetch) {
+    pub(crate) fn fetch_response(&self, fetch: &FetchRequest, listener: &str) -> (Response, Option<Read>) {
+        let validity = match self.validate_fetch(fetch) {
             Ok(validity) => validity,
-            Err(fault) => return (self.fetch_refusal(fault, listener), None),
+            Err(fault) => return (self.fetch_error_response(fault, listener), None),
         };
-        let mut answer = self.empty_fetch(Fault::None, listener);
+        let mut response = self.empty_fetch(Fault::None, listener);
         let mut read = None;
         match validity {
             Validity::Diverging(EpochEnd { epoch, end_offset }) => {
-                answer.diverging = Some(EpochEnd { epoch, end_offset });
+                response.diverging = Some(EpochEnd { epoch, end_offset });
             }
-            Validity::Snapshot(id) => answer.snapshot = Some(id),
+            Validity::Snapshot(id) => response.snapshot = Some(id),
             Validity::Valid if fetch.offset < self.log.end() => {
                 read = Some(Read::Log { from: fetch.offset, max_bytes: fetch.max_bytes });
             }
             Validity::Valid => {}
         }
-        (Response::Fetch(answer), read)
+        (Response::Fetch(response), read)
     }
 
-    pub(crate) fn fetch_refusal(&self, fault: Fault, listener: &str) -> Response {
+    pub(crate) fn fetch_error_response(&self, fault: Fault, listener: &str) -> Response {
         Response::Fetch(self.empty_fetch(fault, listener))
     }
 

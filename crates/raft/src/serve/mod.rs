@@ -73,7 +73,7 @@ impl Node {
     }
 
     /// Returns whether the request is addressed to this replica. A request without a voter key always is.
-    fn is_meant(&self, voter: &Option<ReplicaKey>) -> bool {
+    fn is_addressed_here(&self, voter: &Option<ReplicaKey>) -> bool {
         voter.as_ref().is_none_or(|voter| voter.covers(&self.config.key()))
     }
 

@@ -52,7 +52,7 @@ impl Node {
     fn snapshot_fetched(&mut self, now: Millis, fetch: &FetchSnapshotRequest) {
         let (local, timeout) = (self.config.node_id, self.check_quorum_timeout());
         if let Role::Leader(role) = &mut self.role {
-            role.heard_from(&fetch.replica, local, now, timeout);
+            role.record_voter_fetch(&fetch.replica, local, now, timeout);
         }
     }
 }

@@ -35,11 +35,11 @@ impl Node {
         if to != 1 {
             return invalid("no such version");
         }
-        let Some(told) = role.volatile_voters.clone() else { return invalid("the voters are not known") };
-        if !told.iter().all(|voter| voter.kraft_versions.contains(to)) {
+        let Some(voters) = role.volatile_voters.clone() else { return invalid("the voters are not known") };
+        if !voters.iter().all(|voter| voter.kraft_versions.contains(to)) {
             return invalid("not all of the voters support it");
         }
-        if told.iter().any(|voter| voter.key.directory.is_none()) {
+        if voters.iter().any(|voter| voter.key.directory.is_none()) {
             return invalid("directory ids of some voters are not known yet");
         }
         if validate_only {
@@ -47,7 +47,7 @@ impl Node {
         }
         role.upgrading = Some(to);
         role.volatile_voters = None;
-        self.append(now, Body::Control(vec![Control::KraftVersion(to), Control::Voters(told)]));
+        self.append(now, Body::Control(vec![Control::KraftVersion(to), Control::Voters(voters)]));
         self.advance_watermark(now);
         self.drive(now);
         Ok(true)

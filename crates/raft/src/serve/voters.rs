@@ -14,7 +14,7 @@ use crate::{
     Body, Control, Destination, Fault, Millis, Request, RequestId, Response, Voter, VoterSet, invariants,
 };
 
-type Refusal = (Fault, Option<String>);
+type Rejection = (Fault, Option<String>);
 
 impl Node {
     pub(super) fn serve_add_voter(&mut self, now: Millis, request: RequestId, add: AddVoterRequest) {
@@ -23,10 +23,15 @@ impl Node {
         }
     }
 
-    fn start_adding(&mut self, now: Millis, request: RequestId, add: AddVoterRequest) -> Result<(), Refusal> {
+    fn start_adding(
+        &mut self,
+        now: Millis,
+        request: RequestId,
+        add: AddVoterRequest,
+    ) -> Result<(), Rejection> {
         self.check_change(&add.cluster_id)?;
         let listener = self.config.listener.clone();
-        let invalid = |why: String| Err((Fault::InvalidRequest, Some(why)));
+        let invalid = |reason: String| Err((Fault::InvalidRequest, Some(reason)));
         if add.voter.id < 0 || add.voter.directory.is_none() {
             return invalid("Add voter request didn't include a valid voter".to_owned());
         }
@@ -35,15 +40,15 @@ impl Node {
         };
         let voters = self.committed_voters(now, "adding")?;
         if voters.get(add.voter.id).is_some() {
-            let why = format!("The voter id {} is already part of the set of voters", add.voter.id);
-            return Err((Fault::DuplicateVoter, Some(why)));
+            let reason = format!("The voter id {} is already part of the set of voters", add.voter.id);
+            return Err((Fault::DuplicateVoter, Some(reason)));
         }
         // Check that the new voter supports the finalized kraft.version.
         let to = Destination { id: add.voter.id, at };
         let (sent, until) = self.try_send(now, to, |_| Request::ApiVersions);
         if !sent {
-            let why = format!("New voter {} is not ready to receive requests", add.voter.id);
-            return Err((Fault::RequestTimedOut, Some(why)));
+            let reason = format!("New voter {} is not ready to receive requests", add.voter.id);
+            return Err((Fault::RequestTimedOut, Some(reason)));
         }
         if let Role::Leader(role) = &mut self.role {
             role.adding = Some(Adding {
@@ -59,40 +64,40 @@ impl Node {
     }
 
     /// Handles the new voter's ApiVersions response; `None` if the request failed.
-    pub(crate) fn new_voter_answered(
+    pub(crate) fn handle_api_versions_response(
         &mut self,
         now: Millis,
         peer: i32,
-        answer: Option<ApiVersionsResponse>,
+        response: Option<ApiVersionsResponse>,
     ) -> bool {
         let finalized = self.kraft_version();
         let Role::Leader(role) = &self.role else { return true };
         let Some(adding) = role.adding.clone().filter(|a| a.voter.id == peer && a.appended.is_none()) else {
             return true;
         };
-        let supported = match answer {
+        let supported = match response {
             Some(ApiVersionsResponse { error: Fault::None, kraft_versions }) => {
                 kraft_versions.unwrap_or_default()
             }
             failed => {
-                let code = failed.map_or(Fault::BrokerNotAvailable, |answer| answer.error).code();
-                let why = format!("Aborted add voter operation: API_VERSIONS returned error {code}");
-                self.finish_adding(Fault::RequestTimedOut, Some(why));
+                let code = failed.map_or(Fault::BrokerNotAvailable, |response| response.error).code();
+                let reason = format!("Aborted add voter operation: API_VERSIONS returned error {code}");
+                self.finish_adding(Fault::RequestTimedOut, Some(reason));
                 return false;
             }
         };
         if !supported.contains(finalized) {
-            let why = format!(
+            let reason = format!(
                 "Aborted add voter operation for {peer}: its kraft.version range (min: {}, max: {}) doesn't \
                  support the finalized version {finalized}",
                 supported.min, supported.max
             );
-            self.finish_adding(Fault::InvalidRequest, Some(why));
+            self.finish_adding(Fault::InvalidRequest, Some(reason));
             return true;
         }
         if !role.is_caught_up(&adding.voter, now) {
-            let why = format!("Aborted add voter operation for {peer} since it is lagging behind");
-            self.finish_adding(Fault::RequestTimedOut, Some(why));
+            let reason = format!("Aborted add voter operation for {peer} since it is lagging behind");
+            self.finish_adding(Fault::RequestTimedOut, Some(reason));
             return true;
         }
         let voter =
@@ -135,16 +140,16 @@ impl Node {
         now: Millis,
         request: RequestId,
         remove: RemoveVoterRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         self.check_change(&remove.cluster_id)?;
         if remove.voter.id < 0 || remove.voter.directory.is_none() {
-            let why = "Remove voter request didn't include a valid voter".to_owned();
-            return Err((Fault::InvalidRequest, Some(why)));
+            let reason = "Remove voter request didn't include a valid voter".to_owned();
+            return Err((Fault::InvalidRequest, Some(reason)));
         }
         let voters = self.committed_voters(now, "removing")?;
         let Some(next) = voters.with_removed(&remove.voter) else {
-            let why = format!("Cannot remove voter {} from the set of voters", remove.voter.id);
-            return Err((Fault::VoterNotFound, Some(why)));
+            let reason = format!("Cannot remove voter {} from the set of voters", remove.voter.id);
+            return Err((Fault::VoterNotFound, Some(reason)));
         };
         let appended = self.append_voters(now, next);
         let until = now + self.config.request_timeout_ms;
@@ -179,9 +184,9 @@ impl Node {
             fault => return Err(fault),
         }
         let UpdateVoterRequest { voter, .. } = update;
-        let nameless = voter.key.id < 0 || voter.key.directory.is_none();
-        let homeless = voter.endpoints.get(&self.config.listener).is_none();
-        if nameless || homeless || !voter.kraft_versions.is_valid() {
+        let has_invalid_key = voter.key.id < 0 || voter.key.directory.is_none();
+        let lacks_endpoint = voter.endpoints.get(&self.config.listener).is_none();
+        if has_invalid_key || lacks_endpoint || !voter.kraft_versions.is_valid() {
             return Err(Fault::InvalidRequest);
         }
         let (local, timeout, version) =
@@ -209,20 +214,20 @@ impl Node {
             }
         }
         if let Role::Leader(role) = &mut self.role {
-            role.heard_from(&key, local, now, timeout);
+            role.record_voter_fetch(&key, local, now, timeout);
         }
         self.advance_watermark(now);
         Ok(())
     }
 
-    fn check_change(&self, cluster_id: &Option<String>) -> Result<(), Refusal> {
+    fn check_change(&self, cluster_id: &Option<String>) -> Result<(), Rejection> {
         if self.is_other_cluster(cluster_id) {
             let given = cluster_id.as_deref().unwrap_or_default();
-            let why = format!(
+            let reason = format!(
                 "The given id \"{given}\" doesn't match the cluster id \"{}\"",
                 self.config.cluster_id
             );
-            return Err((Fault::InconsistentClusterId, Some(why)));
+            return Err((Fault::InconsistentClusterId, Some(reason)));
         }
         match self.check_leader_request(self.epoch) {
             Fault::None => Ok(()),
@@ -231,11 +236,14 @@ impl Node {
     }
 
     /// Returns the voter set if a change is allowed now.
-    fn committed_voters(&mut self, now: Millis, doing: &str) -> Result<VoterSet, Refusal> {
+    fn committed_voters(&mut self, now: Millis, operation: &str) -> Result<VoterSet, Rejection> {
         self.expire_changes(now);
         let Role::Leader(role) = &self.role else { return Err((Fault::NotLeaderOrFollower, None)) };
-        let wait = |what: &str| {
-            Err((Fault::RequestTimedOut, Some(format!("Request timed out waiting for leader to {what}"))))
+        let wait = |condition: &str| {
+            Err((
+                Fault::RequestTimedOut,
+                Some(format!("Request timed out waiting for leader to {condition}")),
+            ))
         };
         if mutant::is("two-changes") {
             return Ok(self.voters().clone());
@@ -248,19 +256,19 @@ impl Node {
         };
         let version = self.kraft_version();
         if version < 1 {
-            let why = format!(
-                "Cluster doesn't support {doing} voter because the kraft.version feature is {version}"
+            let reason = format!(
+                "Cluster doesn't support {operation} voter because the kraft.version feature is {version}"
             );
-            return Err((Fault::UnsupportedVersion, Some(why)));
+            return Err((Fault::UnsupportedVersion, Some(reason)));
         }
         match self.voters_offset() {
             Some(changed) if changed < high_watermark => Ok(self.voters().clone()),
             changed => {
-                let why = format!(
+                let reason = format!(
                     "Request timed out waiting for voters to commit the latest voter change at {changed:?} \
                      with HWM {high_watermark}"
                 );
-                Err((Fault::RequestTimedOut, Some(why)))
+                Err((Fault::RequestTimedOut, Some(reason)))
             }
         }
     }
@@ -284,8 +292,8 @@ impl Node {
             self.finish_adding(Fault::RequestTimedOut, None);
         }
         if let Some(late) = late_removal {
-            let answer = ChangeResponse { error: Fault::RequestTimedOut, message: None };
-            self.reply(late.request, Response::RemoveVoter(answer));
+            let response = ChangeResponse { error: Fault::RequestTimedOut, message: None };
+            self.reply(late.request, Response::RemoveVoter(response));
         }
     }
 

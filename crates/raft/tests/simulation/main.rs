@@ -106,7 +106,7 @@ fn a_leader_hands_over() {
 
 /// Invariant 47: a partitioned leader may not know yet that a newer leader has committed more.
 #[test]
-fn a_leader_that_is_cut_off_answers_no_read() {
+fn a_partitioned_leader_serves_no_read() {
     for seed in seeds(6_000_000, 20) {
         let mut cluster = Cluster::new(seed, Setup::fixed(3));
         workload::heal_and_expect_progress(&mut cluster);
@@ -130,7 +130,7 @@ fn reads_by_lease_are_linearizable_while_clocks_drift() {
 
 /// A leader serves reads locally exactly as long as it holds a lease from a majority.
 #[test]
-fn a_lease_spares_the_question_until_it_ends() {
+fn a_lease_avoids_the_round_trip_until_it_expires() {
     let mut cluster = Cluster::new(8_000_000, Setup::fixed(3).with_leases(0));
     workload::heal_and_expect_progress(&mut cluster);
     let leader = cluster.leader().expect("a leader after a quiet start");

@@ -1,7 +1,7 @@
 //! Rolled segments are flushed in every role, and a follower does not fetch past a gap that may be a hole.
 
 use ottla_log::LogConfig;
-use ottla_replica::Question;
+use ottla_replica::FollowerRequest;
 
 use crate::support::{Member, three};
 
@@ -80,8 +80,8 @@ fn a_follower_fetches_an_unverified_gap_again() {
     let (mut leader, mut follower) = with_three_segments();
     recover_with_a_hole(&mut follower);
     follower.follow(1, 1);
-    let question = follower.replica.question(&follower.node);
-    assert!(matches!(question, Question::Fetch(fetch) if fetch.offset == 1), "{question:?}");
+    let next_request = follower.replica.next_request(&follower.node);
+    assert!(matches!(next_request, FollowerRequest::Fetch(fetch) if fetch.offset == 1), "{next_request:?}");
     while follower.end() < 3 {
         follower.fetch(&mut leader).unwrap();
     }
@@ -95,8 +95,8 @@ fn a_leader_keeps_the_records_after_an_unverified_gap() {
     recover_with_a_hole(&mut member);
     member.lead(2, &[2]);
     member.follow(1, 3);
-    let question = member.replica.question(&member.node);
-    assert!(matches!(question, Question::Fetch(fetch) if fetch.offset == 3), "{question:?}");
+    let next_request = member.replica.next_request(&member.node);
+    assert!(matches!(next_request, FollowerRequest::Fetch(fetch) if fetch.offset == 3), "{next_request:?}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use ottla_protocol::ErrorCode;
 use crate::support::three;
 
 #[test]
-fn who_waits_is_woken_by_records_by_watermarks_and_by_nothing_else() {
+fn only_records_and_watermarks_wake_delayed_operations() {
     let [mut one, mut two, _] = three();
     one.lead(1, &[1, 2]);
     two.follow(1, 1);
@@ -26,7 +26,7 @@ fn who_waits_is_woken_by_records_by_watermarks_and_by_nothing_else() {
 }
 
 #[test]
-fn who_waits_at_a_leader_that_is_none_any_more_is_told() {
+fn losing_leadership_completes_delayed_operations() {
     let [mut one, _, _] = three();
     one.lead(1, &[1, 2]);
     let end = one.append(1, "a");
@@ -43,7 +43,7 @@ fn who_waits_at_a_leader_that_is_none_any_more_is_told() {
 }
 
 #[test]
-fn a_log_that_begins_elsewhere_is_told_of_on_both_sides() {
+fn a_new_log_start_offset_has_effects_on_leader_and_follower() {
     let [mut one, mut two, _] = three();
     one.lead(1, &[1, 2]);
     two.follow(1, 1);
@@ -69,7 +69,7 @@ fn a_log_that_begins_elsewhere_is_told_of_on_both_sides() {
 }
 
 #[test]
-fn a_partition_that_has_ended_tells_everybody_and_serves_nobody() {
+fn a_closed_replica_wakes_waiters_and_rejects_requests() {
     let [mut one, _, _] = three();
     one.lead(1, &[1, 2]);
     let end = one.append(1, "a");

@@ -4,7 +4,7 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::AlterPartitionResponse;
 use ottla_protocol::messages::alter_partition_response::{PartitionData, TopicData};
 use ottla_replica::{alter_partition, altered_partitions};
-use ottla_replication::leader::{AlterPartitionAnswer, InSync, Proposal, Recovery, Refusal};
+use ottla_replication::leader::{AlterIsrError, AlterPartitionResult, InSync, Proposal, Recovery};
 use uuid::Uuid;
 
 const TOPIC: Uuid = Uuid::from_u128(0x70);
@@ -36,7 +36,7 @@ fn of_each_partition_the_newest_proposal_is_sent() {
 }
 
 #[test]
-fn an_answer_is_of_one_partition_or_of_none() {
+fn a_response_has_partition_results_or_a_top_level_error() {
     let partition = |partition_index, error: ErrorCode| PartitionData {
         partition_index,
         error_code: error.code(),
@@ -51,14 +51,14 @@ fn an_answer_is_of_one_partition_or_of_none() {
         ..Default::default()
     };
     let answers = altered_partitions(&response);
-    let committed = AlterPartitionAnswer::Committed {
+    let committed = AlterPartitionResult::Committed {
         leader_epoch: 3,
         partition_epoch: 5,
         isr: vec![1],
         recovery: Recovery::Recovered,
     };
     assert_eq!(answers[&(TOPIC, 0)], committed);
-    assert_eq!(answers[&(TOPIC, 1)], AlterPartitionAnswer::Refused(Refusal::InvalidUpdateVersion));
+    assert_eq!(answers[&(TOPIC, 1)], AlterPartitionResult::Refused(AlterIsrError::InvalidUpdateVersion));
     response.error_code = ErrorCode::StaleBrokerEpoch.code();
     assert!(altered_partitions(&response).is_empty(), "nothing is known of any");
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use ottla_config::TopicConfig;
 use ottla_protocol::ErrorCode;
-use ottla_replica::{Asker, Moment, Question, Reader};
+use ottla_replica::{FollowerRequest, OffsetSpec, Reader, Requester};
 use ottla_replication::follower::Fetch;
-use ottla_replication::leader::{AlterPartitionAnswer, Recovery};
+use ottla_replication::leader::{AlterPartitionResult, Recovery};
 
 use crate::support::{Member, epoch_of, three};
 
@@ -37,7 +37,7 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
 }
 
 #[test]
-fn what_a_deposed_leader_had_alone_is_cut_off_and_the_checkpoints_say_so() {
+fn a_deposed_leader_truncates_and_lowers_its_checkpoints() {
     let [mut one, mut two, mut three] = three();
     one.lead(1, &[1, 2, 3]);
     two.follow(1, 1);
@@ -91,13 +91,13 @@ fn a_follower_that_caught_up_comes_back_and_counts_from_then_on() {
     let proposal = one.effects().proposal.expect("2 has everything");
     let members: Vec<_> = proposal.isr.iter().map(|it| (it.id, it.broker_epoch)).collect();
     assert_eq!(members, [(1, epoch_of(1)), (2, epoch_of(2))]);
-    let committed = AlterPartitionAnswer::Committed {
+    let committed = AlterPartitionResult::Committed {
         leader_epoch: 1,
         partition_epoch: 2,
         isr: vec![1, 2],
         recovery: Recovery::Recovered,
     };
-    one.replica.answered(&proposal, committed, &one.node);
+    one.replica.handle_alter_partition_response(&proposal, committed, &one.node);
     let second = one.append(1, "b");
     assert_eq!(one.replica.acked(1, second), None, "2 is waited for");
     two.fetch(&mut one).unwrap();
@@ -125,7 +125,7 @@ fn fetches_of_others_and_of_earlier_incarnations_do_not_count() {
 }
 
 #[test]
-fn a_new_leader_does_not_tell_an_end_before_it_knows_it() {
+fn a_new_leader_withholds_the_latest_offset_until_it_is_known() {
     let [mut one, mut two, mut three] = three();
     one.lead(1, &[1, 2, 3]);
     two.follow(1, 1);
@@ -133,16 +133,16 @@ fn a_new_leader_does_not_tell_an_end_before_it_knows_it() {
     two.fetch(&mut one).unwrap();
     // The new leader's high watermark is below what broker 1 may have reported to clients.
     two.lead(2, &[2, 3]);
-    let asks = |member: &mut Member, asker| {
-        member.replica.offset_of(Moment::Latest, asker, -1).map(|found| found.map(|f| f.offset))
+    let asks = |member: &mut Member, requester| {
+        member.replica.offset_of(OffsetSpec::Latest, requester, -1).map(|found| found.map(|f| f.offset))
     };
-    let consumer = Asker::Consumer { read_committed: false };
+    let consumer = Requester::Consumer { read_committed: false };
     assert_eq!(asks(&mut two, consumer), Err(ErrorCode::OffsetNotAvailable));
-    assert_eq!(asks(&mut two, Asker::Broker), Ok(Some(end)), "a replica is told");
+    assert_eq!(asks(&mut two, Requester::Broker), Ok(Some(end)), "a replica is told");
     // A follower responds only to debugging tools.
     three.follow(2, 2);
-    assert_eq!(asks(&mut three, Asker::Broker), Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(asks(&mut three, Asker::Debugger), Ok(Some(0)));
+    assert_eq!(asks(&mut three, Requester::Broker), Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(asks(&mut three, Requester::Debugger), Ok(Some(0)));
     three.fetch(&mut two).unwrap();
     three.fetch(&mut two).unwrap();
     assert_eq!(asks(&mut two, consumer), Ok(Some(end)));
@@ -172,7 +172,7 @@ fn records_are_deleted_when_every_replica_has_deleted_them() {
 }
 
 #[test]
-fn who_is_held_back_gets_nothing_until_it_is_in_sync() {
+fn throttling_applies_only_to_followers_outside_the_isr() {
     let [mut one, mut two, mut three] = three();
     one.lead(1, &[1, 2]);
     two.follow(1, 1);
@@ -188,12 +188,12 @@ fn who_is_held_back_gets_nothing_until_it_is_in_sync() {
 }
 
 #[test]
-fn an_answer_from_before_a_change_of_the_leader_is_none() {
+fn a_response_from_before_a_leader_change_is_ignored() {
     let [mut one, mut two, mut three] = three();
     one.lead(1, &[1, 2, 3]);
     one.append(1, "of 1");
     three.follow(1, 1);
-    let Question::Fetch(asked) = three.replica.question(&three.node) else { panic!("it fetches") };
+    let FollowerRequest::Fetch(asked) = three.replica.next_request(&three.node) else { panic!("it fetches") };
     let records = one.bytes();
     two.lead(2, &[2, 3]);
     three.follow(2, 2);

@@ -8,7 +8,7 @@ use ottla_config::TopicRules;
 use ottla_log::{DirOptions, Error, Log, LogDir, OpenOptions, PartitionDir};
 use ottla_protocol::ErrorCode;
 use ottla_records::builder::{BatchBuilder, NewRecord};
-use ottla_replica::{Effects, Fetched, Host, Question, Reader, Replica, TransactionCheck, log_config};
+use ottla_replica::{Effects, Fetched, FollowerRequest, Host, Reader, Replica, TransactionCheck, log_config};
 use ottla_replication::leader::Assignment;
 use ottla_replication::{Broker, BrokerId, Brokers};
 use tempfile::TempDir;
@@ -126,7 +126,9 @@ impl Member {
     /// Fetches once from `leader` and applies the response. Returns the leader's error, if any.
     pub(crate) fn fetch(&mut self, leader: &mut Member) -> Result<(), ErrorCode> {
         let id = self.node.id;
-        let Question::Fetch(asked) = self.replica.question(&self.node) else { panic!("{id} does not fetch") };
+        let FollowerRequest::Fetch(asked) = self.replica.next_request(&self.node) else {
+            panic!("{id} does not fetch")
+        };
         let reader = Reader::Replica { id, broker_epoch: epoch_of(id), counts: true };
         let read = leader.replica.fetch(&asked, 1 << 20, true, reader, &leader.node)?;
         let records = read.slice.map_or_else(Vec::new, |slice| slice.to_vec().expect("readable"));

@@ -1,19 +1,16 @@
 //! The follower state machine: decides what to fetch and how to apply each response to the local log.
 
-mod answer;
 mod offsets;
+mod response;
 mod truncation;
 
-pub use answer::{Advance, Append, AppendFailure, FetchAnswer, FetchError, Step};
 pub use offsets::OffsetsError;
+pub use response::{Advance, Append, AppendFailure, FetchError, FetchResult, Step};
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::mutant;
 
 use crate::{BrokerId, invariants};
-
-/// The former name of [`FetchAnswer`].
-pub type Answer = FetchAnswer;
 
 /// The follower's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +35,7 @@ pub struct LogEnds {
 pub enum Next {
     /// Send a Fetch request.
     Fetch(Fetch),
-    /// Send a ListOffsets request and pass the response to [`Follower::offset_answered`].
+    /// Send a ListOffsets request and pass the response to [`Follower::handle_list_offsets_response`].
     AskOffset(OffsetQuery),
     /// Truncate the local log, then call [`Follower::truncated`].
     Truncate {
@@ -144,15 +141,15 @@ impl Follower {
     ) -> Follower {
         let high_watermark = high_watermark.min(log.end).max(log.start);
         invariants::watermark_is_inside(log.start, high_watermark, log.end);
-        let blind = log.last_epoch.is_none() || mutant::is("cut-to-watermark");
-        let blind = blind && high_watermark < log.end;
+        let must_truncate = log.last_epoch.is_none() || mutant::is("cut-to-watermark");
+        let must_truncate = must_truncate && high_watermark < log.end;
         Follower {
             leader,
             leader_epoch,
             settings,
             log,
             high_watermark,
-            state: if blind { State::Truncating(high_watermark) } else { State::Fetching },
+            state: if must_truncate { State::Truncating(high_watermark) } else { State::Fetching },
             delayed_until: None,
             leader_watermark: None,
             appending: None,
@@ -241,3 +238,11 @@ impl Follower {
         self.high_watermark = self.high_watermark.max(self.log.start);
     }
 }
+
+/// Deprecated name of [`FetchResult`].
+#[deprecated(note = "renamed to `FetchResult`")]
+pub use self::FetchResult as FetchAnswer;
+
+/// Deprecated name of [`FetchResult`].
+#[deprecated(note = "renamed to `FetchResult`")]
+pub type Answer = FetchResult;

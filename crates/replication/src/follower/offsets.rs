@@ -14,28 +14,28 @@ pub enum OffsetsError {
 }
 
 impl Follower {
-    /// Handles the response to the ListOffsets request `asked`.
+    /// Handles the response to the ListOffsets request `request`.
     ///
     /// * If the leader's log ends before the local one, the election was unclean: truncate to the leader's
     ///   log end offset.
     /// * If the leader's log starts after the local one ends, the next records were deleted: truncate the
     ///   whole log and start at the leader's log start offset.
     /// * Otherwise the leader's log has changed in the meantime: retry the fetch.
-    pub fn offset_answered(
+    pub fn handle_list_offsets_response(
         &mut self,
-        asked: &OffsetQuery,
-        answer: Result<Offset, OffsetsError>,
+        request: &OffsetQuery,
+        response: Result<Offset, OffsetsError>,
         now_ms: i64,
     ) -> Step {
         let State::OutOfRange(leader_end) = self.state else {
             return Step::Stale;
         };
         let which = if leader_end.is_none() { LeaderOffset::Latest } else { LeaderOffset::Earliest };
-        if *asked != (OffsetQuery { leader_epoch: self.leader_epoch, which }) {
+        if *request != (OffsetQuery { leader_epoch: self.leader_epoch, which }) {
             return Step::Stale;
         }
         self.delayed_until = None;
-        let offset = match answer {
+        let offset = match response {
             Ok(offset) if offset >= 0 => offset,
             Ok(_) | Err(OffsetsError::Other) => {
                 // Like Kafka, repeat both lookups after an error.
@@ -49,7 +49,7 @@ impl Follower {
             }
         };
         match which {
-            LeaderOffset::Latest if offset < self.log.end => self.cut(offset),
+            LeaderOffset::Latest if offset < self.log.end => self.truncate_to(offset),
             LeaderOffset::Latest => {
                 self.state = State::OutOfRange(Some(offset));
                 Step::Nothing

@@ -10,7 +10,7 @@ impl Follower {
     /// Chooses the truncation offset for a diverging epoch: the smaller of the leader's and the local end
     /// offset of that epoch. If the local log lacks the epoch, it is truncated to the end of the preceding
     /// one, and the next fetch compares again (KIP-279).
-    pub(super) fn cut_at_divergence(
+    pub(super) fn truncate_at_divergence(
         &mut self,
         leader: EpochEnd,
         end_of_epoch: impl Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
@@ -27,11 +27,11 @@ impl Follower {
                 None => leader.end_offset,
             }
         };
-        self.cut(to.min(own_end).max(0))
+        self.truncate_to(to.min(own_end).max(0))
     }
 
     /// Truncates to `to`, or restarts the log there if that is below the log start offset.
-    pub(super) fn cut(&mut self, to: Offset) -> Step {
+    pub(super) fn truncate_to(&mut self, to: Offset) -> Step {
         if to < self.log.start {
             return Step::StartAt { offset: to, lost: self.high_watermark - self.log.start };
         }
@@ -47,11 +47,11 @@ impl Follower {
         if let State::Truncating(to) = self.state {
             invariants::truncation_is_done(to, log.end);
         }
-        let useless = log == self.log;
+        let unchanged = log == self.log;
         self.log = log;
         self.high_watermark = self.high_watermark.min(log.end).max(log.start);
         self.resume();
-        if useless {
+        if unchanged {
             self.delay(now_ms);
         }
     }

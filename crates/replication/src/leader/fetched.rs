@@ -7,7 +7,7 @@ use crate::{BrokerEpoch, BrokerId, Brokers, UNKNOWN_BROKER_EPOCH, invariants};
 
 /// The reason why a follower's fetch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FetchRefused {
+pub enum FetchRejection {
     /// The broker is not, or not yet, a replica. The error is UNKNOWN_LEADER_EPOCH if the fetch has a leader
     /// epoch, so that the follower retries, and otherwise NOT_LEADER_OR_FOLLOWER.
     #[error("broker {0} is not a replica of the partition")]
@@ -41,10 +41,10 @@ impl Leader {
         for remote in &mut self.remotes {
             // Fetches of an idle partition are not reported here, so credit a caught-up follower with its
             // broker's last fetch.
-            if remote.stands_at(self.log_end, now_ms - half)
+            if remote.is_idle_at(self.log_end, now_ms - half)
                 && let Some(at) = brokers.last_fetch_ms(remote.id)
             {
-                remote.still_stood(at);
+                remote.record_idle_fetch(at);
             }
         }
         self.log_end = log_end;
@@ -79,18 +79,18 @@ impl Leader {
         follower_log_start: Offset,
         brokers: &impl Brokers,
         now_ms: i64,
-    ) -> Result<Progress, FetchRefused> {
+    ) -> Result<Progress, FetchRejection> {
         let log_end = self.log_end;
         if !(0..=log_end).contains(&fetch_offset) {
-            return Err(FetchRefused::OutOfRange { offset: fetch_offset, log_end });
+            return Err(FetchRejection::OutOfRange { offset: fetch_offset, log_end });
         }
         let at = self.remotes.iter().position(|remote| remote.id == replica);
-        let at = at.ok_or(FetchRefused::NotAReplica(replica))?;
+        let at = at.ok_or(FetchRejection::NotAReplica(replica))?;
         if let Some(registered) = brokers.alive_epoch(replica)
             && broker_epoch != UNKNOWN_BROKER_EPOCH
             && registered > broker_epoch
         {
-            return Err(FetchRefused::StaleBrokerEpoch { id: replica, epoch: broker_epoch, registered });
+            return Err(FetchRejection::StaleBrokerEpoch { id: replica, epoch: broker_epoch, registered });
         }
         let mut progress = Progress::default();
         let start_moves = self.remotes[at].log_start != Some(follower_log_start);

@@ -3,7 +3,7 @@
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::mutant;
 
-use super::watermark::may_join;
+use super::watermark::is_isr_eligible;
 use super::{Leader, Progress, Recovery};
 use crate::{BrokerEpoch, BrokerId, Brokers, PartitionEpoch, UNKNOWN_BROKER_EPOCH, invariants};
 
@@ -37,7 +37,7 @@ pub struct Proposal {
 
 /// One partition of the controller's AlterPartition response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AlterPartitionAnswer {
+pub enum AlterPartitionResult {
     /// The change was committed.
     Committed {
         /// The partition's leader epoch.
@@ -50,12 +50,12 @@ pub enum AlterPartitionAnswer {
         recovery: Recovery,
     },
     /// The change was rejected, or its outcome is unknown.
-    Refused(Refusal),
+    Refused(AlterIsrError),
 }
 
 /// A partition's error code in an AlterPartition response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum AlterIsrError {
     /// OPERATION_NOT_ATTEMPTED: definitely not applied.
     OperationNotAttempted,
     /// INELIGIBLE_REPLICA: definitely not applied, because a member is fenced, is shutting down or has
@@ -164,7 +164,7 @@ impl Leader {
             || self.isr.contains(&remote.id)
             || (reached < self.high_watermark && !mutant::is("joins-behind-watermark"))
             || (reached < self.epoch_start && !mutant::is("joins-behind-epoch-start"))
-            || !may_join(remote, brokers)
+            || !is_isr_eligible(remote, brokers)
         {
             return None;
         }
@@ -203,10 +203,10 @@ impl Leader {
     ///
     /// After an error with an unknown outcome, the proposal and the maximal ISR are kept until a new image
     /// resolves them.
-    pub fn answered(
+    pub fn handle_alter_partition_response(
         &mut self,
         proposal: &Proposal,
-        answer: AlterPartitionAnswer,
+        response: AlterPartitionResult,
         brokers: &impl Brokers,
         now_ms: i64,
     ) -> Progress {
@@ -214,8 +214,8 @@ impl Leader {
         let Some(pending) = self.pending.as_mut().filter(|pending| pending.proposal == *proposal) else {
             return progress;
         };
-        match answer {
-            AlterPartitionAnswer::Committed { leader_epoch, partition_epoch, isr, recovery } => {
+        match response {
+            AlterPartitionResult::Committed { leader_epoch, partition_epoch, isr, recovery } => {
                 let known = isr.iter().all(|id| self.replicas.contains(id));
                 if leader_epoch != self.leader_epoch || partition_epoch < self.partition_epoch || !known {
                     return progress;
@@ -226,14 +226,16 @@ impl Leader {
                 self.pending = None;
                 self.advance_watermark(brokers, now_ms, &mut progress);
             }
-            AlterPartitionAnswer::Refused(Refusal::OperationNotAttempted | Refusal::IneligibleReplica) => {
+            AlterPartitionResult::Refused(
+                AlterIsrError::OperationNotAttempted | AlterIsrError::IneligibleReplica,
+            ) => {
                 self.pending = None;
                 self.advance_watermark(brokers, now_ms, &mut progress);
             }
-            AlterPartitionAnswer::Refused(Refusal::Other) => {
+            AlterPartitionResult::Refused(AlterIsrError::Other) => {
                 pending.retry_at = Some(now_ms.saturating_add(RETRY_MS))
             }
-            AlterPartitionAnswer::Refused(_) => pending.retry_at = None,
+            AlterPartitionResult::Refused(_) => pending.retry_at = None,
         }
         progress
     }

@@ -11,17 +11,14 @@ mod watermark;
 
 pub use acks::{Acks, Admission};
 pub use assignment::{Assignment, Recovery};
-pub use fetched::FetchRefused;
-pub use isr::{AlterPartitionAnswer, InSync, Proposal, Refusal};
+pub use fetched::FetchRejection;
+pub use isr::{AlterIsrError, AlterPartitionResult, InSync, Proposal};
 pub use remote::Remote;
 
 use isr::Pending;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
 use crate::{BrokerEpoch, BrokerId, Brokers, PartitionEpoch, invariants};
-
-/// The former name of [`AlterPartitionAnswer`].
-pub type Answer = AlterPartitionAnswer;
 
 /// The leader's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -240,3 +237,19 @@ impl Leader {
         self.settings.min_insync_replicas.min(self.replicas.len())
     }
 }
+
+/// Deprecated name of [`AlterPartitionResult`].
+#[deprecated(note = "renamed to `AlterPartitionResult`")]
+pub use self::AlterPartitionResult as AlterPartitionAnswer;
+
+/// Deprecated name of [`AlterIsrError`].
+#[deprecated(note = "renamed to `AlterIsrError`")]
+pub use self::AlterIsrError as Refusal;
+
+/// Deprecated name of [`FetchRejection`].
+#[deprecated(note = "renamed to `FetchRejection`")]
+pub use self::FetchRejection as FetchRefused;
+
+/// Deprecated name of [`AlterPartitionResult`].
+#[deprecated(note = "renamed to `AlterPartitionResult`")]
+pub type Answer = AlterPartitionResult;

@@ -15,7 +15,7 @@ pub struct Remote {
     pub(super) log_start: Option<Offset>,
     pub(super) broker_epoch: Option<BrokerEpoch>,
     /// The leader's log end offset at the last fetch (the highest seen).
-    leader_end_then: Offset,
+    last_fetch_leader_end: Offset,
     last_fetch_ms: i64,
     last_caught_up_ms: i64,
     sent_watermark: Offset,
@@ -29,7 +29,7 @@ impl Remote {
             log_end: None,
             log_start: None,
             broker_epoch: None,
-            leader_end_then: Offset::MAX,
+            last_fetch_leader_end: Offset::MAX,
             last_fetch_ms: NEVER,
             last_caught_up_ms: if in_sync { now_ms } else { NEVER },
             sent_watermark: -1,
@@ -41,7 +41,7 @@ impl Remote {
     pub(super) fn begin_epoch(&mut self, in_sync: bool, leader_end: Offset, now_ms: i64) {
         let time = if in_sync { now_ms } else { NEVER };
         (self.last_fetch_ms, self.last_caught_up_ms) = (time, time);
-        self.leader_end_then = leader_end;
+        self.last_fetch_leader_end = leader_end;
     }
 
     /// Records a fetch at `fetch_offset` while the leader's log ended at `leader_end`.
@@ -57,14 +57,14 @@ impl Remote {
         leader_end: Offset,
         now_ms: i64,
     ) {
-        let seen = self.leader_end_then;
+        let seen = self.last_fetch_leader_end;
         if fetch_offset >= leader_end {
             self.last_caught_up_ms = self.last_caught_up_ms.max(now_ms);
         } else if fetch_offset >= seen {
             self.last_caught_up_ms = self.last_caught_up_ms.max(self.last_fetch_ms);
         }
         // The first fetch has no previous log end offset to compare with.
-        self.leader_end_then = if seen == Offset::MAX { leader_end } else { seen.max(leader_end) };
+        self.last_fetch_leader_end = if seen == Offset::MAX { leader_end } else { seen.max(leader_end) };
         self.last_fetch_ms = now_ms;
         self.log_end = Some(fetch_offset);
         self.log_start = Some(log_start);
@@ -73,7 +73,7 @@ impl Remote {
 
     /// Returns whether the follower is at the log end offset and was last recorded as caught up before
     /// `since_ms`.
-    pub(super) fn stands_at(&self, leader_end: Offset, since_ms: i64) -> bool {
+    pub(super) fn is_idle_at(&self, leader_end: Offset, since_ms: i64) -> bool {
         self.log_end == Some(leader_end)
             && self.last_caught_up_ms != NEVER
             && self.last_caught_up_ms < since_ms
@@ -85,7 +85,7 @@ impl Remote {
     }
 
     /// Records that the follower was still at the log end offset when its broker fetched at `at_ms`.
-    pub(super) fn still_stood(&mut self, at_ms: i64) {
+    pub(super) fn record_idle_fetch(&mut self, at_ms: i64) {
         self.last_caught_up_ms = self.last_caught_up_ms.max(at_ms);
         self.last_fetch_ms = self.last_fetch_ms.max(at_ms);
     }

@@ -27,7 +27,7 @@ impl Leader {
             let reached = if mutant::is("watermark-one-ahead") { reached + 1 } else { reached };
             if reached < to
                 && (self.in_maximal_isr(remote.id)
-                    || (remote.is_caught_up(end, now_ms, lag) && may_join(remote, brokers)))
+                    || (remote.is_caught_up(end, now_ms, lag) && is_isr_eligible(remote, brokers)))
             {
                 to = reached;
             }
@@ -84,7 +84,7 @@ impl Leader {
 
 /// Returns whether the replica is eligible for the ISR: its broker is registered, unfenced, not in controlled
 /// shutdown, and has the broker epoch of its last fetch (KIP-841, KIP-903).
-pub(super) fn may_join(remote: &Remote, brokers: &impl Brokers) -> bool {
+pub(super) fn is_isr_eligible(remote: &Remote, brokers: &impl Brokers) -> bool {
     let (Some(fetched), Some(broker)) = (remote.broker_epoch, brokers.broker(remote.id)) else {
         return false;
     };

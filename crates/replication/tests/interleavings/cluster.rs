@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ottla_replication::follower::{self, Fetch, FetchError, Next, Step};
 use ottla_replication::leader::{
-    Acks, Admission, AlterPartitionAnswer, FetchRefused, Progress, Proposal, Refusal,
+    Acks, Admission, AlterIsrError, AlterPartitionResult, FetchRejection, Progress, Proposal,
 };
 use ottla_replication::{BrokerId, Ends, compare_ends};
 
@@ -73,7 +73,7 @@ struct Response {
     to: BrokerId,
     broker_epoch: i64,
     fetch: Fetch,
-    answer: follower::FetchAnswer,
+    answer: follower::FetchResult,
     records: Vec<Record>,
 }
 
@@ -115,7 +115,7 @@ pub struct Cluster {
     requests: Vec<Request>,
     responses: Vec<Response>,
     proposals: Vec<(BrokerId, i64, Proposal)>,
-    decisions: Vec<(BrokerId, i64, Proposal, AlterPartitionAnswer)>,
+    decisions: Vec<(BrokerId, i64, Proposal, AlterPartitionResult)>,
     now: i64,
     values: u64,
     /// The records that any replica has reported as committed.
@@ -173,7 +173,7 @@ impl Cluster {
                     self.responses.remove(at);
                 } else if let Some(at) = pick(which, self.decisions.len()) {
                     // The broker detects the lost response.
-                    self.decisions[at].3 = AlterPartitionAnswer::Refused(Refusal::Other);
+                    self.decisions[at].3 = AlterPartitionResult::Refused(AlterIsrError::Other);
                 }
             }
             Event::ApplyImage { at } => self.apply(at),
@@ -319,14 +319,14 @@ impl Cluster {
         let node = self.nodes.get_mut(&to).expect("a node");
         let mut records = Vec::new();
         let mut progress = Progress::default();
-        let error = follower::FetchAnswer::Error;
+        let error = follower::FetchResult::Error;
         let answer = match &mut node.role {
             Role::Leader(leader) if leader.leader_epoch() == fetch.leader_epoch => {
                 let log = &node.log;
                 let ends =
                     compare_ends(fetch.offset, fetch.last_epoch, 0, log.end(), |it| log.end_of_epoch(it));
                 match ends {
-                    Ends::Diverging(end) => follower::FetchAnswer::Diverging(end),
+                    Ends::Diverging(end) => follower::FetchResult::Diverging(end),
                     Ends::OutOfRange => error(FetchError::OffsetOutOfRange),
                     Ends::Match => {
                         let brokers = Node::brokers(&node.image);
@@ -338,9 +338,9 @@ impl Cluster {
                                 records.extend(&log.records[from..until]);
                                 let high_watermark = leader.high_watermark();
                                 let span = (until > from).then_some((from as i64, until as i64 - 1));
-                                follower::FetchAnswer::Records { span, high_watermark, log_start: 0 }
+                                follower::FetchResult::Records { span, high_watermark, log_start: 0 }
                             }
-                            Err(FetchRefused::StaleBrokerEpoch { .. }) => {
+                            Err(FetchRejection::StaleBrokerEpoch { .. }) => {
                                 self.seen.stale_epochs += 1;
                                 error(FetchError::NotLeaderOrFollower)
                             }
@@ -402,8 +402,10 @@ impl Cluster {
         }
         let answer = self.controller.alter(from, &proposal);
         match answer {
-            AlterPartitionAnswer::Refused(Refusal::IneligibleReplica) => self.seen.ineligible += 1,
-            AlterPartitionAnswer::Refused(Refusal::InvalidUpdateVersion) => self.seen.stale_versions += 1,
+            AlterPartitionResult::Refused(AlterIsrError::IneligibleReplica) => self.seen.ineligible += 1,
+            AlterPartitionResult::Refused(AlterIsrError::InvalidUpdateVersion) => {
+                self.seen.stale_versions += 1
+            }
             _ => {}
         }
         self.decisions.push((from, broker_epoch, proposal, answer));
@@ -417,7 +419,8 @@ impl Cluster {
             return;
         };
         if node.broker_epoch == broker_epoch {
-            let progress = leader.answered(&proposal, answer, &Node::brokers(&node.image), now);
+            let progress =
+                leader.handle_alter_partition_response(&proposal, answer, &Node::brokers(&node.image), now);
             self.came(to, progress);
         }
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_replication::leader::{AlterPartitionAnswer, Assignment, Proposal, Recovery, Refusal};
+use ottla_replication::leader::{AlterIsrError, AlterPartitionResult, Assignment, Proposal, Recovery};
 use ottla_replication::{Broker, BrokerId};
 
 #[derive(Clone, Debug)]
@@ -133,30 +133,30 @@ impl Controller {
     }
 
     /// AlterPartition, checked in Kafka's order.
-    pub fn alter(&mut self, from: BrokerId, proposal: &Proposal) -> AlterPartitionAnswer {
+    pub fn alter(&mut self, from: BrokerId, proposal: &Proposal) -> AlterPartitionResult {
         let mut image = self.image().clone();
-        let refuse = AlterPartitionAnswer::Refused;
+        let refuse = AlterPartitionResult::Refused;
         let (partition, brokers) = (&image.partition, &image.brokers);
         if proposal.leader_epoch > partition.leader_epoch
             || proposal.partition_epoch > partition.partition_epoch
         {
-            return refuse(Refusal::Other);
+            return refuse(AlterIsrError::Other);
         }
         if proposal.leader_epoch < partition.leader_epoch {
-            return refuse(Refusal::FencedLeaderEpoch);
+            return refuse(AlterIsrError::FencedLeaderEpoch);
         }
         if image.leader != Some(from) {
-            return refuse(Refusal::InvalidRequest);
+            return refuse(AlterIsrError::InvalidRequest);
         }
         if proposal.partition_epoch < partition.partition_epoch {
-            return refuse(Refusal::InvalidUpdateVersion);
+            return refuse(AlterIsrError::InvalidUpdateVersion);
         }
         let fits = |it: &ottla_replication::leader::InSync| {
             let broker = brokers[&it.id];
             !broker.fenced && (it.broker_epoch == -1 || it.broker_epoch == broker.epoch)
         };
         if !proposal.isr.iter().all(fits) {
-            return refuse(Refusal::IneligibleReplica);
+            return refuse(AlterIsrError::IneligibleReplica);
         }
         assert!(proposal.isr.iter().any(|it| it.id == from), "the leader leaves the ISR: {proposal:?}");
         assert_eq!(proposal.recovery, Recovery::Recovered);
@@ -164,7 +164,7 @@ impl Controller {
         image.partition.isr = proposal.isr.iter().map(|it| it.id).collect();
         self.keep_eligible(&mut image, &old);
         image.partition.partition_epoch += 1;
-        let answer = AlterPartitionAnswer::Committed {
+        let answer = AlterPartitionResult::Committed {
             leader_epoch: image.partition.leader_epoch,
             partition_epoch: image.partition.partition_epoch,
             isr: image.partition.isr.clone(),

@@ -44,7 +44,7 @@ proptest! {
     #![proptest_config(cases(400))]
 
     #[test]
-    fn what_is_committed_stays(
+    fn committed_records_survive(
         minimum in 1..=3usize,
         events in prop::collection::vec(event(), 1..800),
     ) {
@@ -59,7 +59,7 @@ proptest! {
 
 /// Checks that the generated events include the important faults.
 #[test]
-fn the_events_reach_what_they_are_for() {
+fn generated_events_cover_the_important_faults() {
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
 

@@ -2,7 +2,7 @@
 
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_replication::follower::{
-    AppendFailure, Fetch, FetchAnswer, FetchError, LogEnds, Next, OffsetQuery, OffsetsError, Settings, State,
+    AppendFailure, Fetch, FetchError, FetchResult, LogEnds, Next, OffsetQuery, OffsetsError, Settings, State,
     Step,
 };
 use ottla_replication::{EpochEnd, Follower};
@@ -66,7 +66,7 @@ impl Following {
         self.asked = Some(next);
     }
 
-    fn fetched(&mut self, answer: FetchAnswer, line: &Line, out: &mut Vec<String>) {
+    fn fetched(&mut self, answer: FetchResult, line: &Line, out: &mut Vec<String>) {
         let asked = match self.asked {
             Some(Next::Fetch(fetch)) => fetch,
             _ => panic!("no fetch was asked for"),
@@ -136,7 +136,7 @@ impl Stage for Following {
             "wait" => self.now += line.need::<i64>("ms"),
             "delay" => self.follower().delay(now),
             "records" => {
-                let answer = FetchAnswer::Records {
+                let answer = FetchResult::Records {
                     span: line.range("span"),
                     high_watermark: line.or("hw", 0),
                     log_start: line.or("start", 0),
@@ -145,9 +145,9 @@ impl Stage for Following {
             }
             "diverging" => {
                 let end = EpochEnd { epoch: line.need("epoch"), end_offset: line.need("end") };
-                self.fetched(FetchAnswer::Diverging(end), line, out);
+                self.fetched(FetchResult::Diverging(end), line, out);
             }
-            "error" => self.fetched(FetchAnswer::Error(error(line.text("is").expect("is="))), line, out),
+            "error" => self.fetched(FetchResult::Error(error(line.text("is").expect("is="))), line, out),
             "appended" => {
                 let to = line.need("to");
                 if let Some(epoch) = line.get("epoch")
@@ -191,7 +191,7 @@ impl Stage for Following {
                     Some("fenced") => Err(OffsetsError::FencedLeaderEpoch),
                     Some(_) => Err(OffsetsError::Other),
                 };
-                let step = self.follower().offset_answered(&asked, answer, now);
+                let step = self.follower().handle_list_offsets_response(&asked, answer, now);
                 self.step(step, out);
             }
             "retention" => self.follower().log_start_raised(line.need("to")),

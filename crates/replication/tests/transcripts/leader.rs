@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use ottla_replication::leader::{
-    AlterPartitionAnswer, Assignment, LogEnds, Progress, Proposal, Recovery, Refusal, Settings,
+    AlterIsrError, AlterPartitionResult, Assignment, LogEnds, Progress, Proposal, Recovery, Settings,
 };
 use ottla_replication::{Broker, BrokerId, Leader};
 
@@ -51,17 +51,17 @@ fn progress(progress: Progress, out: &mut Vec<String>, sent: &mut Vec<Proposal>)
     sent.extend(progress.proposal);
 }
 
-fn refusal(name: &str) -> Refusal {
+fn refusal(name: &str) -> AlterIsrError {
     match name {
-        "not-attempted" => Refusal::OperationNotAttempted,
-        "ineligible" => Refusal::IneligibleReplica,
-        "unknown-partition" => Refusal::UnknownTopicOrPartition,
-        "unknown-topic" => Refusal::UnknownTopicId,
-        "fenced" => Refusal::FencedLeaderEpoch,
-        "version" => Refusal::InvalidUpdateVersion,
-        "request" => Refusal::InvalidRequest,
-        "new-leader" => Refusal::NewLeaderElected,
-        "other" => Refusal::Other,
+        "not-attempted" => AlterIsrError::OperationNotAttempted,
+        "ineligible" => AlterIsrError::IneligibleReplica,
+        "unknown-partition" => AlterIsrError::UnknownTopicOrPartition,
+        "unknown-topic" => AlterIsrError::UnknownTopicId,
+        "fenced" => AlterIsrError::FencedLeaderEpoch,
+        "version" => AlterIsrError::InvalidUpdateVersion,
+        "request" => AlterIsrError::InvalidRequest,
+        "new-leader" => AlterIsrError::NewLeaderElected,
+        "other" => AlterIsrError::Other,
         _ => panic!("no refusal {name}"),
     }
 }
@@ -143,8 +143,8 @@ impl Stage for Leading {
             "poll" => progress(leader.poll(&brokers, now), out, &mut self.sent),
             "answer" => {
                 let answer = match line.text("refused") {
-                    Some(name) => AlterPartitionAnswer::Refused(refusal(name)),
-                    None => AlterPartitionAnswer::Committed {
+                    Some(name) => AlterPartitionResult::Refused(refusal(name)),
+                    None => AlterPartitionResult::Committed {
                         leader_epoch: line.or("epoch", leader.leader_epoch()),
                         partition_epoch: line.need("version"),
                         isr: line.list("isr").expect("isr="),
@@ -156,7 +156,11 @@ impl Stage for Leading {
                     // `of` selects a proposal of an earlier leadership, which also numbered them from 1.
                     it.number == number && it.leader_epoch == line.or("of", leader.leader_epoch())
                 }) {
-                    progress(leader.answered(proposal, answer, &brokers, now), out, &mut Vec::new());
+                    progress(
+                        leader.handle_alter_partition_response(proposal, answer, &brokers, now),
+                        out,
+                        &mut Vec::new(),
+                    );
                 }
             }
             "image" => {

@@ -1,17 +1,17 @@
 //! Responses to Vote, BeginQuorumEpoch and EndQuorumEpoch.
 
-use super::Common;
+use super::CommonOutcome;
 use crate::Millis;
 use crate::message::{EpochResponse, VoteResponse};
 use crate::node::Node;
 use crate::role::Role;
 
 impl Node {
-    pub(super) fn vote_answered(&mut self, now: Millis, peer: i32, vote: VoteResponse) -> bool {
-        match self.common(now, peer, vote.error, &vote.leader) {
-            Common::Done(well) => return well,
-            Common::Continue if !vote.error.is_none() => return self.unexpected(peer, vote.error),
-            Common::Continue => {}
+    pub(super) fn handle_vote_response(&mut self, now: Millis, peer: i32, vote: VoteResponse) -> bool {
+        match self.handle_common_response(now, peer, vote.error, &vote.leader) {
+            CommonOutcome::Done(succeeded) => return succeeded,
+            CommonOutcome::Continue if !vote.error.is_none() => return self.unexpected(peer, vote.error),
+            CommonOutcome::Continue => {}
         }
         match &mut self.role {
             Role::Prospective(role) => {
@@ -20,7 +20,7 @@ impl Node {
                 if won {
                     self.become_candidate(now);
                 } else if lost {
-                    self.lose_pre_election(now);
+                    self.lose_pre_vote(now);
                 }
             }
             Role::Candidate(role) => {
@@ -34,17 +34,19 @@ impl Node {
         true
     }
 
-    pub(super) fn epoch_answered(
+    pub(super) fn handle_epoch_response(
         &mut self,
         now: Millis,
         peer: i32,
-        answer: EpochResponse,
+        response: EpochResponse,
         ending: bool,
     ) -> bool {
-        match self.common(now, peer, answer.error, &answer.leader) {
-            Common::Done(well) => return well,
-            Common::Continue if !answer.error.is_none() => return self.unexpected(peer, answer.error),
-            Common::Continue => {}
+        match self.handle_common_response(now, peer, response.error, &response.leader) {
+            CommonOutcome::Done(succeeded) => return succeeded,
+            CommonOutcome::Continue if !response.error.is_none() => {
+                return self.unexpected(peer, response.error);
+            }
+            CommonOutcome::Continue => {}
         }
         if ending && let Role::Resigned(role) = &mut self.role {
             role.unacknowledged.remove(&peer);

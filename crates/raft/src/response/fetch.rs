@@ -3,35 +3,35 @@
 use ottla_base::ids::Offset;
 use ottla_base::mutant;
 
-use super::Common;
+use super::CommonOutcome;
 use crate::message::FetchResponse;
 use crate::node::Node;
 use crate::role::{Download, Role};
 use crate::{Effect, EpochEnd, Millis, Notice, SnapshotId};
 
 impl Node {
-    pub(super) fn fetch_answered(&mut self, now: Millis, peer: i32, fetch: FetchResponse) -> bool {
-        match self.common(now, peer, fetch.error, &fetch.leader) {
-            Common::Done(well) => return well,
-            Common::Continue if !fetch.error.is_none() => return self.unexpected(peer, fetch.error),
-            Common::Continue => {}
+    pub(super) fn handle_fetch_response(&mut self, now: Millis, peer: i32, fetch: FetchResponse) -> bool {
+        match self.handle_common_response(now, peer, fetch.error, &fetch.leader) {
+            CommonOutcome::Done(succeeded) => return succeeded,
+            CommonOutcome::Continue if !fetch.error.is_none() => return self.unexpected(peer, fetch.error),
+            CommonOutcome::Continue => {}
         }
         if !matches!(self.role, Role::Follower(_)) {
             return true;
         }
-        let well = if let Some(theirs) = fetch.diverging {
-            self.cut_back(theirs)
+        let succeeded = if let Some(theirs) = fetch.diverging {
+            self.truncate_diverging(theirs)
         } else if let Some(id) = fetch.snapshot {
             self.start_download(id)
         } else {
-            let well = self.append_fetched(&fetch);
+            let succeeded = self.append_fetched(&fetch);
             self.follow_watermark(fetch.high_watermark);
-            well
+            succeeded
         };
-        if well {
+        if succeeded {
             self.fetch_succeeded(now);
         }
-        well
+        succeeded
     }
 
     /// Resets the fetch timeout after a successful response from the leader.
@@ -45,14 +45,14 @@ impl Node {
 
     /// Advances the high watermark to the leader's, capped at the log end offset. It never decreases, even if
     /// a new leader does not know its own yet.
-    pub(crate) fn follow_watermark(&mut self, told: Offset) {
-        let reached = told.min(self.log.end());
+    pub(crate) fn follow_watermark(&mut self, leader_watermark: Offset) {
+        let reached = leader_watermark.min(self.log.end());
         if reached >= 0 && self.high_watermark.is_none_or(|known| reached > known) {
             self.set_high_watermark(reached);
         }
     }
 
-    fn cut_back(&mut self, theirs: EpochEnd) -> bool {
+    fn truncate_diverging(&mut self, theirs: EpochEnd) -> bool {
         if theirs.epoch < 0 || theirs.end_offset < 0 {
             return false;
         }
@@ -93,7 +93,7 @@ impl Node {
     /// Appends the batches that continue the log and are not from a later epoch, and drops the rest.
     fn append_fetched(&mut self, fetch: &FetchResponse) -> bool {
         let base_offset = self.log.end();
-        let (mut taken, mut well) = (0, true);
+        let (mut taken, mut succeeded) = (0, true);
         for batch in &fetch.batches {
             if batch.epoch > self.epoch {
                 break;
@@ -103,7 +103,7 @@ impl Node {
             if !runs_on || batch.epoch < self.log.last_epoch() || taken + batch.len > fetch.records.len() {
                 let (base_offset, epoch) = (batch.base_offset, batch.epoch);
                 self.notice(Notice::BatchOutOfOrder { base_offset, epoch, end });
-                well = false;
+                succeeded = false;
                 break;
             }
             taken += batch.len;
@@ -115,6 +115,6 @@ impl Node {
             let last_offset = self.log.end() - 1;
             self.effects.push_back(Effect::AppendFetched { records, base_offset, last_offset });
         }
-        well
+        succeeded
     }
 }

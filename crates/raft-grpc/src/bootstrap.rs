@@ -18,7 +18,7 @@ use crate::peers::Peers;
 use crate::{Error, LISTENER};
 
 /// The interval between two rounds of Identify requests.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The supported `kraft.version` levels. Level 1 allows voter changes.
 pub(crate) const VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
@@ -69,6 +69,6 @@ pub(crate) async fn agree(peers: Arc<Peers>, own: Voter, members: &[(i32, HostPo
         if voters.len() == members.len() {
             return Some(VoterSet::from_voters(voters));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::host::Host;
 use super::net::Net;
 
-pub(super) struct Troubles {
+pub(super) struct Faults {
     hosts: Vec<Arc<Host>>,
     net: Arc<Net>,
     random: Random,
@@ -32,11 +32,11 @@ fn ms(ms: i64) -> Duration {
     Duration::from_millis(ms as u64)
 }
 
-impl Troubles {
+impl Faults {
     /// The first three begin the cluster, the fourth joins it some time later.
-    pub(super) fn new(hosts: Vec<Arc<Host>>, net: Arc<Net>, random: Random) -> Troubles {
+    pub(super) fn new(hosts: Vec<Arc<Host>>, net: Arc<Net>, random: Random) -> Faults {
         hosts[..3].iter().for_each(Host::begin);
-        Troubles { hosts, net, random, loss: Loss::Nothing }
+        Faults { hosts, net, random, loss: Loss::Nothing }
     }
 
     fn any(&mut self) -> Arc<Host> {

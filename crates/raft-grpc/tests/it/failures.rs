@@ -11,7 +11,7 @@ use ottla_raft_grpc::{Client, Error, Node, Settings};
 use crate::cluster::{Cluster, Journal, eventually};
 
 #[tokio::test]
-async fn a_panic_in_apply_is_the_answer_to_its_command() {
+async fn a_panic_in_apply_is_returned_to_the_proposer() {
     let cluster = Cluster::start(3);
     cluster.node(1).propose("a").await.expect("applied");
     for id in 1..=3 {
@@ -24,7 +24,7 @@ async fn a_panic_in_apply_is_the_answer_to_its_command() {
 }
 
 #[tokio::test]
-async fn a_flood_is_refused_and_costs_no_leader() {
+async fn overload_is_rejected_without_an_election() {
     let mut cluster = Cluster::new(3);
     for id in 1..=3 {
         let mut settings = cluster.settings(id);
@@ -107,7 +107,7 @@ async fn a_member_whose_disk_fails_stops_and_the_others_go_on() {
 }
 
 #[tokio::test]
-async fn a_directory_of_another_is_refused() {
+async fn a_directory_of_another_member_is_rejected() {
     let mut cluster = Cluster::new(1);
     cluster.up(1);
     cluster.node(1).propose("a").await.expect("applied");
@@ -158,7 +158,7 @@ async fn a_directory_of_other_files_is_refused_and_left_as_it_is() {
 
 /// An unrelated service holds a member's port for a while.
 #[tokio::test]
-async fn a_peer_that_speaks_another_protocol_is_told_of_and_waited_for() {
+async fn a_peer_with_another_protocol_is_reported_and_retried() {
     let web = b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n".to_vec();
     for answer in [web, (0..=255).cycle().skip(7).step_by(37).take(4_000).collect()] {
         let mut cluster = Cluster::new(2);
@@ -191,7 +191,7 @@ async fn a_peer_that_speaks_another_protocol_is_told_of_and_waited_for() {
                 && cluster.node(1).metrics().troubles.contains_key(&second.address)
         });
         assert_eq!(cluster.node(1).propose("a").await, Err(Error::NoLeader));
-        let client = Client::new([&second.address]).expect("an address").patience(patience);
+        let client = Client::new([&second.address]).expect("an address").retry_timeout(patience);
         assert_eq!(client.query("last").await, Err(Error::Unknown));
 
         is_over.store(true, Ordering::Relaxed);

@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::{Endpoints, Fault, Millis, Notice, Response};
 
 /// The outcome of the checks common to all responses (Kafka's `maybeHandleCommonResponse`).
-pub(crate) enum Common {
+pub(crate) enum CommonOutcome {
     /// Fully handled. The flag is `false` if requests to the peer should back off.
     Done(bool),
     /// The API-specific handler continues.
@@ -24,8 +24,8 @@ impl Node {
         if let Some(peer) = self.connections.expected_from(correlation) {
             let confirms = matches!(&response, Some(Response::BeginQuorumEpoch(begun))
                 if begun.error.is_none() && begun.leader.epoch == self.epoch);
-            let well = self.take_response(now, peer, response);
-            self.connections.answered(correlation, well, now);
+            let succeeded = self.dispatch_response(now, peer, response);
+            self.connections.complete_request(correlation, succeeded, now);
             if confirms {
                 self.leadership_confirmed(peer, correlation);
             }
@@ -33,27 +33,29 @@ impl Node {
         self.drive(now);
     }
 
-    fn take_response(&mut self, now: Millis, peer: i32, response: Option<Response>) -> bool {
+    fn dispatch_response(&mut self, now: Millis, peer: i32, response: Option<Response>) -> bool {
         match response {
             None => {
-                self.new_voter_answered(now, peer, None);
+                self.handle_api_versions_response(now, peer, None);
                 false
             }
-            Some(Response::Refused(fault)) => self.refused(now, peer, fault),
-            Some(Response::Vote(vote)) => self.vote_answered(now, peer, vote),
-            Some(Response::BeginQuorumEpoch(begin)) => self.epoch_answered(now, peer, begin, false),
-            Some(Response::EndQuorumEpoch(end)) => self.epoch_answered(now, peer, end, true),
-            Some(Response::Fetch(fetch)) => self.fetch_answered(now, peer, fetch),
-            Some(Response::FetchSnapshot(fetch)) => self.snapshot_answered(now, peer, fetch),
-            Some(Response::AddVoter(change)) => self.join_answered(now, peer, change),
-            Some(Response::RemoveVoter(change)) => self.join_answered(now, peer, change),
-            Some(Response::UpdateVoter(update)) => self.update_answered(now, peer, update),
-            Some(Response::ApiVersions(versions)) => self.new_voter_answered(now, peer, Some(versions)),
+            Some(Response::Refused(fault)) => self.handle_top_level_error(now, peer, fault),
+            Some(Response::Vote(vote)) => self.handle_vote_response(now, peer, vote),
+            Some(Response::BeginQuorumEpoch(begin)) => self.handle_epoch_response(now, peer, begin, false),
+            Some(Response::EndQuorumEpoch(end)) => self.handle_epoch_response(now, peer, end, true),
+            Some(Response::Fetch(fetch)) => self.handle_fetch_response(now, peer, fetch),
+            Some(Response::FetchSnapshot(fetch)) => self.handle_fetch_snapshot_response(now, peer, fetch),
+            Some(Response::AddVoter(change)) => self.handle_auto_join_response(now, peer, change),
+            Some(Response::RemoveVoter(change)) => self.handle_auto_join_response(now, peer, change),
+            Some(Response::UpdateVoter(update)) => self.handle_update_voter_response(now, peer, update),
+            Some(Response::ApiVersions(versions)) => {
+                self.handle_api_versions_response(now, peer, Some(versions))
+            }
             Some(Response::DescribeQuorum(_)) => self.unexpected(peer, Fault::Other),
         }
     }
 
-    fn refused(&mut self, now: Millis, peer: i32, fault: Fault) -> bool {
+    fn handle_top_level_error(&mut self, now: Millis, peer: i32, fault: Fault) -> bool {
         match fault {
             // The voter does not support pre-vote, so become a candidate as before KIP-996.
             Fault::UnsupportedVersion if matches!(self.role, crate::Role::Prospective(_)) => {
@@ -71,32 +73,38 @@ impl Node {
     }
 
     /// Handles what any response may carry: a newer epoch, a leader, or an error that ends its processing.
-    pub(crate) fn common(&mut self, now: Millis, peer: i32, error: Fault, leader: &Leader) -> Common {
+    pub(crate) fn handle_common_response(
+        &mut self,
+        now: Millis,
+        peer: i32,
+        error: Fault,
+        leader: &Leader,
+    ) -> CommonOutcome {
         let endpoints = match (leader.id, &leader.at) {
             (Some(_), Some(at)) => Endpoints::single(&self.config.listener, at.clone()),
             (Some(id), None) => self.voters().endpoints(id),
             (None, _) => Endpoints::empty(),
         };
         if leader.epoch < self.epoch || error == Fault::UnknownLeaderEpoch {
-            return Common::Done(error.is_none());
+            return CommonOutcome::Done(error.is_none());
         }
         let stale_view = matches!(error, Fault::FencedLeaderEpoch | Fault::NotLeaderOrFollower);
-        let news = leader.epoch > self.epoch || stale_view;
+        let has_newer_view = leader.epoch > self.epoch || stale_view;
         let finds_leader = leader.id.is_some() && self.leader().is_none();
-        if news || finds_leader {
+        if has_newer_view || finds_leader {
             return match self.adopt(now, leader.id, leader.epoch, endpoints) {
-                Ok(_) if !news && error.is_none() => Common::Continue,
+                Ok(_) if !has_newer_view && error.is_none() => CommonOutcome::Continue,
                 // Back off from a node that is not the leader and has no newer information.
-                Ok(changed) => Common::Done(changed),
-                Err(_) => Common::Done(false),
+                Ok(changed) => CommonOutcome::Done(changed),
+                Err(_) => CommonOutcome::Done(false),
             };
         }
         match error {
-            Fault::BrokerNotAvailable => Common::Done(false),
+            Fault::BrokerNotAvailable => CommonOutcome::Done(false),
             // The voter set is stale, or two nodes share an id. There is no other address to try.
-            Fault::InvalidVoterKey => Common::Done(false),
-            Fault::InvalidRequest => Common::Done(self.unexpected(peer, error)),
-            _ => Common::Continue,
+            Fault::InvalidVoterKey => CommonOutcome::Done(false),
+            Fault::InvalidRequest => CommonOutcome::Done(self.unexpected(peer, error)),
+            _ => CommonOutcome::Continue,
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::{Host, Replica};
 
 /// The offset that a ListOffsets request looks up (Kafka's `OffsetSpec`).
 #[derive(Debug, Clone, Copy)]
-pub enum Moment {
+pub enum OffsetSpec {
     /// The log start offset.
     Earliest,
     /// The offset after the last record that the requester may read.
@@ -26,7 +26,7 @@ pub enum Moment {
 
 /// The sender of a ListOffsets request, which determines how far it may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Asker {
+pub enum Requester {
     /// A consumer: up to the high watermark, or to the last stable offset.
     Consumer {
         /// Whether its isolation level is `read_committed`.
@@ -66,13 +66,13 @@ pub struct Producer {
     pub transaction_start: Option<i64>,
 }
 
-impl Asker {
+impl Requester {
     /// Returns the offset up to which the requester may read.
     fn end(self, log: &Log) -> i64 {
         match self {
-            Asker::Consumer { read_committed: true } => log.last_stable_offset(),
-            Asker::Consumer { read_committed: false } => log.high_watermark(),
-            Asker::Broker | Asker::Debugger => log.log_end(),
+            Requester::Consumer { read_committed: true } => log.last_stable_offset(),
+            Requester::Consumer { read_committed: false } => log.high_watermark(),
+            Requester::Broker | Requester::Debugger => log.log_end(),
         }
     }
 }
@@ -85,12 +85,12 @@ impl Replica {
     /// KAFKA_STORAGE_ERROR.
     pub fn offset_of(
         &mut self,
-        moment: Moment,
-        asker: Asker,
+        spec: OffsetSpec,
+        requester: Requester,
         current_leader_epoch: i32,
     ) -> Result<Option<FoundOffset>, ErrorCode> {
         match self.check_leader(current_leader_epoch) {
-            Err(ErrorCode::NotLeaderOrFollower) if asker == Asker::Debugger => {}
+            Err(ErrorCode::NotLeaderOrFollower) if requester == Requester::Debugger => {}
             checked => checked?,
         }
         let leader_epoch = self.leader_epoch;
@@ -99,25 +99,26 @@ impl Replica {
         // Right after an election, the high watermark may lag behind the one that the previous leader
         // reported, and offsets must not go backwards (KIP-207). The check ignores the last stable offset,
         // which an open transaction can hold back for much longer.
-        let is_known = match matches!(asker, Asker::Consumer { .. }) && epoch_start > log.high_watermark() {
-            true => Err(ErrorCode::OffsetNotAvailable),
-            false => Ok(()),
-        };
-        let end = asker.end(log);
+        let is_known =
+            match matches!(requester, Requester::Consumer { .. }) && epoch_start > log.high_watermark() {
+                true => Err(ErrorCode::OffsetNotAvailable),
+                false => Ok(()),
+            };
+        let end = requester.end(log);
         let mut decompressor = Decompressor::new();
-        let found = match moment {
-            Moment::Earliest => {
+        let found = match spec {
+            OffsetSpec::Earliest => {
                 let offset = log.log_start();
                 let leader_epoch = log.epoch_at(offset).unwrap_or(-1);
                 return Ok(Some(FoundOffset { offset, timestamp_ms: -1, leader_epoch }));
             }
-            Moment::Latest => {
+            OffsetSpec::Latest => {
                 is_known?;
                 return Ok(Some(FoundOffset { offset: end, timestamp_ms: -1, leader_epoch }));
             }
-            Moment::Tiered => return Ok(None),
-            Moment::MaxTimestamp => log.max_timestamp(&mut decompressor),
-            Moment::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
+            OffsetSpec::Tiered => return Ok(None),
+            OffsetSpec::MaxTimestamp => log.max_timestamp(&mut decompressor),
+            OffsetSpec::At(timestamp_ms) => log.offset_for_timestamp(timestamp_ms, &mut decompressor),
         };
         let found = found.map_err(|error| {
             error!("failed to look up an offset by timestamp in partition {self:?}: {error}");

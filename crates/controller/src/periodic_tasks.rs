@@ -14,7 +14,7 @@ pub struct Periods {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Chore {
+enum TaskKind {
     /// Appends a NoOpRecord to keep the high watermark moving.
     NoOp,
     /// Fences brokers whose session has expired.
@@ -26,42 +26,42 @@ enum Chore {
 }
 
 #[derive(Debug)]
-struct Round {
-    chore: Chore,
+struct PeriodicTask {
+    kind: TaskKind,
     every_ms: i64,
     due_ms: i64,
 }
 
 /// The periodic tasks and their deadlines. None is due on a standby controller.
 #[derive(Debug)]
-pub(crate) struct Chores(Vec<Round>);
+pub(crate) struct PeriodicTasks(Vec<PeriodicTask>);
 
-impl Chores {
-    pub(crate) fn new(periods: Periods, session_timeout_ms: i64) -> Chores {
-        let rounds = [
-            (Chore::NoOp, periods.no_op_ms),
-            (Chore::FenceStale, Some(session_timeout_ms / 8)),
-            (Chore::Balance, periods.balance_ms),
-            (Chore::ElectUnclean, Some(periods.unclean_ms)),
+impl PeriodicTasks {
+    pub(crate) fn new(periods: Periods, session_timeout_ms: i64) -> PeriodicTasks {
+        let tasks = [
+            (TaskKind::NoOp, periods.no_op_ms),
+            (TaskKind::FenceStale, Some(session_timeout_ms / 8)),
+            (TaskKind::Balance, periods.balance_ms),
+            (TaskKind::ElectUnclean, Some(periods.unclean_ms)),
         ];
-        let rounds = rounds.into_iter().filter_map(|(chore, every_ms)| {
-            Some(Round { chore, every_ms: every_ms?.max(1), due_ms: i64::MAX })
+        let tasks = tasks.into_iter().filter_map(|(kind, every_ms)| {
+            Some(PeriodicTask { kind, every_ms: every_ms?.max(1), due_ms: i64::MAX })
         });
-        Chores(rounds.collect())
+        PeriodicTasks(tasks.collect())
     }
 
     /// Schedules each task one interval from now.
     pub(crate) fn begin(&mut self, now_ms: i64) {
-        self.0.iter_mut().for_each(|round| round.due_ms = now_ms + round.every_ms);
+        self.0.iter_mut().for_each(|task| task.due_ms = now_ms + task.every_ms);
     }
 
     pub(crate) fn end(&mut self) {
-        self.0.iter_mut().for_each(|round| round.due_ms = i64::MAX);
+        self.0.iter_mut().for_each(|task| task.due_ms = i64::MAX);
     }
 
     /// Returns the earliest deadline.
     pub(crate) fn next_timeout(&self) -> i64 {
-        self.0.iter().map(|round| round.due_ms).min().unwrap_or(i64::MAX)
+        self.0.iter().map(|task| task.due_ms).min().unwrap_or(i64::MAX)
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -75,15 +75,15 @@ impl Chores {
         controller: &mut Controller,
         now_ms: i64,
     ) -> Option<Decision<()>> {
-        let round = self.0.get_mut(at).filter(|round| round.due_ms <= now_ms)?;
-        let decision = match round.chore {
-            Chore::NoOp => controller.view().no_op().map(|()| false),
-            Chore::FenceStale => controller.fence_stale_broker(now_ms),
-            Chore::Balance => controller.balance_leaders(),
-            Chore::ElectUnclean => controller.view().elect_unclean_leaders(),
+        let task = self.0.get_mut(at).filter(|task| task.due_ms <= now_ms)?;
+        let decision = match task.kind {
+            TaskKind::NoOp => controller.view().no_op().map(|()| false),
+            TaskKind::FenceStale => controller.fence_stale_broker(now_ms),
+            TaskKind::Balance => controller.balance_leaders(),
+            TaskKind::ElectUnclean => controller.view().elect_unclean_leaders(),
         };
         // Some tasks do a bounded amount of work and return `true` to be run again immediately.
-        round.due_ms = if decision.reply { now_ms } else { now_ms + round.every_ms };
+        task.due_ms = if decision.reply { now_ms } else { now_ms + task.every_ms };
         (!decision.records.is_empty()).then(|| decision.map(drop))
     }
 }

@@ -7,7 +7,7 @@ use crate::{EpochEnd, invariants};
 
 /// The partition's part of a Fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FetchAnswer {
+pub enum FetchResult {
     /// Zero or more record batches.
     Records {
         /// The first and the last offset of the batches; `None` if there are none.
@@ -112,37 +112,37 @@ pub enum AppendFailure {
 }
 
 impl Follower {
-    /// Handles the response to the Fetch request `asked`. `end_of_epoch` queries the local log, as in
+    /// Handles the response to the Fetch request `request`. `end_of_epoch` queries the local log, as in
     /// [`crate::compare_ends`].
     pub fn fetched(
         &mut self,
-        asked: &Fetch,
-        answer: FetchAnswer,
+        request: &Fetch,
+        response: FetchResult,
         end_of_epoch: impl Fn(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
         now_ms: i64,
     ) -> Step {
         // Compare the last epoch too: the log may have been truncated and grown back to the same offset.
         let present = self.fetch();
-        let asks = |fetch: &Fetch| (fetch.leader_epoch, fetch.offset, fetch.last_epoch);
-        let current = asks(asked) == asks(&present);
+        let position = |fetch: &Fetch| (fetch.leader_epoch, fetch.offset, fetch.last_epoch);
+        let current = position(request) == position(&present);
         if !current || self.state != State::Fetching || self.appending.is_some() {
             return Step::Stale;
         }
         self.delayed_until = None;
-        match answer {
-            FetchAnswer::Records { span, high_watermark, log_start } => {
+        match response {
+            FetchResult::Records { span, high_watermark, log_start } => {
                 self.take_records(span, high_watermark, log_start)
             }
-            FetchAnswer::Diverging(end) => self.cut_at_divergence(end, end_of_epoch),
-            FetchAnswer::Error(FetchError::OffsetOutOfRange) => {
+            FetchResult::Diverging(end) => self.truncate_at_divergence(end, end_of_epoch),
+            FetchResult::Error(FetchError::OffsetOutOfRange) => {
                 self.state = State::OutOfRange(None);
                 Step::Nothing
             }
-            FetchAnswer::Error(FetchError::FencedLeaderEpoch) => {
+            FetchResult::Error(FetchError::FencedLeaderEpoch) => {
                 self.fail(Failure::Fenced);
                 Step::Nothing
             }
-            FetchAnswer::Error(_) => {
+            FetchResult::Error(_) => {
                 self.delay(now_ms);
                 Step::Nothing
             }
@@ -205,7 +205,7 @@ impl Follower {
 
     /// Records that the append found the disk full and left the log unchanged. The fetch is retried after the
     /// backoff.
-    pub fn had_no_room(&mut self, now_ms: i64) {
+    pub fn retry_append_later(&mut self, now_ms: i64) {
         self.appending = None;
         self.delay(now_ms);
     }

@@ -1,6 +1,6 @@
 //! FetchSnapshot responses and the completion of a download.
 
-use super::Common;
+use super::CommonOutcome;
 use crate::message::FetchSnapshotResponse;
 use crate::node::Node;
 use crate::outcome::SnapshotContent;
@@ -8,34 +8,34 @@ use crate::role::{Download, Role};
 use crate::{Effect, Fault, Millis, Notice, SnapshotId};
 
 impl Node {
-    pub(super) fn snapshot_answered(
+    pub(super) fn handle_fetch_snapshot_response(
         &mut self,
         now: Millis,
         peer: i32,
-        answer: FetchSnapshotResponse,
+        response: FetchSnapshotResponse,
     ) -> bool {
-        match self.common(now, peer, answer.error, &answer.leader) {
-            Common::Done(well) => return well,
-            Common::Continue => {}
+        match self.handle_common_response(now, peer, response.error, &response.leader) {
+            CommonOutcome::Done(succeeded) => return succeeded,
+            CommonOutcome::Continue => {}
         }
         let Role::Follower(role) = &mut self.role else { return true };
         let Some(download) = &mut role.download else { return true };
         let Download { id, position, .. } = *download;
-        if answer.error == Fault::SnapshotNotFound {
+        if response.error == Fault::SnapshotNotFound {
             // A newer snapshot replaced it. The next Fetch response will name that one.
             role.download = None;
             self.effects.push_back(Effect::AbandonSnapshot { id });
             self.fetch_succeeded(now);
             return true;
         }
-        if !answer.error.is_none() {
-            return self.unexpected(peer, answer.error);
+        if !response.error.is_none() {
+            return self.unexpected(peer, response.error);
         }
-        let end = position + answer.bytes.len() as u64;
-        let fits = answer.snapshot == Some(id)
-            && u64::try_from(answer.position) == Ok(position)
-            && u64::try_from(answer.size).is_ok_and(|size| end <= size)
-            && !answer.bytes.is_empty();
+        let end = position + response.bytes.len() as u64;
+        let fits = response.snapshot == Some(id)
+            && u64::try_from(response.position) == Ok(position)
+            && u64::try_from(response.size).is_ok_and(|size| end <= size)
+            && !response.bytes.is_empty();
         if !fits {
             role.download = None;
             self.effects.push_back(Effect::AbandonSnapshot { id });
@@ -43,9 +43,9 @@ impl Node {
             return false;
         }
         download.position = end;
-        let whole = end == answer.size as u64;
+        let whole = end == response.size as u64;
         download.installing = whole;
-        self.effects.push_back(Effect::WriteSnapshot { id, position, bytes: answer.bytes });
+        self.effects.push_back(Effect::WriteSnapshot { id, position, bytes: response.bytes });
         if whole {
             self.effects.push_back(Effect::InstallSnapshot { id, size: end });
         }
