@@ -1,4 +1,5 @@
-//! Access control: the one spot between a request and its handler. Without an authorizer there is nothing here.
+//! Authorization: the ACL check that every request passes before its handler runs. Does nothing without an
+//! authorizer.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use uuid::Uuid;
 use crate::reply::{InsertData, Outcome, Refusal, Reply, ReplyTo};
 use crate::request::Call;
 
-/// What the guards ask of topics.
+/// The topic metadata that the authorization checks need.
 struct Known {
     image: Arc<Image>,
     are_made_on_demand: bool,
@@ -32,7 +33,8 @@ impl Topics for Known {
     }
 }
 
-/// Hands a request to its handler, or what of it is allowed; what is not is told in its API's words.
+/// Checks a request against the ACLs and runs its handler on the authorized part. The denied part gets the
+/// API's authorization error.
 pub(crate) fn run(
     call: &Call<'_>,
     handler: impl FnOnce(&Call<'_>) -> Result<Outcome, Refusal>,
@@ -59,7 +61,8 @@ pub(crate) fn run(
         return handler(call);
     }
     let image = services.metadata.image();
-    // Who may not ask for tokens at all is told so, and not what he has no right to.
+    // A client that may not use delegation tokens at all gets that error from the handler, not an
+    // authorization error.
     if is_about_tokens(call.api()) && !call.context.may_ask_for_tokens() {
         return handler(call);
     }
@@ -73,7 +76,7 @@ pub(crate) fn run(
         topics: &topics,
     };
     let verdict = guard::check(asked, &access);
-    // A super user's request was looked at for the log alone.
+    // A super user's request was checked only for the audit log.
     if is_super {
         return handler(call);
     }
@@ -93,7 +96,9 @@ pub(crate) fn run(
             Ok(completed(outcome, complete, to))
         }
         Verdict::Denied(body) => to.with_body(&body).map(Outcome::Reply),
-        Verdict::Closed => Err(Refusal::Told("not authorized, and there is no answer that could say so")),
+        Verdict::Closed => {
+            Err(Refusal::Told("authorization failed, and the response has no field to report it"))
+        }
     }
 }
 
@@ -131,7 +136,7 @@ fn completed(outcome: Outcome, complete: Complete, to: ReplyTo) -> Outcome {
     }
 }
 
-/// Puts into an answer what its handler did not know.
+/// Adds the errors for the denied resources, which the handler never saw, to its response.
 fn amended(reply: Reply, complete: Complete, to: ReplyTo) -> Result<Reply, Refusal> {
     let last = reply.last;
     let mut whole = Vec::new();

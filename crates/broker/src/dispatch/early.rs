@@ -1,10 +1,11 @@
-//! Requests of clients that come before this broker serves: while it waits for the quorum, or to be taken in.
+//! Client requests that arrive during startup, while the broker waits for the controller quorum or to be
+//! registered and unfenced.
 //!
-//! Apache Kafka does not listen by then. Here the port is bound first of all, so that a port that is taken is told at
-//! once; who connects is answered as soon as there is something to say. ApiVersions is answered in any case. What else
-//! is asked waits a moment, since most starts are over in that time. Then the connection is closed, so that clients
-//! try another server, as they do where nobody listens; DescribeCluster has room for a reason, and gives it. Replicas
-//! wait as long as it takes: they have no other place to go.
+//! Apache Kafka is not listening at that point. Ottla binds its ports first, so that a port conflict is
+//! reported immediately. ApiVersions is always answered. Other requests wait briefly, which is enough for
+//! most startups. After that the connection is closed, so that the client tries another broker as it would
+//! after "connection refused". DescribeCluster has an error message field and returns the reason instead.
+//! Requests that followers send wait indefinitely, because a follower has no other broker to try.
 
 use std::time::Duration;
 
@@ -16,16 +17,17 @@ use tokio::time::timeout;
 use crate::reply::{Refusal, Reply};
 use crate::request::Call;
 
-/// How long a client waits for this broker to serve.
+/// How long a client request waits for startup to finish.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Refuses what cannot wait.
+/// Rejects a request that cannot wait for startup to finish.
 pub(crate) fn check(call: &Call<'_>) -> Result<(), Refusal> {
-    // Its answer may be none at all, and then nothing can be said later.
+    // A Produce request may have no response (acks=0), so it cannot be deferred.
     if call.api() == ApiKey::Produce { Err(Refusal::NotYet) } else { Ok(()) }
 }
 
-/// Waits until this broker serves; if it does not in time, gives the answer that says why.
+/// Waits for startup to finish and returns `None`. On timeout, returns an error response for DescribeCluster
+/// and closes the connection for other APIs.
 pub(crate) async fn wait(call: &Call<'_>) -> Result<Option<Reply>, Refusal> {
     if serves(call.services().life.serving(), patience(call.api())).await {
         return Ok(None);
@@ -42,7 +44,8 @@ fn patience(api: ApiKey) -> Option<Duration> {
     (!matches!(api, ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch)).then_some(PATIENCE)
 }
 
-/// Whether this broker serves by then; without a limit it is waited for until this node ends.
+/// Returns whether the broker starts serving within the timeout. Without a timeout, waits until the node
+/// shuts down.
 async fn serves(mut serving: watch::Receiver<bool>, patience: Option<Duration>) -> bool {
     let there = serving.wait_for(|serves| *serves);
     match patience {
@@ -67,9 +70,9 @@ mod tests {
     #[tokio::test]
     async fn clients_wait_a_moment_and_replicas_for_as_long_as_it_takes() {
         assert_eq!(patience(ApiKey::Metadata), Some(PATIENCE));
-        assert_eq!(patience(ApiKey::Fetch), None, "a follower has no other place to go");
+        assert_eq!(patience(ApiKey::Fetch), None, "a follower has no other broker to try");
         let serving = watch::Sender::new(false);
-        assert!(!serves(serving.subscribe(), Some(Duration::from_millis(1))).await, "the moment is over");
+        assert!(!serves(serving.subscribe(), Some(Duration::from_millis(1))).await, "the wait times out");
         let (replica, client) =
             (serves(serving.subscribe(), None), serves(serving.subscribe(), Some(PATIENCE * 60)));
         serving.send_replace(true);

@@ -1,10 +1,11 @@
-//! The way of a client's request: the one place that decides between this node and the active controller (Kafka's
-//! `ForwardingManager`). What the broker asks in its own words goes by the same channel (`controller/forward.rs`).
+//! Request forwarding (KIP-590, Kafka's `ForwardingManager`): decides whether this node or the active
+//! controller handles a client request. The broker's own controller requests use the same channel
+//! (`controller/forward.rs`).
 //!
-//! Most requests are answered here. What only the active controller may decide is answered by this node's own while that is
-//! active, else carried to the one that is. A handler whose question finds that this node does not lead (any more)
-//! gives back [`Refusal::Undecided`]; then the next controller is tried, and when there is none in time, the handler is told so
-//! and answers in its API's words.
+//! Most requests are handled locally. A request that needs the active controller goes to this node's
+//! controller if that is active, and is forwarded otherwise. A handler that finds the local controller
+//! inactive returns [`Refusal::Undecided`], and the next controller is tried. If none is found before the
+//! timeout, the handler runs once more with the failure reason and builds its API's error response.
 
 use std::time::Duration;
 
@@ -20,9 +21,9 @@ use crate::request::{Call, KeptCall};
 
 /// How long a request may take to reach an active controller and come back (`request.timeout.ms`).
 const FORWARD: Duration = Duration::from_secs(30);
-const UNANSWERED: Refusal = Refusal::Told("a request that the controller decides on has an answer");
+const UNANSWERED: Refusal = Refusal::Told("a controller request produced no response");
 
-/// Answers a request of a client, now or later.
+/// Handles a client request: re-authentication, the wait for startup, then routing.
 pub(crate) fn serve(call: &Call<'_>) -> Result<Outcome, Refusal> {
     if let Some(session) = &call.context.session
         && let Some(outcome) = session.meet(call)?
@@ -53,8 +54,8 @@ fn route(call: &Call<'_>, handler: Handler) -> Result<Outcome, Refusal> {
     }
 }
 
-/// Whether a broker passes this request on as it came. Configurations are looked at first, and passed on in part;
-/// whoever asks for a delegation token over a plain connection is refused first.
+/// Returns whether a broker forwards this API unchanged. Config changes are validated first and forwarded in
+/// part. Delegation token requests are first rejected if the connection is not authenticated.
 fn is_passed_on(api: ApiKey) -> bool {
     is_forwardable(api)
         && !matches!(
@@ -67,7 +68,8 @@ fn is_passed_on(api: ApiKey) -> bool {
         )
 }
 
-/// Answers by this node's controller while it is active, else by the one that is.
+/// Handles the request on this node's controller if it is active, and forwards it to the active controller
+/// otherwise.
 fn by_active_controller(mut kept: KeptCall, handler: Handler) -> Outcome {
     Outcome::Later(Box::pin(async move {
         let settled = {
@@ -89,7 +91,8 @@ fn by_active_controller(mut kept: KeptCall, handler: Handler) -> Outcome {
     }))
 }
 
-/// Answers by this node's controller, active or not: whoever asks a controller directly finds the active one alone.
+/// Handles the request on this node's controller, active or not. A client that connects to controllers
+/// directly finds the active one itself.
 fn by_own_controller(mut kept: KeptCall, handler: Handler) -> Outcome {
     Outcome::Later(Box::pin(async move {
         match answered(&kept.call(), handler).await {
@@ -99,7 +102,7 @@ fn by_own_controller(mut kept: KeptCall, handler: Handler) -> Outcome {
     }))
 }
 
-/// Has the handler say why nobody decides.
+/// Runs the handler again so that it builds the error response for an unavailable controller.
 async fn told(kept: &mut KeptCall, handler: Handler, why: Unavailable) -> Result<Reply, Refusal> {
     kept.give_up(why);
     answered(&kept.call(), handler).await
@@ -109,9 +112,10 @@ async fn answered(call: &Call<'_>, handler: Handler) -> Result<Reply, Refusal> {
     handler.run(call)?.reply(Err(UNANSWERED)).await
 }
 
-/// A response as it goes to the client: the controller gives all of it but the length.
+/// Adds the length prefix to a response that the controller returned in an Envelope.
 fn framed(answer: &[u8]) -> Result<Reply, Refusal> {
-    let length = i32::try_from(answer.len()).map_err(|_| Refusal::Told("an answer of 2 GiB"))?;
+    let length =
+        i32::try_from(answer.len()).map_err(|_| Refusal::Told("the response is larger than 2 GiB"))?;
     let mut bytes = Vec::with_capacity(LENGTH_BYTES + answer.len());
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(answer);

@@ -1,4 +1,5 @@
-//! The table: API key to handler. What has no row here is neither served nor told to clients.
+//! Request dispatch (Kafka's `KafkaApis` and `ControllerApis`): maps API keys to handlers. An API that is not
+//! listed here is neither served nor advertised in ApiVersions.
 
 mod authorization;
 pub(crate) mod early;
@@ -15,16 +16,16 @@ use crate::handle;
 use crate::reply::{Outcome, Refusal};
 pub(crate) use crate::request::Call;
 
-/// What answers an API.
+/// A function that handles one API.
 type Function = fn(&Call<'_>) -> Result<Outcome, Refusal>;
 
-/// The handler of a request that is served: by [`Handler::run`], and in no other way.
+/// A request handler that can only be called through [`Handler::run`], so authorization cannot be skipped.
 #[derive(Clone, Copy)]
 pub(crate) struct Handler(Function);
 
 impl Handler {
-    /// Hands the request to its handler. Every request comes through here, from whichever listener and whether in an
-    /// Envelope or not: what may refuse it for who asks stands here.
+    /// Authorizes the request and runs its handler. Every request passes through here, on every listener and
+    /// also inside an Envelope.
     pub(crate) fn run(self, call: &Call<'_>) -> Result<Outcome, Refusal> {
         authorization::run(call, self.0)
     }
@@ -33,16 +34,16 @@ impl Handler {
 /// Finds the handler of a request.
 ///
 /// # Errors
-/// When its API is not served on its listener, or not in its version.
+/// Fails if the listener does not serve the API or this version of it.
 pub(crate) fn handler_of(call: &Call<'_>) -> Result<Handler, Refusal> {
     let (api, version, listener) = (call.api(), call.version(), call.context.listener);
     let info = api.info();
-    // What came in an Envelope need not be served to those who ask a controller themselves.
+    // A forwarded request may use an API that the controller listener does not serve directly.
     let is_on = call.context.forwarded || info.on(listener);
     let Some(function) = function(api, listener).filter(|_| is_on) else {
         return Err(Refusal::NotServed { api });
     };
-    // Clients learn from ApiVersions itself which of its versions are served.
+    // ApiVersions answers an unsupported version itself, with the versions that it supports.
     if !info.serves(version, call.services().config.unstable_api_versions()) && api != ApiKey::ApiVersions {
         return Err(Refusal::Version { api, version });
     }
@@ -56,12 +57,12 @@ fn function(api: ApiKey, listener: Listener) -> Option<Function> {
     }
 }
 
-/// Whether a listener of this kind serves the API; ApiVersions tells exactly these.
+/// Returns whether this type of listener serves the API. ApiVersions advertises exactly these.
 pub(crate) fn is_served(api: &ApiInfo, listener: Listener) -> bool {
     api.on(listener) && function(api.key, listener).is_some()
 }
 
-/// What both kinds of listeners serve, in the same way.
+/// Returns the handler of an API that broker and controller listeners serve in the same way.
 fn shared_handler(api: ApiKey) -> Option<Function> {
     Some(match api {
         ApiKey::ApiVersions => |call| handle::api_versions::handle(call, is_served),

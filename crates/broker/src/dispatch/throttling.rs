@@ -1,6 +1,6 @@
-//! Client quotas (KIP-13, KIP-124, KIP-219): what a request has taken is counted when its answer is ready; the answer says how
-//! long the client has to rest, and so long nothing more is read of its connection. Where nobody has a quota there is
-//! nothing here but one look at a number.
+//! Client quota enforcement (KIP-13, KIP-124, KIP-219). When a response is ready, the request's usage is
+//! recorded, `throttle_time_ms` is set in the response, and the connection is muted for that long. If no
+//! quota is configured, the cost is one atomic load.
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::reply::{Outcome, Pending, Refusal, Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 
-/// Answers one frame of a client, now or later.
+/// Handles one request frame and applies the client's quotas to it.
 pub(crate) fn serve(
     thread: &Rc<NetThread>,
     context: &Rc<RequestContext>,
@@ -45,7 +45,7 @@ pub(crate) fn serve(
         Outcome::Later(pending) => Outcome::Later(bill.later(pending)),
         Outcome::Alone(pending) => Outcome::Alone(bill.later(pending)),
         Outcome::Silence => {
-            // Nobody waits for an answer; Kafka does not count the time then, either.
+            // As in Kafka, a request without a response (acks=0) is exempt from the request time quota.
             bill.taken = Duration::ZERO;
             let throttle_ms = bill.settle(0);
             bill.mute(throttle_ms);
@@ -54,19 +54,20 @@ pub(crate) fn serve(
     })
 }
 
-/// Whether the controller has a quota for what is asked, and says itself how long the client has to rest.
+/// Returns whether the API is subject to the controller mutation quota, for which the controller sets the
+/// throttle time.
 fn is_settled_by_controller(api: ApiKey) -> bool {
     matches!(api, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions)
 }
 
-/// What one request has taken.
+/// The quota usage of one request.
 struct Bill {
     thread: Rc<NetThread>,
     context: Rc<RequestContext>,
     to: ReplyTo,
     of_client: Option<Rc<Quotas>>,
     request_bytes: usize,
-    /// Of this thread's time.
+    /// Network thread time spent on the request.
     taken: Duration,
 }
 
@@ -84,11 +85,11 @@ impl Bill {
         })
     }
 
-    /// Counts, and puts into the answer how long the client has to rest.
+    /// Records the usage, sets `throttle_time_ms` in the response and mutes the connection.
     fn told(&self, reply: Reply) -> Result<Reply, Refusal> {
         let own_ms = self.settle(reply.size());
         let (own_ms, told_ms) = match self.to.api {
-            // That was decided before the answer was made, which is empty then.
+            // Fetch decides on throttling before it builds the response, which is empty if throttled.
             ApiKey::Fetch => (0, reply.throttle_time_ms(self.to)),
             api if is_settled_by_controller(api) => (own_ms, reply.throttle_time_ms(self.to)),
             _ => (own_ms, 0),
@@ -97,18 +98,18 @@ impl Bill {
         if own_ms > told_ms { reply.with_throttle_time(self.to, own_ms) } else { Ok(reply) }
     }
 
-    /// Counts what was taken, with an answer of so many bytes; says how long the client has to rest for it.
+    /// Records the usage, given the size of the response, and returns the throttle time in milliseconds.
     fn settle(&self, answer_bytes: usize) -> i32 {
         let Some(of_client) = &self.of_client else { return 0 };
         let now_ms = self.thread.services.quotas.now_ms();
         let (bytes, count) = match self.to.api {
             ApiKey::Produce => (of_client.produce.as_ref(), self.request_bytes),
-            // Its records are the member's: they are given, and waited for afterwards.
+            // The member has already acquired the records, so they are returned and the throttling follows.
             ApiKey::ShareFetch => (of_client.fetch.as_ref(), answer_bytes),
             _ => (None, 0),
         };
         let by_bytes = bytes.map_or(0.0, |quota| quota.spend(count as f64, now_ms));
-        // What brokers tell each other is no client's time.
+        // Inter-broker requests are exempt from the request time quota.
         let is_exempt = self.taken.is_zero() || self.to.api == ApiKey::WriteTxnMarkers;
         let time = of_client.request.as_ref().filter(|_| !is_exempt);
         let percent = self.taken.as_secs_f64() * 100.0;

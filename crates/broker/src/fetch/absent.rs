@@ -1,4 +1,4 @@
-//! Partitions that a replica leaves out of its fetches.
+//! Detects partitions that a follower has dropped from its fetch session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::params::TopicRef;
 use crate::partition::ReplicaManager;
 
-/// How long a replica may leave out a partition: after an error it rests for `replica.fetch.backoff.ms`.
+/// How long a follower may omit a partition. After an error it backs off for `replica.fetch.backoff.ms`.
 const RETURN: Duration = Duration::from_secs(5);
 
-/// A replica that leaves out partitions which this node still leads has a reason that may last: those that have not come
-/// back in a while are not waited for.
+/// Checks after a grace period whether the follower has resumed fetching these partitions. If it has not, the
+/// cause may be permanent, so the leader stops waiting for it.
 pub(crate) fn watch_for_return(replicas: &Arc<ReplicaManager>, replica: i32, left_out: Vec<(TopicRef, i32)>) {
     let (replicas, since_ms) = (replicas.clone(), replicas.brokers().now_ms());
     tokio::spawn(async move {

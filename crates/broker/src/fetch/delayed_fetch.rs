@@ -1,5 +1,5 @@
-//! One fetch, a consumer's or a replica's, from its first look at the logs to its answer: at once where there is reason
-//! to, else when there is.
+//! A consumer or follower fetch from the first log read to the response (Kafka's `DelayedFetch` in the fetch
+//! purgatory).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,18 +18,19 @@ use crate::partition::{Partition, ReplicaManager};
 use crate::quota::channel::FetchQuotas;
 use crate::reply::{Outcome, Refusal, Reply};
 
-/// A fetch whose request has been read, in its session: all that is needed to answer it, now or later.
+/// A parsed Fetch request with its session: everything needed to complete it, immediately or after a wait.
 pub(crate) struct DelayedFetch {
     pub(crate) replicas: Arc<ReplicaManager>,
     pub(crate) params: FetchParams,
     pub(crate) context: FetchContext,
     pub(crate) watermark_delay: Rc<WatermarkDelay>,
-    /// What limits its client, if anything does.
+    /// The client's quotas, if it has any.
     pub(crate) quotas: Option<FetchQuotas>,
 }
 
 impl DelayedFetch {
-    /// Answers now if there is reason to, else when there is.
+    /// Reads the logs and responds immediately if the fetch can complete. Otherwise returns a delayed
+    /// response.
     pub(crate) fn start(self) -> Result<Outcome, Refusal> {
         if let Some(replica) = self.params.replica() {
             self.replicas.brokers().heard(replica);
@@ -38,7 +39,7 @@ impl DelayedFetch {
             let mut session = self.context.session.lock();
             session.read_as(self.params.reader);
             if !self.params.rack.is_empty() {
-                // Who is nearer depends on more than the partition.
+                // The preferred read replica can change without any change to the partition's log.
                 session.all_due();
             }
         }
@@ -49,7 +50,8 @@ impl DelayedFetch {
         Ok(Outcome::Later(Box::pin(self.wait(reads))))
     }
 
-    /// Looks at what may have news; nothing once the session is another request's.
+    /// Reads the partitions that may have changed. Returns `None` if a newer request has taken over the
+    /// session.
     fn read(&self, first: bool) -> Option<Reads> {
         let mut session = self.context.session.lock();
         if session.next_epoch() != self.context.next_epoch {
@@ -67,8 +69,8 @@ impl DelayedFetch {
         ))
     }
 
-    /// Reads one partition. The first look of a replica's fetch says how far it is; a client's counts as one request,
-    /// however often it is looked at.
+    /// Reads one partition. Only the `first` read of a request updates a follower's position, or counts in
+    /// the metrics as a consumer's fetch.
     fn read_partition(
         &self,
         wanted: &FetchPartition,
@@ -84,7 +86,7 @@ impl DelayedFetch {
             if first {
                 traffic.fetch_requests.add(1);
             }
-            // What a client may do wrong is no failure of this broker (Kafka's `failedFetchRequestRate`).
+            // Client errors do not count as failed fetches (Kafka's `failedFetchRequestRate`).
             if matches!(read, Err(ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError)) {
                 traffic.failed_fetch_requests.add(1);
             }
@@ -95,15 +97,18 @@ impl DelayedFetch {
             rack => partition.preferred_read_replica(wanted.fetch.offset, rack),
         };
         if preferred_read_replica.is_some() {
-            // The consumer reads there from now on; here it gets nothing.
+            // The consumer is redirected to that replica and gets no records here.
             read.slice = None;
         }
         Ok(PartitionRead { read, preferred_read_replica, partition })
     }
 
-    /// Whether there is reason to answer now. `missing` partitions did not exist at the first look. They are no reason for
-    /// a consumer's answer at once, or one of a topic that was deleted would ask without pause. A replica that asks for
-    /// what this leader does not know yet asks again by itself.
+    /// Returns whether the fetch can complete now. `missing` is the number of partitions that did not exist
+    /// at the first read, or `None` during that read.
+    ///
+    /// Unless all of its partitions are missing, they do not complete a consumer's fetch, because a consumer
+    /// of a deleted topic would then fetch in a tight loop. They do complete a follower's fetch: a follower
+    /// retries partitions that this leader does not know yet.
     fn is_enough(&self, reads: &Reads, missing: Option<usize>) -> bool {
         let is_gone = match missing {
             None if reads.missing == self.context.partitions => true,
@@ -114,7 +119,7 @@ impl DelayedFetch {
         is_gone || reads.is_urgent || reads.bytes >= self.params.min_bytes || reads.is_cut_short
     }
 
-    /// Sleeps until there is something to say or the time is up.
+    /// Waits until the fetch can complete or `max_wait_ms` expires.
     async fn wait(self, mut reads: Reads) -> Result<Reply, Refusal> {
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         let signal = self.context.session.lock().signal();
@@ -125,13 +130,13 @@ impl DelayedFetch {
                 self.watermark_delay.add(&signal, self.context.next_epoch);
             }
             self.context.session.lock().wait_on(&reads, self.context.is_full);
-            // What was read holds the log's files open.
+            // The read results keep segment files open.
             drop(reads);
             let is_over = timeout_at(deadline, signal.woken()).await.is_err() || signal.is_ended();
             reads = match self.read(false) {
                 Some(reads) => reads,
                 None => {
-                    // What woke this request was meant for the one whose session it is.
+                    // The wake-up was meant for the newer request that owns the session.
                     signal.pass_on();
                     return self.too_late();
                 }
@@ -142,7 +147,8 @@ impl DelayedFetch {
         }
     }
 
-    /// The client has not waited for this answer: what it knows by now is not known here.
+    /// Builds the response for a request that a newer one has superseded. The client did not wait for it, so
+    /// the session no longer reflects what the client has seen.
     fn too_late(&self) -> Result<Reply, Refusal> {
         let error_code = ErrorCode::InvalidFetchSessionEpoch.code();
         let session_id = self.context.session.lock().id();
@@ -158,8 +164,8 @@ impl DelayedFetch {
             }
             let throttle_time_ms = self.quotas.as_ref().map_or(0, |quotas| quotas.throttle_ms(reads.bytes));
             if throttle_time_ms > 0 {
-                // The session stays where it is: what was read now is there for the next request. One that begins with
-                // this request does not begin.
+                // The session is left unchanged, so the next request reads the same records. If this request
+                // would have created a session, the client gets none.
                 let session_id = if self.context.is_full { 0 } else { session.id() };
                 let empty = FetchResponse { throttle_time_ms, session_id, ..Default::default() };
                 return self.params.to.with(&empty);

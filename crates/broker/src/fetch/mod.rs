@@ -1,9 +1,10 @@
-//! Fetch: records to consumers and replicas, and the wait for those that are not there yet.
+//! The fetch path: serves records to consumers and followers, and waits for records that have not arrived
+//! yet.
 //!
-//! From the ground up: [`params`] is what a request asks for, [`session_signal`] what wakes it, [`session`] which partitions
-//! it looks at, [`session_cache`] where its session is kept, [`watermark_delay`] when a replica is told of a high watermark
-//! alone, [`response`] what is answered. [`delayed_fetch`] puts them together: the one loop in which consumers and replicas
-//! are served, in a session or without. The request is read in `handle/fetch.rs`.
+//! `handle/fetch.rs` parses the request into [`params`]. [`session_cache`] finds or creates its [`session`],
+//! which tracks the partitions to read. [`session_signal`] wakes a waiting fetch, [`watermark_delay`]
+//! completes one that only lacks a new high watermark, and [`response`] builds the response.
+//! [`delayed_fetch`] combines them in one loop, used for consumers and followers, with or without a session.
 
 mod absent;
 mod delayed_fetch;

@@ -1,4 +1,4 @@
-//! What a fetch asks for.
+//! The parameters of a Fetch request.
 
 use std::sync::Arc;
 
@@ -8,24 +8,25 @@ use uuid::Uuid;
 
 use crate::reply::ReplyTo;
 
-/// How a request, and all of its session's, names topics: by id (version 13 on) or by name.
+/// A topic reference: by id from Fetch version 13, by name before. All requests of a session use the same
+/// form.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum TopicRef {
     Id(Uuid),
     Name(Arc<str>),
 }
 
-/// What a fetch asks of one partition.
+/// The fetch parameters of one partition.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct FetchPartition {
     pub(crate) topic: TopicRef,
     pub(crate) partition: i32,
-    /// From where on, and what the reader knows of its own log.
+    /// The fetch offset and the fetcher's view of its own log.
     pub(crate) fetch: follower::Fetch,
     pub(crate) max_bytes: i32,
 }
 
-/// What a fetch asks for as a whole.
+/// The parameters that apply to the whole request.
 #[derive(Debug)]
 pub(crate) struct FetchParams {
     pub(crate) to: ReplyTo,
@@ -34,12 +35,12 @@ pub(crate) struct FetchParams {
     pub(crate) max_wait_ms: u64,
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
-    /// The client's rack, where it says one and the broker has a rule for it; else empty.
+    /// The client's rack if it sent one and the broker has a replica selector; otherwise empty.
     pub(crate) rack: String,
 }
 
 impl FetchParams {
-    /// The broker that fetches as a replica.
+    /// Returns the follower's broker id, or `None` for a consumer.
     pub(crate) fn replica(&self) -> Option<i32> {
         match self.reader {
             Reader::Replica { id, .. } => Some(id),
@@ -47,7 +48,7 @@ impl FetchParams {
         }
     }
 
-    /// The reader at the first look of its fetch, which says how far a replica is, or at a later one.
+    /// Returns the reader for one read. Only the `first` read of a request updates the follower's position.
     pub(super) fn reader_at(&self, first: bool) -> Reader {
         match self.reader {
             Reader::Replica { id, broker_epoch, .. } => Reader::Replica { id, broker_epoch, counts: first },

@@ -1,4 +1,4 @@
-//! What a fetch is answered with: record data as slices of files.
+//! Builds Fetch responses. Record data is referenced as file slices, not copied.
 
 use ottla_log::Slice;
 use ottla_protocol::ErrorCode;
@@ -15,12 +15,12 @@ use super::session::{AnsweredPartition, ReadResult};
 use crate::partition::ReplicaManager;
 use crate::reply::{ByTopic, Refusal, Reply};
 
-/// The first version that is told who leads where this node does not (KIP-951).
+/// The first version whose error responses name the current leader (KIP-951).
 const LEADER_FROM: i16 = 16;
-/// The first version whose clients know KAFKA_STORAGE_ERROR for a reason to look for the leader.
+/// The first version whose clients refresh their metadata on KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
-/// The answer that tells of these partitions.
+/// Builds the response for these partitions.
 pub(super) fn response(
     params: &FetchParams,
     replicas: &ReplicaManager,
@@ -47,7 +47,7 @@ fn answered_topic(topic: &TopicRef) -> FetchableTopicResponse {
     FetchableTopicResponse { topic, topic_id, partitions: Vec::new() }
 }
 
-/// What the answer's parts put together.
+/// Collects the file slices and leader endpoints while the response is built.
 struct Response<'a> {
     params: &'a FetchParams,
     replicas: &'a ReplicaManager,
@@ -60,7 +60,7 @@ impl Response<'_> {
         let mut data = PartitionData {
             partition_index: wanted.partition,
             high_watermark: -1,
-            // Clients before version 12 take null for an error.
+            // Clients before version 12 treat null records as an error.
             records: Some(Records::default()),
             aborted_transactions: None,
             ..Default::default()
@@ -69,7 +69,8 @@ impl Response<'_> {
             Ok(found) => found,
             Err(error) => {
                 data.error_code = self.error_for_client(error).code();
-                // As Apache Kafka's brokers have it; what was read without looking for them has null.
+                // As in Apache Kafka: an empty list on error, and null for a read that did not look for
+                // aborted transactions.
                 data.aborted_transactions = Some(Vec::new());
                 if matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
                     self.current_leader(wanted, &mut data);
@@ -110,7 +111,7 @@ impl Response<'_> {
         data
     }
 
-    /// Old clients would take an error they do not know for one that does not pass.
+    /// Replaces an error that old clients do not know, because they would treat it as fatal.
     fn error_for_client(&self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::KafkaStorageError if self.params.to.version < STORAGE_ERROR_FROM => {

@@ -1,12 +1,12 @@
-//! A fetch session (KIP-227) between two requests: only partitions that something happened to are looked at.
+//! Incremental fetch sessions (KIP-227): a request reads only the partitions that have changed.
 //!
-//! A follower of a leader of many thousand partitions asks for all of them, twice a second at least, and of most there
-//! is nothing to say; so does a consumer of many. So each partition of the session is watched ([`PartitionWatch`]): a
-//! request costs what has changed since the one before, not what there is. Looked at are the partitions that the request
-//! names, those that moved, and those of which more is to come: records that had no room, errors, a follower that is to
-//! come into the ISR.
+//! A follower may fetch many thousands of partitions at least twice a second, and most of them are idle. The
+//! same goes for a large consumer. Each partition in a session therefore has a [`PartitionWatch`], and the
+//! cost of a request depends on the changes since the previous one, not on the size of the session. A
+//! partition is *due* (read for the next response) if the request names it, if it has changed, or if it has
+//! unfinished work: records that did not fit, an error, or a follower that is about to join the ISR.
 //!
-//! A fetch outside of any session is served by one of its own, which nobody keeps ([`super::session_cache`]).
+//! A sessionless fetch uses a temporary session that is not cached ([`super::session_cache`]).
 
 use std::sync::{Arc, Weak};
 
@@ -25,75 +25,75 @@ use crate::partition::Partition;
 #[derive(Debug)]
 pub(super) struct CachedPartition {
     wanted: FetchPartition,
-    /// What the reader was told last.
+    /// The offsets in the last response that included this partition.
     told: Option<Told>,
     watch: Arc<PartitionWatch>,
-    /// What is watched: a partition that is made anew is another one.
+    /// The watched partition. A recreated partition is a different object and needs a new subscription.
     watched: Weak<Partition>,
-    /// Whether it is due.
+    /// Whether the slot is in the session's `due` list.
     is_due: bool,
-    /// Whether the last answer had records of it: the others go first then.
+    /// Whether the last response had records from this partition. If so, the others are read first next time.
     was_served: bool,
 }
 
-/// The part of a partition's answer that makes it worth telling again when it changes.
+/// The offsets whose change puts a partition into an incremental response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Told {
     high_watermark: i64,
     log_start_offset: i64,
 }
 
-/// A session: a replica's, or a consumer's.
+/// The fetch session of a follower or a consumer.
 #[derive(Debug)]
 pub(crate) struct FetchSession {
     id: i32,
     /// The epoch that the next request must carry.
     next_epoch: i32,
     uses_ids: bool,
-    /// By slot; those of partitions that were taken out are free.
+    /// Indexed by slot. The slots of removed partitions are `None` and listed in `free`.
     partitions: Vec<Option<CachedPartition>>,
     free: Vec<u32>,
     slots: HashMap<(TopicRef, i32), u32, RandomState>,
-    /// To be looked at for the answer under way.
+    /// The slots to read for the current response.
     due: Vec<u32>,
-    /// To be looked at for the answer after that.
+    /// The slots to read for the next response.
     due_next: Vec<u32>,
-    /// The same, behind all others: their records were in the last answer.
+    /// The slots that had records in the last response. For fairness they are read last for the next one.
     served: Vec<u32>,
     signal: Arc<SessionSignal>,
     reader: Option<Reader>,
 }
 
-/// What a fetch gets of one partition.
+/// The data read from one partition.
 #[derive(Debug)]
 pub(super) struct PartitionRead {
     pub(super) read: FetchRead,
-    /// The replica that the consumer had better read from (KIP-392).
+    /// The replica that the consumer should fetch from instead (KIP-392).
     pub(super) preferred_read_replica: Option<i32>,
-    /// The partition, where what was read of it is still to be counted.
+    /// The partition, for updating its metrics when the response is built.
     pub(super) partition: Arc<Partition>,
 }
 
-/// What one look at a partition brought.
+/// The result of reading one partition.
 pub(super) type ReadResult = Result<PartitionRead, ErrorCode>;
 
-/// One look at all partitions that are due.
+/// The results of one pass over all due partitions.
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     results: Vec<(u32, ReadResult)>,
     /// Bytes of records.
     pub(super) bytes: usize,
-    /// Whether something besides bytes is worth an answer at once.
+    /// Whether an error, a diverging epoch or a preferred read replica requires an immediate response.
     pub(super) is_urgent: bool,
-    /// Whether one of the reads has stopped at the end of a segment with more behind it.
+    /// Whether a read stopped at the end of a segment although more records follow.
     pub(super) is_cut_short: bool,
-    /// Partitions that do not exist.
+    /// The number of partitions that do not exist.
     pub(super) missing: usize,
-    /// Whether the follower does not know how far the high watermark is.
+    /// Whether the follower has not been sent the current high watermark.
     pub(super) owes_watermark: bool,
 }
 
-/// A partition's part of an answer.
+/// A partition to include in the response.
 #[derive(Debug)]
 pub(super) struct AnsweredPartition {
     pub(super) wanted: FetchPartition,
@@ -101,7 +101,7 @@ pub(super) struct AnsweredPartition {
 }
 
 impl FetchSession {
-    /// What one partition takes in a session until its first answer has left.
+    /// The memory that one partition uses in a session until its first response is sent.
     pub(crate) const PARTITION_BYTES: usize = size_of::<Option<CachedPartition>>()
         + size_of::<PartitionWatch>()
         + 2 * size_of::<((TopicRef, i32), u32)>()
@@ -137,38 +137,39 @@ impl FetchSession {
         self.next_epoch
     }
 
-    /// Where its fetch sleeps.
+    /// Returns the signal that a delayed fetch of this session waits on.
     pub(super) fn signal(&self) -> Arc<SessionSignal> {
         self.signal.clone()
     }
 
-    /// How many partitions it has.
+    /// Returns the number of partitions in the session.
     pub(super) fn len(&self) -> usize {
         self.slots.len()
     }
 
-    /// The next request has come.
+    /// Increments the session epoch for a new request.
     pub(super) fn advance(&mut self) {
         self.next_epoch = self.next_epoch.checked_add(1).unwrap_or(1);
     }
 
-    /// All partitions are looked at for the next answer if this request reads otherwise than the one before: what was
-    /// settled for one reader is not for another.
+    /// Sets the reader. If it differs from the previous request's (in isolation level, for example), all
+    /// partitions become due, because the earlier results do not apply to it.
     pub(super) fn read_as(&mut self, reader: Reader) {
         if self.reader.replace(reader).is_some_and(|before| before != reader) {
             self.all_due();
         }
     }
 
-    /// All partitions are looked at for the next answer: what is to be said depends on more than on them.
+    /// Marks all partitions as due, for a response that depends on more than their logs.
     pub(super) fn all_due(&mut self) {
         (0..self.partitions.len() as u32).for_each(|slot| self.set_due(slot));
     }
 
-    /// Takes what a request says: these are wanted, or wanted otherwise; those are not any more. Of what is named twice
-    /// the last counts.
+    /// Applies a request: adds or updates the `wanted` partitions and removes the `forgotten` ones. If a
+    /// partition is listed twice, the last entry wins.
     pub(super) fn update(&mut self, wanted: Vec<FetchPartition>, forgotten: &[(TopicRef, i32)]) {
-        // What could not be served goes first, then what moves, then what has just been served.
+        // Read order: partitions left over from the last response, then changed ones, then those that were
+        // just served.
         let due_next = std::mem::take(&mut self.due_next);
         due_next.into_iter().for_each(|slot| self.set_due(slot));
         self.gather();
@@ -197,7 +198,7 @@ impl FetchSession {
         }
     }
 
-    /// Puts a partition into its slot, or into one for it.
+    /// Updates a partition in its slot, allocating one if needed, and returns the slot.
     fn put(&mut self, wanted: FetchPartition) -> u32 {
         let slot = match self.slots.entry((wanted.topic.clone(), wanted.partition)) {
             Entry::Occupied(known) => *known.get(),
@@ -233,7 +234,7 @@ impl FetchSession {
         }
     }
 
-    /// The partitions that moved are due.
+    /// Marks the partitions that have changed as due.
     fn gather(&mut self) {
         for slot in self.signal.take_moved() {
             if let Some(Some(cached)) = self.partitions.get(slot as usize) {
@@ -243,8 +244,8 @@ impl FetchSession {
         }
     }
 
-    /// Looks at everything that is due. `find` gives the partition, `read` what is to be said of it, given the bytes
-    /// that are left and whether nothing has been read yet.
+    /// Reads all due partitions. `find` looks a partition up. `read` reads it, given the remaining byte
+    /// budget and whether no records have been read yet.
     pub(super) fn read(
         &mut self,
         max_bytes: usize,
@@ -265,7 +266,8 @@ impl FetchSession {
                     partition.waiters().listen(cached.watch.clone());
                     cached.watched = Arc::downgrade(&partition);
                 }
-                // The first batch is given even when it is larger than every limit, so that a consumer can go on.
+                // The first batch is returned even if it exceeds every limit, so that the consumer makes
+                // progress (KIP-74).
                 read(&cached.wanted, partition, left, reads.bytes == 0)
             });
             match &result {
@@ -282,12 +284,13 @@ impl FetchSession {
         reads
     }
 
-    /// The look was not worth an answer: what it has nothing to say of is not due any more.
+    /// Prepares to wait after reads that did not complete the fetch: partitions with nothing to report stop
+    /// being due.
     pub(super) fn wait_on(&mut self, reads: &Reads, whole: bool) {
         self.due.clear();
         for (slot, result) in &reads.results {
             let Some(cached) = &mut self.partitions[*slot as usize] else { continue };
-            // Of what is missing the answer has to say so.
+            // A missing partition stays due, because the response must report its error.
             let has_news = |at: &PartitionRead| at.read.behind || cached.told != Some(told(&at.read));
             if whole || result.as_ref().map_or(true, has_news) {
                 self.due.push(*slot);
@@ -300,15 +303,15 @@ impl FetchSession {
         }
     }
 
-    /// The answer: all partitions for a request that begins the session (`whole`), else those that there is something
-    /// new of. From here on the reader counts as told.
+    /// Returns the partitions for the response and records their offsets as sent. A full fetch (`whole`)
+    /// includes all partitions, an incremental one only those that changed.
     pub(super) fn answer(&mut self, reads: Reads, whole: bool) -> Vec<AnsweredPartition> {
         self.due.clear();
         let mut answered = Vec::with_capacity(if whole { reads.results.len() } else { 0 });
         for (slot, result) in reads.results {
             let Some(cached) = &mut self.partitions[slot as usize] else { continue };
             cached.is_due = false;
-            // After a cut the reader knows no watermark any more.
+            // After truncating, the fetcher must be sent the high watermark again.
             let now = result.as_ref().ok().filter(|at| at.read.diverging.is_none()).map(|at| told(&at.read));
             let has_data =
                 result.as_ref().is_ok_and(|at| at.read.slice.as_ref().is_some_and(|slice| !slice.is_empty()));

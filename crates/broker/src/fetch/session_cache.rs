@@ -1,7 +1,8 @@
-//! The sessions of those who fetch, and the one way in which a request finds its own or begins one.
+//! The fetch session cache (Kafka's `FetchSessionCache`): finds a request's session or creates one.
 //!
-//! Consumers' sessions are kept by their ids, for the whole node. A replica's belongs to its connection: a follower that
-//! connects anew begins anew, as Kafka's do, and none has to wait for a slot.
+//! Consumer sessions are cached by id for the whole node. A follower's session belongs to its connection, so
+//! followers never compete for cache slots. A follower that reconnects starts a new session, as Kafka's
+//! followers do.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,17 +14,18 @@ use super::session::FetchSession;
 
 /// The session id that stands for "no session".
 const NO_SESSION: i32 = 0;
-/// The epoch that ends a session, and of requests that want none.
+/// The epoch that closes a session or marks a sessionless request.
 const FINAL_EPOCH: i32 = -1;
 /// The epoch of a request that wants a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// A session that nobody used for this long gives way to a new one; one that is this old, to a larger one (Kafka's
-/// `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
+/// A session that has been idle this long can be evicted by any new one. A session of this age can be evicted
+/// by a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 const EVICT_AFTER_MS: i64 = 120_000;
-/// Any session may name so many partitions; a larger one, no more than there is reason for.
+/// Sessions with up to this many partitions are always allowed. Larger ones are checked against the caller's
+/// limit.
 const ALWAYS_PARTITIONS: usize = 1_000;
 
-/// What a request says about its session.
+/// The session fields of a Fetch request.
 #[derive(Debug)]
 pub(crate) struct SessionRequest {
     pub(crate) id: i32,
@@ -33,20 +35,20 @@ pub(crate) struct SessionRequest {
     pub(crate) forgotten: Vec<(TopicRef, i32)>,
 }
 
-/// The session in which a request is served. One that nobody keeps serves a single request.
+/// The session that serves a request. An uncached session serves only this request.
 #[derive(Debug)]
 pub(crate) struct FetchContext {
     pub(super) session: Arc<Mutex<FetchSession>>,
-    /// The epoch that the session stands at until the next request comes. Once it stands elsewhere, somebody else has
-    /// had an answer.
+    /// The session's epoch until the next request arrives. A different value means that a newer request has
+    /// taken over the session.
     pub(super) next_epoch: i32,
     /// How many partitions the session has.
     pub(super) partitions: usize,
-    /// Whether the request begins the session: every partition is told, not only what changed.
+    /// Whether this is a full fetch, whose response includes every partition and not only the changed ones.
     pub(super) is_full: bool,
 }
 
-/// Why a session cannot go on.
+/// The reason why a request cannot continue its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionError {
     NotFound,
@@ -54,7 +56,7 @@ pub(crate) enum SessionError {
     TopicIdMismatch,
 }
 
-/// Sessions by their ids, so many at most.
+/// A bounded cache of sessions by id.
 #[derive(Debug)]
 pub(crate) struct FetchSessionCache {
     slots: usize,
@@ -70,18 +72,18 @@ struct Kept {
 }
 
 impl FetchSessionCache {
-    /// For the consumers of a node (`max.incremental.fetch.session.cache.slots`).
+    /// Creates the node's cache for consumers, with `max.incremental.fetch.session.cache.slots` slots.
     pub(crate) fn of_consumers(slots: usize) -> FetchSessionCache {
         FetchSessionCache { slots, evict_after_ms: EVICT_AFTER_MS, by_id: Mutex::default() }
     }
 
-    /// For the replica at the other end of a connection: it has one session, its newest.
+    /// Creates the cache of one connection, which holds only the follower's newest session.
     pub(crate) fn of_replica() -> FetchSessionCache {
         FetchSessionCache { slots: 1, evict_after_ms: i64::MIN, by_id: Mutex::default() }
     }
 
-    /// Finds the session that a request goes on with, or begins one. `most` says how many partitions a session may name,
-    /// `random` gives ids for new sessions.
+    /// Finds the request's session or creates one. `most` returns the maximum number of partitions in a
+    /// session, and `random` generates session ids.
     pub(crate) fn context(
         &self,
         request: SessionRequest,
@@ -119,14 +121,14 @@ impl FetchSessionCache {
         };
         if partitions == 0 || is_too_large(partitions) {
             self.by_id.lock().remove(&id);
-            // Where nothing is left to be told of, the session ends.
+            // A session without partitions is closed.
             let ended = || FetchContext::full(None, uses_ids, Vec::new());
             return if partitions == 0 { Ok(ended()) } else { Err(SessionError::NotFound) };
         }
         Ok(FetchContext { session, next_epoch, partitions, is_full: false })
     }
 
-    /// Makes a session for `partitions`, if there is room for one.
+    /// Creates and caches a session. Returns `None` if the cache is full and no session can be evicted.
     fn begin(
         &self,
         partitions: usize,
@@ -150,8 +152,8 @@ impl FetchSessionCache {
         Some(session)
     }
 
-    /// The session that gives way to a new one of `size` partitions: one that is not used any more, else the smallest of
-    /// the old ones, if it is smaller.
+    /// Chooses the session to evict for a new one of `size` partitions: an idle session, or else the smallest
+    /// old session if it is smaller.
     fn evicted(&self, by_id: &HashMap<i32, Kept>, size: usize, now_ms: i64) -> Option<i32> {
         let (last_used_ms, stalest) = by_id.iter().map(|(id, kept)| (kept.last_used_ms, *id)).min()?;
         if now_ms - last_used_ms > self.evict_after_ms {
@@ -164,7 +166,7 @@ impl FetchSessionCache {
 }
 
 impl FetchContext {
-    /// The first request of a session, or the only one.
+    /// Creates the context of a full fetch: the first request of a session, or a sessionless one.
     fn full(
         kept: Option<Arc<Mutex<FetchSession>>>,
         uses_ids: bool,

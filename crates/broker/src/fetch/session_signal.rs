@@ -1,4 +1,4 @@
-//! What wakes a fetch that waits in its session: partitions that moved, or the end of its wait for a high watermark.
+//! Wakes a delayed fetch when a partition changes or the high watermark delay expires.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
@@ -8,65 +8,66 @@ use tokio::sync::Notify;
 
 use crate::partition::wait::PartitionListener;
 
-/// Where the fetch of a session sleeps.
+/// The signal that a session's delayed fetch waits on.
 #[derive(Debug, Default)]
 pub(crate) struct SessionSignal {
-    /// The partitions that something happened to, by their slots in the session.
+    /// The session slots of the partitions that have changed.
     moved: Mutex<Vec<u32>>,
     any: Notify,
-    /// The epoch of the fetch that waits and lacks nothing but a high watermark; 0 for none.
+    /// The epoch of the waiting fetch if it only lacks a new high watermark; otherwise 0.
     lacks_watermark: AtomicI32,
-    /// Whether that fetch has waited long enough.
+    /// Whether the high watermark delay of that fetch has expired.
     is_ended: AtomicBool,
 }
 
 impl SessionSignal {
-    /// All slots since the last time. Each may be noted anew once [`PartitionWatch::rearm`] was called for it.
+    /// Takes the slots that changed since the last call. A slot is reported again only after
+    /// [`PartitionWatch::rearm`].
     pub(super) fn take_moved(&self) -> Vec<u32> {
         std::mem::take(&mut *self.moved.lock())
     }
 
-    /// Lets another one that sleeps here look.
+    /// Passes a wake-up on to another waiter.
     pub(super) fn pass_on(&self) {
         self.any.notify_one();
     }
 
-    /// Sleeps until a partition has moved, or the wait is ended.
+    /// Waits until a partition changes or the high watermark delay expires.
     pub(super) async fn woken(&self) {
         while !self.is_ended() && self.moved.lock().is_empty() {
             self.any.notified().await;
         }
     }
 
-    /// The fetch of this epoch waits and lacks a high watermark (0: none does).
+    /// Records that the fetch with this epoch is waiting with an unsent high watermark. 0 clears the record.
     pub(super) fn set_lacks_watermark(&self, epoch: i32) {
         self.is_ended.store(false, Ordering::Relaxed);
         self.lacks_watermark.store(epoch, Ordering::Relaxed);
     }
 
-    /// The epoch of the fetch that waits and lacks a high watermark; 0 for none.
+    /// Returns the epoch of the fetch that is waiting with an unsent high watermark, or 0.
     pub(super) fn lacks_watermark(&self) -> i32 {
         self.lacks_watermark.load(Ordering::Relaxed)
     }
 
-    /// The fetch that lacks a high watermark is to be answered with nothing else.
+    /// Completes the waiting fetch, so that it returns the high watermark even without records.
     pub(super) fn end_wait(&self) {
         self.is_ended.store(true, Ordering::Relaxed);
         self.any.notify_one();
     }
 
-    /// Whether the fetch has waited long enough.
+    /// Returns whether the high watermark delay has expired.
     pub(super) fn is_ended(&self) -> bool {
         self.is_ended.load(Ordering::Relaxed)
     }
 }
 
-/// Follows one partition for a session.
+/// A listener that reports the changes of one partition to a session.
 #[derive(Debug)]
 pub(super) struct PartitionWatch {
     slot: u32,
     signal: Arc<SessionSignal>,
-    /// Whether the slot is among those that moved.
+    /// Whether the slot is already in the signal's list of changed slots.
     noted: AtomicBool,
     closed: AtomicBool,
 }
@@ -77,13 +78,14 @@ impl PartitionWatch {
         Arc::new(PartitionWatch { slot, signal: signal.clone(), noted, closed })
     }
 
-    /// To be called before the partition is looked at: what happens from here on is noted again.
+    /// Enables the next notification. Call it before reading the partition, so that no change is missed.
     pub(super) fn rearm(&self) {
-        // Not a mere store: what was done before a wake that changed nothing here is to be seen by the look.
+        // A swap, not a store: the read must see the writes before a notification that found the flag already
+        // set.
         self.noted.swap(false, Ordering::AcqRel);
     }
 
-    /// Nobody is interested any more.
+    /// Unsubscribes from the partition.
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Relaxed);
     }
@@ -118,13 +120,13 @@ mod tests {
         signal.woken().await;
         assert_eq!(signal.take_moved(), [4, 7], "each once");
         waiters.wake_all();
-        assert!(signal.take_moved().is_empty(), "nobody has looked since");
+        assert!(signal.take_moved().is_empty(), "the watches were not rearmed");
         first.rearm();
         waiters.wake_all();
         assert_eq!(signal.take_moved(), [4]);
         first.rearm();
         first.close();
         waiters.wake_all();
-        assert!(signal.take_moved().is_empty(), "nobody is interested");
+        assert!(signal.take_moved().is_empty(), "the watch is closed");
     }
 }

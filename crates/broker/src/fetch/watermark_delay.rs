@@ -1,6 +1,7 @@
-//! Replicas that lack nothing but the new high watermark: it travels with the next records, or leaves after a while.
+//! Delays follower fetch responses that would carry only a new high watermark, so that it can be sent with
+//! the next records.
 //!
-//! One clock serves all of a network thread. A timer for each such fetch would cost two system calls for every batch.
+//! One timer serves a whole network thread. A timer per fetch would cost two system calls for every batch.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -11,14 +12,14 @@ use tokio::sync::Notify;
 
 use super::session_signal::SessionSignal;
 
-/// A new high watermark waits at least so long for records to travel with, and about twice as long at most: under load
-/// it would cost each replica a second round of fetching for every batch.
+/// The minimum time that a new high watermark waits for records; the maximum is about twice as long. Without
+/// the delay, each batch would cost every follower a second fetch under load.
 const WAIT: Duration = Duration::from_millis(4);
-/// Shorter than what requests wait for by default (`replica.fetch.wait.max.ms`, a consumer's `fetch.max.wait.ms`), and
-/// long enough that an idle thread does not notice it.
+/// Shorter than the default fetch waits (`replica.fetch.wait.max.ms`, `fetch.max.wait.ms`), and long enough
+/// to cost an idle thread almost nothing.
 const EARLY_TIMER: Duration = Duration::from_millis(400);
 
-/// The waiting fetches of one network thread that lack a high watermark alone.
+/// The delayed fetches of one network thread that only lack a new high watermark.
 #[derive(Default)]
 pub(crate) struct WatermarkDelay {
     fetches: RefCell<Vec<(Arc<SessionSignal>, i32)>>,
@@ -26,18 +27,19 @@ pub(crate) struct WatermarkDelay {
 }
 
 impl WatermarkDelay {
-    /// A fetch begins to wait that lacks the high watermark; the session's next one will carry `epoch`.
+    /// Registers a fetch that waits with an unsent high watermark. `epoch` is the session's next epoch.
     pub(super) fn add(&self, signal: &Arc<SessionSignal>, epoch: i32) {
         signal.set_lacks_watermark(epoch);
         let mut fetches = self.fetches.borrow_mut();
-        // The clock finds out by itself that another fetch of the session waits now.
+        // If the session is already registered, the next tick notices the new epoch.
         if !fetches.iter().any(|(known, _)| Arc::ptr_eq(known, signal)) {
             fetches.push((signal.clone(), epoch));
             self.any.notify_one();
         }
     }
 
-    /// Fetches that were there the last time have waited long enough; those that came since stay. Returns whether any do.
+    /// Completes the fetches whose epoch is unchanged and keeps the newer ones for the next tick. Returns
+    /// whether any remain.
     fn tick(&self) -> bool {
         let mut fetches = self.fetches.borrow_mut();
         fetches.retain_mut(|(signal, epoch)| match signal.lacks_watermark() {
@@ -55,7 +57,7 @@ impl WatermarkDelay {
     }
 }
 
-/// Lets the time pass for a network thread's fetches.
+/// Runs the fetch timers of a network thread.
 pub(crate) async fn run_timers(delay: Rc<WatermarkDelay>) {
     tokio::join!(end_waits(&delay), keep_early_timer());
 }
@@ -72,11 +74,11 @@ async fn end_waits(delay: &WatermarkDelay) {
     }
 }
 
-/// Keeps a timer set for as long as the runtime runs: others may then be set without a system call.
+/// Keeps a short timer pending at all times, so that setting other timers needs no system call.
 ///
-/// A runtime is woken, by way of its own event descriptor, whenever a timer is set that is due before all others it
-/// knows: it might be asleep already. Where each request sets a timer that is due late and takes it back soon, there is
-/// often no other, and each costs a `write` and one `epoll_wait` more. With one that is due sooner none does.
+/// Tokio wakes its driver through an event descriptor whenever a new timer is the earliest one, in case the
+/// driver is asleep. Each request sets a long timer and soon cancels it, so that timer is often the only one
+/// and costs an extra `write` and `epoll_wait`. An earlier pending timer avoids both.
 async fn keep_early_timer() {
     loop {
         tokio::time::sleep(EARLY_TIMER).await;
@@ -92,15 +94,15 @@ mod tests {
         let (delay, signal) = (WatermarkDelay::default(), Arc::<SessionSignal>::default());
         delay.add(&signal, 5);
         assert!(!signal.is_ended());
-        // It was answered with records, and the next one waits.
+        // That fetch completed with records, and the next one is waiting.
         signal.set_lacks_watermark(0);
         delay.add(&signal, 6);
-        assert!(delay.tick() && !signal.is_ended(), "the younger one has another round");
+        assert!(delay.tick() && !signal.is_ended(), "the newer fetch waits for another tick");
         assert!(!delay.tick() && signal.is_ended());
         signal.set_lacks_watermark(0);
-        assert!(!signal.is_ended(), "what has ended one does not end the next");
+        assert!(!signal.is_ended(), "an expired delay does not affect the next fetch");
         delay.add(&signal, 7);
         signal.set_lacks_watermark(0);
-        assert!(!delay.tick() && !signal.is_ended(), "nobody waits");
+        assert!(!delay.tick() && !signal.is_ended(), "no fetch is waiting");
     }
 }

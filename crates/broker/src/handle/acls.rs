@@ -14,14 +14,14 @@ use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
-/// A code that Kafka's enums keep for what they do not know; a request that says it is not read on.
+/// The UNKNOWN value of Kafka's ACL enums. A request that contains it closes the connection.
 const UNKNOWN: i8 = 0;
 /// The requests have no timeout of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
 fn known(codes: [i8; 4]) -> Result<(), Refusal> {
     if codes.contains(&UNKNOWN) {
-        return Err(Refusal::Told("a request about ACLs with the code 0, which means none of Kafka's"));
+        return Err(Refusal::Told("the ACL request contains an UNKNOWN (0) element"));
     }
     Ok(())
 }

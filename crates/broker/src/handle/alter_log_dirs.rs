@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs (key 34): replicas of this broker into other directories of it (KIP-113).
+//! AlterReplicaLogDirs (key 34): moves replicas between this broker's log directories (KIP-113).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,17 +19,17 @@ use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 use crate::services::Services;
 
-/// The longest name of a directory.
+/// The maximum length of a directory name.
 const MAX_NAME: usize = 255;
 
-/// What is answered with 0 is on the disk, and goes on after a restart.
+/// Starts the moves. A move that is reported as successful is recorded on disk and resumes after a restart.
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: AlterReplicaLogDirsRequest = call.owned()?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let (done, answer) = oneshot::channel();
     call.services().replicas.disk().run(move || drop(done.send(relocate_all(&services, &request))));
     Ok(Outcome::Alone(Box::pin(async move {
-        to.with(&answer.await.map_err(|_| Refusal::Told("this node stops"))?)
+        to.with(&answer.await.map_err(|_| Refusal::Told("the node is shutting down"))?)
     })))
 }
 
@@ -37,7 +37,7 @@ fn relocate_all(
     services: &Arc<Services>,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    // Of a replica that is named twice, the last directory is meant.
+    // If a replica is listed twice, the last directory wins.
     let mut wanted: BTreeMap<&str, BTreeMap<i32, &str>> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
@@ -69,7 +69,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
         return Err(ErrorCode::KafkaStorageError);
     }
     let partition = services.replicas.partitions().by_name(topic, index);
-    // Where a partition lies it may stay: so a move is taken back.
+    // Naming the replica's current directory cancels a move.
     if partition.as_ref().is_some_and(|partition| partition.stay_in(to)) {
         return Ok(());
     }
@@ -86,7 +86,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
         if known.is_some_and(|topic| services.replicas.partitions().is_offline(topic.id, index)) {
             return Err(ErrorCode::KafkaStorageError);
         }
-        // It may be on its way here.
+        // The replica may be about to be assigned to this broker, so remember the preferred directory.
         services.replicas.wish(topic, index, to);
         return Err(ErrorCode::ReplicaNotAvailable);
     };
@@ -96,7 +96,9 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
     if partition.relocation().is_none_or(|now| now.to != to) {
         let relocation = Relocation::new(to, name);
         if let Err(why) = partition.make_copy(&relocation, dir) {
-            error!("{partition:?} is not moved to {path}: {why}; it stays where it is");
+            error!(
+                "failed to move {partition:?} to {path}: {why}; the replica stays in its current directory"
+            );
             return Err(ErrorCode::KafkaStorageError);
         }
         services.begin_move(partition, relocation);

@@ -8,17 +8,17 @@ use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 use crate::reply::{Outcome, Refusal, ReplyTo};
 use crate::request::Call;
 
-/// The node id of a client that does not know whom it asks.
+/// The node id sent by a client that does not know which node it is connected to.
 const NOBODY: i32 = -1;
 
-/// Whether a kind of listener serves an API.
+/// Returns whether a type of listener serves an API.
 type IsServed = fn(&ApiInfo, Listener) -> bool;
 
 pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Refusal> {
     let info = call.head.api.info();
     let version = call.version();
     if !info.serves(version, call.services().config.unstable_api_versions()) {
-        // The client cannot know yet what is spoken here: it is answered in version 0 with the versions of this API.
+        // The client does not know the supported versions yet, so respond in version 0 with this API's range.
         let (min_version, max_version) =
             info.advertised(call.context.listener, call.services().config.unstable_api_versions());
         let body = ApiVersionsResponse {
@@ -41,8 +41,8 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Re
     call.reply(&answer(call, version, is_served))
 }
 
-/// Why a client does not learn what is spoken here. One that looks for another broker behind this address, or for one of
-/// another cluster, starts anew from its bootstrap servers (KIP-1242).
+/// Validates the request. A client that expects another broker or cluster at this address gets
+/// REBOOTSTRAP_REQUIRED (KIP-1242).
 fn refusal(
     request: &ApiVersionsRequestView<'_>,
     version: i16,
@@ -59,7 +59,8 @@ fn refusal(
     is_other.then_some(ErrorCode::RebootstrapRequired)
 }
 
-/// Letters, digits, `-` and `.`, beginning and ending with a letter or digit.
+/// Returns whether `text` consists of letters, digits, `-` and `.`, and begins and ends with a letter or
+/// digit.
 fn is_software(text: &str) -> bool {
     let bytes = text.as_bytes();
     let end = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
@@ -71,7 +72,8 @@ fn is_software(text: &str) -> bool {
 fn answer(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVersionsResponse {
     let services = call.services();
     let listener = call.context.listener;
-    // As in Apache Kafka, which tells of them where somebody wants metrics: clients that see them begin to ask, and say so.
+    // As in Apache Kafka, the telemetry APIs are advertised only if a subscription exists, because clients
+    // that see them start calling them and log it.
     let wants_metrics = services.telemetry.has_subscriptions();
     let is_wanted =
         |key| wants_metrics || !matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
@@ -86,7 +88,8 @@ fn answer(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVersionsResp
         })
         .collect();
     let image = services.metadata.image();
-    // As in Apache Kafka, whose controllers tell by the setting for APIs what brokers tell by that for features.
+    // As in Apache Kafka, controllers advertise unstable features according to the setting for unstable APIs,
+    // and brokers according to the one for features.
     let offer = match listener {
         Listener::Controller => Offer::of(services.config.unstable_api_versions()),
         Listener::Broker => services.config.offer(),
@@ -144,11 +147,11 @@ mod tests {
             refusal(&request, 5, ("here", 1), listener)
         };
         use Listener::{Broker, Controller};
-        assert_eq!(refused(None, -1, Broker), None, "it does not know yet whom it asks");
+        assert_eq!(refused(None, -1, Broker), None, "the client expects no particular node");
         assert_eq!(refused(Some("here"), 1, Broker), None);
         assert_eq!(refused(Some("here"), 2, Broker), Some(ErrorCode::RebootstrapRequired));
         assert_eq!(refused(Some("there"), 1, Broker), Some(ErrorCode::RebootstrapRequired));
-        assert_eq!(refused(Some("there"), 1, Controller), None, "controllers do not look");
+        assert_eq!(refused(Some("there"), 1, Controller), None, "controllers do not check the ids");
         assert_eq!(refused(Some("here"), -1, Broker), Some(ErrorCode::InvalidRequest));
         assert_eq!(refused(None, 1, Controller), Some(ErrorCode::InvalidRequest));
     }

@@ -16,7 +16,7 @@ use crate::request::Call;
 
 /// The request has no timeout of its own.
 const TIMEOUT_MS: i32 = 30_000;
-/// The entity type of addresses.
+/// The entity type of per-IP quotas.
 const IP: &str = "ip";
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -61,7 +61,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// The addresses of a request, and the names that have one. These are looked up here, not while the controller decides.
+/// Returns the request's `ip` entities that are addresses or resolvable host names. They are resolved here so
+/// that DNS does not block the controller.
 async fn hosts(request: &AlterClientQuotasRequest) -> HashSet<String> {
     let mut hosts = HashSet::new();
     let entities = request.entries.iter().flat_map(|entry| &entry.entity);

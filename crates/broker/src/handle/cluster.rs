@@ -18,10 +18,10 @@ use crate::handle::operations;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// Kinds of endpoints that DescribeCluster can ask for (KIP-919).
+/// The endpoint types of DescribeCluster (KIP-919).
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-/// The time that requests without a timeout of their own get.
+/// The timeout for requests that have none of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -144,7 +144,7 @@ pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, Refusal> {
             }
         });
         if version == 0 {
-            // It has no error of its own yet, only those of partitions.
+            // Version 0 has no top-level error code.
             body.error_code = 0;
         }
         to.with(&body)
@@ -164,8 +164,8 @@ pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// The records of a feature update. `kraft.version` lives in raft's own records: raft raises it before these are
-/// appended, and if it refuses nothing is.
+/// Computes the records of a feature update. `kraft.version` is stored in Raft control records, so Raft
+/// upgrades it first. If that fails, nothing is appended.
 fn decide_features(
     turn: &mut Turn<'_>,
     request: &UpdateFeaturesRequest,

@@ -1,7 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 //!
-//! What counts is worked out by `ottla-config` from the node's file and the values in the metadata; changes are
-//! checked here as far as they are this broker's own, then by the controller, which writes them.
+//! `ottla-config` computes the effective values from the static and dynamic configuration. A broker validates
+//! changes to its own configuration; the controller validates and writes all changes.
 
 mod alter;
 mod describe;
@@ -16,7 +16,7 @@ use ottla_metadata::image::config::ConfigMap;
 use ottla_metadata::{Image, Refusal};
 use ottla_protocol::ErrorCode;
 
-/// What is set for a resource.
+/// Returns the dynamic configuration of a resource.
 fn values(image: &Image, resource: &ConfigResource) -> ConfigMap {
     image.configs.of(resource).map(|values| (**values).clone()).unwrap_or_default()
 }

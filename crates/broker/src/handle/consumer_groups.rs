@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848): handed to the shard of the group.
+//! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848): routed to the group's coordinator shard.
 
 use ottla_groups::GroupResponse;
 use ottla_groups::consumer::VisibleTopics;
@@ -16,9 +16,9 @@ use crate::handle::operations;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// The feature by which a cluster has these groups.
+/// The feature that enables the consumer group protocol.
 const GROUP_VERSION: &str = "group.version";
-/// From this version on members make their ids themselves.
+/// The first version in which members generate their own ids.
 const OWN_IDS_FROM: i16 = 1;
 
 fn is_served(call: &Call<'_>) -> bool {

@@ -1,5 +1,5 @@
-//! What brokers and controllers ask the active controller: registrations, heartbeats, blocks of producer ids, changes
-//! of in-sync replicas and directories. Only on the controllers' listeners.
+//! Requests from nodes to the active controller: registrations, broker heartbeats, AllocateProducerIds,
+//! AlterPartition (ISR changes) and AssignReplicasToDirs. Served only on controller listeners.
 
 use ottla_protocol::messages::BrokerHeartbeatRequest;
 
@@ -7,15 +7,15 @@ use crate::controller::{Asked, Origin};
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// The time that requests without a timeout of their own get.
+/// The timeout for requests that have none of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Has this node's controller decide; answers with its reply, or with the reason there is none.
+/// Runs the request on this node's controller and responds with the result or the error.
 pub(crate) fn handle<R: Asked>(call: &Call<'_>) -> Result<Outcome, Refusal> {
     decide::<R>(call, call.owned()?)
 }
 
-/// As the others; the connection is remembered as the one that carries the broker's life.
+/// Like [`handle`], and records this connection as the one that shows the broker is alive.
 pub(crate) fn broker_heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let request: BrokerHeartbeatRequest = call.owned()?;
     let token = call.context.heartbeat_token.get_or_init(Default::default);

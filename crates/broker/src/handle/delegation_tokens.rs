@@ -1,5 +1,5 @@
-//! Delegation tokens (keys 38 to 41), in the words of Kafka's `KafkaApis` and `ControllerApis`: whoever has said who he is, and
-//! not by a token, may ask; the active controller decides.
+//! The delegation token APIs (keys 38 to 41), with the errors of Kafka's `KafkaApis` and `ControllerApis`.
+//! The client must be authenticated, and not with a token. The active controller makes the changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,14 +23,13 @@ use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 use crate::security::tokens::DelegationTokens;
 
-/// The first version that tells who asked for a token beside whose it is.
+/// The first version that reports a token's requester as well as its owner.
 const REQUESTER_FROM: i16 = 3;
 /// The requests have no timeout of their own.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The tokens of this cluster; or why there are none for the client, and the time that goes with it. Who has not said who he
-/// is may not even ask (Kafka says that there is no time); the others are told that this node has no secret key to make tokens
-/// with (and nothing about time).
+/// Returns the node's token manager, or the error code and timestamp for the response. As in Kafka, the
+/// timestamp is -1 if the client may not use these APIs, and 0 if the node has no secret key.
 fn tokens(call: &Call<'_>) -> Result<Arc<DelegationTokens>, (i16, i64)> {
     if !call.context.may_ask_for_tokens() {
         return Err((ErrorCode::DelegationTokenRequestNotAllowed.code(), -1));
@@ -38,7 +37,7 @@ fn tokens(call: &Call<'_>) -> Result<Arc<DelegationTokens>, (i16, i64)> {
     call.services().tokens.clone().ok_or((ErrorCode::DelegationTokenAuthDisabled.code(), 0))
 }
 
-/// Has the controller decide.
+/// Runs the request on the active controller and responds with the result.
 fn decided<R: Request<Response: Send> + Send + Sync + 'static>(
     call: &Call<'_>,
     request: R,
@@ -63,7 +62,7 @@ pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 Some(name) if !name.is_empty() => (asked.owner_principal_type.unwrap_or_default(), name),
                 _ => (who.r#type.clone(), who.name.clone()),
             };
-            // Before version 3 whoever asked was the owner.
+            // Before version 3, the requester was always the owner.
             let (requester_type, requester) =
                 if tells_requester { (who.r#type.as_str(), who.name.as_str()) } else { ("", "") };
             return call.reply(&CreateDelegationTokenResponse {
@@ -140,8 +139,8 @@ pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
     decided(call, asked, decide, failed)
 }
 
-/// The tokens of those who are named, or all; an authorizer leaves out what the client may not know of. A controller tells
-/// that it knows the API, and has nobody behind it, as in Kafka.
+/// Describes the tokens of the given principals, or all tokens. The authorization step removes those that the
+/// client may not see. As in Kafka, a controller listener advertises the API but does not implement it.
 pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let asked: DescribeDelegationTokenRequest = call.owned()?;
     let refused = |error_code| DescribeDelegationTokenResponse { error_code, ..Default::default() };
@@ -164,7 +163,7 @@ pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, Refusal> {
     call.reply(&DescribeDelegationTokenResponse { tokens: told.collect(), ..Default::default() })
 }
 
-/// Whether somebody owns a token, has asked for it, or may renew it.
+/// Returns whether the principal is the token's owner, its requester or a renewer.
 fn concerns(token: &Token, who: &str) -> bool {
     token.owner == who || token.requester == who || token.renewers.iter().any(|renewer| renewer == who)
 }

@@ -16,12 +16,12 @@ use crate::partition::wait::Parked;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// Records that were deleted here and may be there still on other replicas.
+/// A deletion that is done locally and waits for the other replicas.
 struct Waiting {
     partition: Arc<Partition>,
-    /// Where the logs are to begin.
+    /// The log start offset that the replicas must reach.
     offset: i64,
-    /// The place in the response.
+    /// The topic's index in the response; `at` is the partition's.
     topic: usize,
     at: usize,
 }
@@ -76,7 +76,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// Each partition once, with the offset that is named last for it.
+/// Returns the requested offset of each partition. For duplicates, the last one wins.
 fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, i64>> {
     let mut topics: BTreeMap<&str, BTreeMap<i32, i64>> = BTreeMap::new();
     for topic in request.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
@@ -87,7 +87,7 @@ fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, 
 }
 
 impl Waiting {
-    /// Notes how far the deletion is; whether nothing more is to be waited for.
+    /// Updates `result` with the low watermark and returns whether the wait is over.
     fn is_done(&self, result: &mut DeleteRecordsPartitionResult) -> bool {
         match self.partition.low_watermark() {
             Ok(low) => {
@@ -104,7 +104,7 @@ impl Waiting {
 
 fn delete(call: &Call<'_>, topic: &str, index: i32, offset: i64) -> Result<(Arc<Partition>, i64), ErrorCode> {
     let partition = call.services().replicas.by_name(topic, index)?;
-    // The cluster's own state is not for clients to cut.
+    // Clients may not delete records from internal topics.
     if topic_names::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }

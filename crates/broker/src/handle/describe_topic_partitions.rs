@@ -73,25 +73,25 @@ fn answer(
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor, ..Default::default() }
 }
 
-/// A cursor names one of the topics asked for, and a partition there can be.
+/// Returns whether the cursor names a requested topic and a non-negative partition.
 fn is_sound(request: &DescribeTopicPartitionsRequest) -> bool {
     let Some(cursor) = &request.cursor else { return true };
     let listed = request.topics.is_empty() || request.topics.iter().any(|t| t.name == cursor.topic_name);
     listed && cursor.partition_index >= 0
 }
 
-/// What fits into one response.
+/// Builds one page of the response.
 struct Page<'a> {
     image: &'a Image,
     listener: &'a str,
-    /// Partitions that still fit.
+    /// The number of partitions that still fit.
     limit: usize,
     cursor: Option<&'a Asked>,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
 }
 
 impl Page<'_> {
-    /// Puts in what fits; gives the cursor to go on from if something does not.
+    /// Adds topics until the page is full. Returns the next cursor if any partition is left over.
     fn fill<'n>(
         &mut self,
         topics: impl Iterator<Item = (&'n str, Option<&'n Arc<Topic>>)>,
@@ -122,7 +122,7 @@ impl Page<'_> {
         None
     }
 
-    /// Adds a topic from partition `first` on; gives the first partition that did not fit.
+    /// Adds a topic's partitions from `first` on. Returns the first partition that did not fit.
     fn add(&mut self, topic: &Topic, first: i32) -> Option<i32> {
         let mut rest = topic.partitions.iter_from(&first);
         let mut partitions = Vec::new();

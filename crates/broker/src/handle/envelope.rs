@@ -1,5 +1,5 @@
-//! Envelope (key 58): a client's request that a broker passes on to the active controller (KIP-590). Only on the
-//! controllers' listeners.
+//! Envelope (key 58): a client request that a broker forwards to the active controller (KIP-590). Served only
+//! on controller listeners.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use crate::controller::Client;
 use crate::reply::{Outcome, Refusal, Reply};
 use crate::request::{Call, RequestContext};
 
-/// Whether an Envelope may carry this request.
+/// Returns whether an Envelope may carry this API.
 pub(crate) fn is_forwardable(api: ApiKey) -> bool {
     matches!(
         api,
@@ -41,7 +41,7 @@ pub(crate) fn is_forwardable(api: ApiKey) -> bool {
     )
 }
 
-/// Answers the request inside by `dispatch`, for the client that the envelope names.
+/// Handles the embedded request with `dispatch`, as the client that the Envelope names.
 pub(crate) fn handle(
     call: &Call<'_>,
     dispatch: fn(&Call<'_>) -> Result<Outcome, Refusal>,
@@ -61,7 +61,9 @@ pub(crate) fn handle(
         let answer = match inner {
             Ok(inner) if !is_forwardable(inner.api()) => return to.with(&refused(ErrorCode::InvalidRequest)),
             Ok(inner) => match dispatch(&inner) {
-                Ok(outcome) => outcome.reply(Err(Refusal::Told("an envelope wants an answer"))).await,
+                Ok(outcome) => {
+                    outcome.reply(Err(Refusal::Told("the forwarded request produced no response"))).await
+                }
                 Err(refusal) => Err(refusal),
             },
             Err(refusal) => Err(refusal),
@@ -70,7 +72,7 @@ pub(crate) fn handle(
     })))
 }
 
-/// The answer, without its length.
+/// Wraps a response, without its length prefix, in an Envelope response.
 fn sealed(answer: Reply) -> EnvelopeResponse {
     if !answer.inserts.is_empty() {
         return refused(ErrorCode::UnknownServerError);
@@ -85,10 +87,10 @@ fn refused(code: ErrorCode) -> EnvelopeResponse {
 
 fn code(refusal: &Refusal) -> ErrorCode {
     if let Refusal::Undecided(_) = refusal {
-        // Whoever passed it on looks for the new controller.
+        // The forwarding broker then looks for the new controller.
         return ErrorCode::NotController;
     }
-    info!("a request that was passed on is refused: {refusal}");
+    info!("rejected a forwarded request: {refusal}");
     match refusal {
         Refusal::Body { .. } | Refusal::Head(_) => ErrorCode::InvalidRequest,
         Refusal::NotServed { .. } | Refusal::Version { .. } => ErrorCode::UnsupportedVersion,

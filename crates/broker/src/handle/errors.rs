@@ -1,11 +1,11 @@
-//! Which of Kafka's error codes a typed error becomes for clients.
+//! Maps typed errors to Kafka error codes.
 
 use ottla_protocol::ErrorCode;
 use ottla_records::validate::{Rejected, RejectionKind};
 
-/// The code of a batch that was refused.
+/// Returns the error code for a rejected batch.
 pub(crate) fn of_rejected(rejected: &Rejected) -> ErrorCode {
-    // A batch that is cut off is none at all to Kafka.
+    // Kafka treats a truncated batch as no batch at all.
     if matches!(rejected, Rejected::Corrupt(error) if error.is_torn()) {
         return ErrorCode::InvalidRecord;
     }

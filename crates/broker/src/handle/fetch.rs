@@ -1,4 +1,4 @@
-//! Fetch (key 1): what the request asks for. Served it is in [`crate::fetch`].
+//! Fetch (key 1): parses the request and finds its session. [`crate::fetch`] does the work.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_response::PartitionData;
@@ -18,13 +18,13 @@ use crate::services::Services;
 
 /// The first version that names topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
-/// The first version that says which registration of a replica's broker fetches (KIP-903).
+/// The first version that carries the follower's broker epoch (KIP-903).
 const REPLICA_STATE_FROM: i16 = 15;
 /// The first version whose clients may read from followers (KIP-392).
 const FOLLOWERS_FROM: i16 = 11;
-/// The selector of replicas by rack.
+/// The `replica.selector.class` that enables rack-aware fetching from followers.
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-/// What one partition takes while a fetch is served: as it is wanted, in its session, as it is answered.
+/// The memory that one partition uses during a fetch: in the request, the session and the response.
 const PARTITION_BYTES: usize =
     size_of::<FetchPartition>() + FetchSession::PARTITION_BYTES + size_of::<PartitionData>();
 
@@ -66,7 +66,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         wanted: wanted(&request, version, services),
         forgotten,
     };
-    // Some of the partitions that a client names may be gone; more than there are would be nonsense.
+    // Allow for partitions that have been deleted, but not for far more than exist.
     let most = || 2 * services.replicas.partitions().count();
     let context = match sessions.context(session, call.now_ms(), most, || Uuid::new_v4().as_u128() as i32) {
         Ok(context) => context,
@@ -77,7 +77,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     DelayedFetch { replicas, params, context, watermark_delay, quotas }.start()
 }
 
-/// What limits the client, if anything does.
+/// Returns the client's quotas, if it has any.
 fn quotas(call: &Call<'_>) -> Option<FetchQuotas> {
     let (all, user) = (&call.services().quotas, &call.context.principal.name);
     let of_client = call.context.channel.quotas(all, user, call.head.client_id.unwrap_or_default())?;

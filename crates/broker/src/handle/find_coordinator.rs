@@ -1,5 +1,5 @@
-//! FindCoordinator (key 10): which broker leads the partition of a group, a transactional id or a share partition. Makes
-//! `__consumer_offsets`, `__transaction_state` and `__share_group_state` when they are first asked for.
+//! FindCoordinator (key 10): finds the coordinator of a group, transactional id or share partition. Creates
+//! `__consumer_offsets`, `__transaction_state` or `__share_group_state` on first use.
 
 use std::sync::Arc;
 
@@ -20,16 +20,16 @@ use crate::services::Services;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-/// The first version that asks for share coordinators.
+/// The first version that supports share coordinators.
 const SHARE_FROM: i16 = 6;
-/// The first version that asks for several keys at once.
+/// The first version that looks up several keys in one request.
 const BATCHED_FROM: i16 = 4;
 
-/// What a kind of coordinator is for.
+/// A coordinator type and its internal topic.
 #[derive(Debug, Clone, Copy)]
 struct Kind {
     topic: &'static str,
-    /// The topic in words, and who waits for it.
+    /// The topic's description in log messages.
     name: &'static str,
     clients: &'static str,
     replication_key: &'static str,
@@ -74,7 +74,7 @@ impl Kind {
         }
     }
 
-    /// The partition that has `key`; `None` for what cannot be one.
+    /// Returns the internal topic's partition for `key`, or `None` if the key is malformed.
     fn seat(self, services: &Services, key: &str) -> Option<i32> {
         match self.topic {
             topic_names::TRANSACTIONS => Some(services.transaction_partition(key)),
@@ -83,7 +83,7 @@ impl Kind {
         }
     }
 
-    /// What clients cause every 100 ms is said once, until it is something else.
+    /// Logs a warning unless it repeats the previous one, because clients retry every 100 ms.
     fn say(self, services: &Services, line: &str) {
         let is_news = match self.topic {
             topic_names::TRANSACTIONS => services.transactions.is_news(line),
@@ -126,7 +126,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         return answer(&services).map(Outcome::Reply);
     }
     if let Some(shortage) = shortage(kind, needed, &image) {
-        // The controller would only refuse it.
+        // The controller would reject the creation.
         kind.say(&services, &shortage);
         return answer(&services).map(Outcome::Reply);
     }
@@ -136,7 +136,8 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// Why the topic cannot be made yet. Registered brokers count that are away: they get their replicas all the same.
+/// Returns why the topic cannot be created yet. Registered brokers count even when offline, because they can
+/// still be assigned replicas.
 fn shortage(kind: Kind, needed: i16, image: &Image) -> Option<String> {
     let Kind { name, clients, replication_key, .. } = kind;
     let registered = image.brokers.values().filter(|broker| broker.has_uncordoned_dirs());
@@ -144,20 +145,20 @@ fn shortage(kind: Kind, needed: i16, image: &Image) -> Option<String> {
     too_few.then(|| {
         let alive = image.brokers.values().filter(|broker| broker.is_active()).count();
         format!(
-            "{name} needs {needed} brokers, {alive} alive: {clients} wait until there are more, or until \
-             {replication_key} is lower"
+            "{name} needs {needed} brokers, {alive} alive: {clients} are unavailable until more brokers register or \
+             {replication_key} is lowered"
         )
     })
 }
 
-/// What is said when the topic was made with fewer replicas than are configured now: the key counts only when the topic is
-/// made, and whoever raised it believes that its clients outlive a node.
+/// Returns a warning if the topic has fewer replicas than configured. The setting applies only at creation,
+/// so an operator who raised it later may wrongly expect the topic to survive a broker failure.
 fn thin(kind: Kind, needed: i16, replicas: usize) -> Option<String> {
     let Kind { topic, replication_key, .. } = kind;
     (usize::try_from(needed).is_ok_and(|needed| replicas < needed)).then(|| {
         format!(
-            "{replication_key}={needed} but {topic} has {replicas}: the key counts only when \
-             the topic is made; raise the topic's replicas with kafka-reassign-partitions"
+            "{replication_key}={needed} but {topic} has {replicas}: the setting applies only when \
+             the topic is created; add replicas with kafka-reassign-partitions"
         )
     })
 }
@@ -167,7 +168,7 @@ fn response(version: i16, mut found: Vec<Coordinator>) -> FindCoordinatorRespons
         return FindCoordinatorResponse { coordinators: found, ..Default::default() };
     }
     let one = found.remove(0);
-    // Only these versions have a text for everything, success included.
+    // These versions always carry an error message, even on success.
     let text = one.error_message.filter(|text| !text.is_empty()).unwrap_or_else(|| {
         let error = ErrorCode::from_i16(one.error_code).unwrap_or(ErrorCode::UnknownServerError);
         if error == ErrorCode::None { "NONE" } else { exception::message(error) }.to_owned()
@@ -193,7 +194,7 @@ fn failed(key: &str, error: ErrorCode, message: &str) -> Coordinator {
     }
 }
 
-/// Who coordinates `key`, whose partition is `partition`, for the clients of a listener.
+/// Returns the coordinator of `key`: the leader of `partition`, with its endpoint on `listener`.
 fn find(image: &Image, kind: Kind, key: &str, partition: i32, listener: &str) -> Coordinator {
     let leader = image.partition(kind.topic, partition).map(|p| p.leader);
     let endpoint = leader
@@ -227,8 +228,8 @@ mod tests {
         assert_eq!(found(0, "INSIDE"), (0, 1, "host1".into(), 9001));
         let nobody = (ErrorCode::CoordinatorNotAvailable.code(), -1, String::new(), -1);
         assert_eq!(found(1, "PLAIN"), nobody, "a fenced broker coordinates nothing");
-        assert_eq!(found(2, "INSIDE"), nobody, "it does not listen there");
-        assert_eq!(found(3, "PLAIN"), nobody, "nobody leads");
+        assert_eq!(found(2, "INSIDE"), nobody, "the leader lacks the listener");
+        assert_eq!(found(3, "PLAIN"), nobody, "the partition has no leader");
         assert_eq!(found(9, "PLAIN"), nobody, "there is no such partition");
     }
 

@@ -1,4 +1,5 @@
-//! JoinGroup, SyncGroup, Heartbeat, LeaveGroup, DescribeGroups, ListGroups, DeleteGroups: handed to the shard of the group.
+//! JoinGroup, SyncGroup, Heartbeat, LeaveGroup, DescribeGroups, ListGroups and DeleteGroups: routed to the
+//! group's coordinator shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +18,16 @@ use crate::handle::{operations, share_groups};
 use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
 use crate::request::Call;
 
-pub(super) const GONE: Refusal = Refusal::Told("the group coordinator went away while the request waited");
+pub(super) const GONE: Refusal = Refusal::Told("the group coordinator stopped before it responded");
 
-const PUT_TOGETHER: &str = "these answers are put together by their own handlers";
+const PUT_TOGETHER: &str = "these responses are assembled by their own handlers";
 
-/// Hands `request` to the shard of `group_id`.
+/// Submits `request` to the coordinator shard of `group_id`.
 pub(super) fn ask(call: &Call<'_>, group_id: &str, request: Request) -> GroupFuture {
     ask_partition(call, call.services().group_partition(group_id), request)
 }
 
-/// As [`ask`], of a member that shows by it that it lives.
+/// Like [`ask`], and records that the member is alive on this connection.
 fn ask_for(call: &Call<'_>, group_id: &str, member_id: &str, request: Request) -> GroupFuture {
     let answer = ask(call, group_id, request);
     call.hears(group_id, member_id);
@@ -42,7 +43,7 @@ pub(super) fn client<'a>(call: &Call<'a>, host: &'a str) -> Client<'a> {
     Client { id: call.head.client_id.unwrap_or_default(), host, api_version: call.version() }
 }
 
-/// Answers with what the shard says, now or later.
+/// Responds with the shard's response, immediately or when it is ready.
 pub(super) fn answer(call: &Call<'_>, answer: GroupFuture) -> Result<Outcome, Refusal> {
     let to = call.reply_to();
     match answer {
@@ -100,7 +101,7 @@ pub(crate) fn leave(call: &Call<'_>) -> Result<Outcome, Refusal> {
     answer(call, ask(call, &group_id, Request::LeaveGroup(request)))
 }
 
-/// The groups of a request by the offsets partition that has them.
+/// Groups the group ids by their `__consumer_offsets` partition.
 pub(super) fn by_partition(
     call: &Call<'_>,
     groups: impl IntoIterator<Item = String>,
@@ -112,14 +113,15 @@ pub(super) fn by_partition(
     shards
 }
 
-/// Whether the cluster has groups of a protocol, by its feature, and this node serves them. Clients are told of the APIs all the same.
+/// Returns whether a group protocol is enabled both by its cluster feature and on this node. Its APIs are
+/// advertised either way.
 pub(super) fn are_served(call: &Call<'_>, feature: &str, protocol: &str) -> bool {
     let services = call.services();
     services.metadata.image().features.level(feature) >= 1
         && services.config.file().groups.protocols.iter().any(|served| served == protocol)
 }
 
-/// Has the shards of groups describe them, and answers with all that they say.
+/// Describes the groups on their shards and merges the results into one response.
 pub(super) fn describe_each<G: 'static, M: Message>(
     call: &Call<'_>,
     group_ids: Vec<String>,
@@ -200,7 +202,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let shared = share_groups::begin_deletes(&services, &names);
     let groups = by_partition(call, names);
     Ok(Outcome::Later(Box::pin(async move {
-        // What is known elsewhere of share groups goes first.
+        // Delete the share groups' state in the share coordinator first.
         share_groups::forget(&services, shared).await;
         let client = Client { id: "", host: "", api_version: to.version };
         let answers: Vec<GroupFuture> = groups

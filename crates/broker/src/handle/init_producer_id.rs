@@ -1,4 +1,5 @@
-//! InitProducerId (key 22): producer ids for idempotent producers, and for transactional ids by their coordinator.
+//! InitProducerId (key 22): allocates an id for an idempotent producer. For a transactional id, the
+//! transaction coordinator does.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdRequestView, InitProducerIdResponse};
@@ -26,7 +27,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     if request.transactional_id.is_some() {
         return for_transactional_id(call, former);
     }
-    // Without a transactional id nothing ties the producer to its former life: it always gets a new id.
+    // Without a transactional id, the producer always gets a new id, whatever it had before.
     let services = call.services();
     if let Some(id) = services.producer_ids.at_hand() {
         if services.producer_ids.runs_low() {
@@ -44,7 +45,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// The coordinator of the transactional id says which producer id and epoch it has.
+/// Gets the producer id and epoch from the transaction coordinator.
 fn for_transactional_id(call: &Call<'_>, former: (i64, i16)) -> Result<Outcome, Refusal> {
     let mut request: InitProducerIdRequest = call.owned()?;
     (request.producer_id, request.producer_epoch) = former;
@@ -64,7 +65,7 @@ fn for_transactional_id(call: &Call<'_>, former: (i64, i16)) -> Result<Outcome, 
     })))
 }
 
-/// A producer's id and epoch come together or not at all.
+/// Returns an error unless the producer id and epoch are both set or both unset.
 fn refusal((id, epoch): (i64, i16)) -> Option<ErrorCode> {
     let half_known = (id == NO_PRODUCER_ID) != (epoch == NO_PRODUCER_EPOCH);
     half_known.then_some(ErrorCode::InvalidRequest)

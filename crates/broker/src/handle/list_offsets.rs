@@ -1,4 +1,5 @@
-//! ListOffsets (key 2): the offset of a moment, or of one of the special moments (KIP-734, KIP-405, KIP-1005, KIP-1023).
+//! ListOffsets (key 2): looks up an offset by timestamp, including the special timestamps (KIP-734, KIP-405,
+//! KIP-1005, KIP-1023).
 
 use std::collections::HashSet;
 
@@ -13,17 +14,17 @@ use crate::partition::{Asker, Moment};
 use crate::reply::{ByTopic, Outcome, Refusal};
 use crate::request::Call;
 
-/// The first version that tells the epoch in which a record was written (KIP-320).
+/// The first version that returns the record's leader epoch (KIP-320).
 const LEADER_EPOCH_FROM: i16 = 4;
 
-/// The first version whose clients know that an offset may not be known yet (KIP-207).
+/// The first version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
-/// The replica ids of those who are none: consumers, and tools that want to know what one replica has.
+/// The replica ids of non-brokers: consumers, and debugging tools that query a specific replica.
 const CONSUMER: i32 = -1;
 const DEBUGGER: i32 = -2;
 
-/// What is noted of a partition while duplicates are looked for.
+/// The memory per partition for duplicate detection.
 const SEEN_BYTES: usize = 2 * size_of::<(&str, i32)>();
 
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -43,7 +44,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let mut topics = ByTopic::default();
     for topic in request.topics {
         for p in topic.partitions {
-            // What is asked for twice is refused, and told once.
+            // A duplicated partition gets a single error entry.
             let is_twice = twice.contains(&(topic.name, p.partition_index));
             if is_twice && !seen.remove(&(topic.name, p.partition_index)) {
                 continue;
@@ -89,13 +90,13 @@ fn answer(
         Ok(Some(found)) => {
             response.timestamp = found.timestamp_ms;
             response.offset = found.offset;
-            // Older responses have no room for it.
+            // Older versions lack the field.
             if call.version() >= LEADER_EPOCH_FROM {
                 response.leader_epoch = found.leader_epoch;
             }
         }
         Ok(None) => {}
-        // Older clients know no better reason to ask again.
+        // The closest retriable error that older clients know.
         Err(ErrorCode::OffsetNotAvailable) if call.version() < OFFSET_NOT_AVAILABLE_FROM => {
             response.error_code = ErrorCode::LeaderNotAvailable.code();
         }
@@ -110,7 +111,7 @@ fn look_up(
     asked: &ListOffsetsPartition,
     asker: Asker,
 ) -> Result<Option<crate::partition::FoundOffset>, ErrorCode> {
-    // Special timestamps came one by one; an older version that names a newer one asks for nothing that exists.
+    // Each special timestamp requires the version that introduced it.
     let needs_version = match asked.timestamp {
         -1 | -2 => 1,
         -3 => 7,

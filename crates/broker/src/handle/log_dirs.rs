@@ -1,4 +1,4 @@
-//! DescribeLogDirs (key 35): what lies in each log directory, and how much room is left (KIP-113, KIP-827).
+//! DescribeLogDirs (key 35): the replicas and free space of each log directory (KIP-113, KIP-827).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -32,7 +32,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
                     is_future_key: false,
                 },
             );
-            // A partition that moves is in both.
+            // A replica that is moving between directories is listed in both.
             if let Some(relocation) = partition.relocation() {
                 let end = partition.figures().map_or(0, |figures| figures.log_end);
                 let (size, lag) = relocation.progress(end);

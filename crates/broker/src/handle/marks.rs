@@ -1,13 +1,14 @@
-//! Whether a request names something twice: nearly none does, and those on the way of records are all asked.
+//! A fast filter for duplicate topics and partitions. Every request on the data path is checked, and almost
+//! none has duplicates.
 
 use uuid::Uuid;
 
-/// Which of 512 numbers were seen; larger ones are folded. What is new may look known, what is known never looks new.
+/// A 512-bit set of numbers modulo 512, with false positives but no false negatives.
 #[derive(Default)]
 pub(super) struct Marks([u64; 8]);
 
 impl Marks {
-    /// Whether the number may have been seen before.
+    /// Inserts the number and returns whether it may already have been present.
     #[inline]
     pub(super) fn has(&mut self, number: u64) -> bool {
         let (word, bit) = (&mut self.0[(number >> 6 & 7) as usize], 1 << (number & 63));
@@ -16,7 +17,7 @@ impl Marks {
         known
     }
 
-    /// The same for a topic that is named one way or the other.
+    /// Like [`Marks::has`], for a topic identified by name or id.
     #[inline]
     pub(super) fn has_topic(&mut self, name: &str, id: Uuid) -> bool {
         let tail = name.bytes().rev().take(8).fold(name.len() as u64, |sum, byte| sum << 8 ^ u64::from(byte));

@@ -21,12 +21,12 @@ use crate::services::Services;
 
 /// The first version in which a topic may be named by its id (KIP-516).
 const IDS_FROM: i16 = 12;
-/// The first version that tells a leader without the client's listener from no leader at all.
+/// The first version that distinguishes LISTENER_NOT_FOUND from LEADER_NOT_AVAILABLE.
 const LISTENER_ERROR_FROM: i16 = 6;
-/// What is noted of a topic while duplicates are looked for.
+/// The memory per topic for duplicate detection.
 const SEEN_BYTES: usize = 2 * size_of::<&str>();
 
-/// What one request wants to know besides its topics.
+/// The options of a request, apart from its topics.
 #[derive(Clone)]
 struct Ask {
     version: i16,
@@ -52,13 +52,13 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     };
     let services = call.services();
     let image = services.metadata.image();
-    // Version 0 says "all" by an empty array, later ones by null.
+    // Version 0 requests all topics with an empty array, later versions with null.
     let Some(topics) = request.topics.filter(|t| version > 0 || !t.is_empty()) else {
         let topics = image.topics.iter_by_name().map(|t| describe(&image, t, &ask)).collect();
         return call.reply(&answer(services, &image, &ask, topics));
     };
     if version < IDS_FROM && topics.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()) {
-        // Versions 10 and 11 have room for ids, which no broker ever understood.
+        // Versions 10 and 11 have a topic id field, but no broker ever supported it.
         let name = |name: Option<&str>| {
             absent(ErrorCode::InvalidRequest, Some(name.unwrap_or_default()), Uuid::nil())
         };
@@ -68,7 +68,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     call.afford(topics.len(), size_of::<MetadataResponseTopic>() + SEEN_BYTES)?;
     let mut found = Vec::with_capacity(topics.len().min(4096));
     let mut missing: Vec<String> = Vec::new();
-    // What is named twice is told once.
+    // A duplicated topic appears once in the response.
     let (mut names, mut ids) = (HashSet::new(), HashSet::new());
     for wanted in topics {
         let by_id = !wanted.topic_id.is_nil();
@@ -116,7 +116,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// A topic that is asked for by its name and is not there. What a client may do with it is told all the same.
+/// Builds the entry for a topic name that does not exist. It still includes the authorized operations.
 fn missing_topic(error: ErrorCode, name: &str, ask: &Ask) -> MetadataResponseTopic {
     MetadataResponseTopic {
         topic_authorized_operations: ask.topic_operations(),
@@ -140,7 +140,7 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
         .iter()
         .map(|(&partition_index, partition)| {
             let view = image.describe(partition, &ask.listener_name);
-            // Version 0 leaves out replicas that are not there, and says so.
+            // Version 0 omits unavailable replicas and reports REPLICA_NOT_AVAILABLE.
             let is_there = |id: &i32| ask.version > 0 || image.is_alive(*id, &ask.listener_name);
             let replica_nodes: Vec<i32> = partition.replicas.iter().copied().filter(is_there).collect();
             let isr_nodes: Vec<i32> = partition.isr.iter().copied().filter(is_there).collect();
@@ -175,8 +175,8 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
     }
 }
 
-/// The broker that clients may take for the controller: this node if it can be used, else any other that can (-1: none).
-/// Any of them hands on what only the controller can do (KIP-590).
+/// Returns the broker to advertise as the controller: this node if it is usable, else any usable broker, else
+/// -1. Every broker forwards controller requests (KIP-590).
 pub(super) fn for_controller(image: &Image, node_id: i32, listener: &str) -> i32 {
     if image.is_alive(node_id, listener) {
         return node_id;
@@ -184,7 +184,7 @@ pub(super) fn for_controller(image: &Image, node_id: i32, listener: &str) -> i32
     image.alive_brokers(listener).next().map_or(-1, |(broker, _)| broker.id)
 }
 
-/// The brokers that clients of a listener can use.
+/// Returns the live brokers that have this listener.
 fn brokers(image: &Image, listener: &str) -> Vec<MetadataResponseBroker> {
     let alive = image.alive_brokers(listener);
     alive
@@ -256,7 +256,7 @@ mod tests {
         let (all, isr) = (vec![1, 2, 3], vec![1, 3]);
         let led = |leader| (ErrorCode::None, leader, all.clone(), isr.clone(), vec![2]);
         let nobody = (ErrorCode::LeaderNotAvailable, -1, all.clone(), isr.clone(), vec![2]);
-        // A fenced leader is named as long as the metadata names it, as Kafka does.
+        // As in Kafka, a fenced leader is returned as long as the metadata lists it.
         assert_eq!(partitions(9, "PLAIN"), [led(1), led(2), led(3), nobody.clone()]);
 
         let offline = vec![2, 3];
@@ -279,7 +279,7 @@ mod tests {
     fn the_controller_of_clients_is_a_broker_that_they_can_use() {
         let image = image("t");
         assert_eq!(for_controller(&image, 3, "PLAIN"), 3);
-        assert_eq!(for_controller(&image, 2, "PLAIN"), 1, "a fenced one names another");
+        assert_eq!(for_controller(&image, 2, "PLAIN"), 1, "a fenced broker advertises another broker");
         assert_eq!(for_controller(&image, 3, "INSIDE"), 1);
         assert_eq!(for_controller(&image, 1, "NOWHERE"), -1);
     }

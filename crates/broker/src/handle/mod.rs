@@ -1,4 +1,4 @@
-//! One file per API, or per family of small ones.
+//! Request handlers: one module per API, or per family of small APIs.
 
 pub(crate) mod acls;
 pub(crate) mod alter_log_dirs;

@@ -1,4 +1,5 @@
-//! OffsetForLeaderEpoch (key 23): where a leader's epoch ended, so that a reader can tell whether its log diverged (KIP-101, KIP-279).
+//! OffsetForLeaderEpoch (key 23): returns the end offset of a leader epoch, so that a follower or consumer
+//! can detect log divergence (KIP-101, KIP-279).
 
 use ottla_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,

@@ -1,4 +1,5 @@
-//! OffsetCommit, OffsetFetch, OffsetDelete: topics are looked up here, offsets live in the group's shard.
+//! OffsetCommit, OffsetFetch and OffsetDelete. Topics are resolved here; the group's coordinator shard holds
+//! the offsets.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -26,10 +27,10 @@ use crate::handle::groups::{ask, ask_partition};
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-pub(super) const GONE: Refusal = Refusal::Told("the group coordinator went away while the request waited");
+pub(super) const GONE: Refusal = Refusal::Told("the group coordinator stopped before it responded");
 /// The first versions of OffsetCommit and OffsetFetch that name topics by id.
 const IDS_FROM: i16 = 10;
-/// What the record of one offset takes, with its place in the group, until it is in the log.
+/// The memory that one offset uses, as a record and in the group, until it is written to the log.
 pub(super) const RECORD_BYTES: usize = 400;
 
 pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -75,7 +76,7 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// Takes the partitions that `topic` does not have out of a request's; a topic that does not exist has none.
+/// Removes and returns the partitions that `topic` does not have: all of them if the topic does not exist.
 pub(super) fn take_missing<P>(
     topic: Option<&Arc<Topic>>,
     partitions: &mut Vec<P>,
@@ -85,7 +86,7 @@ pub(super) fn take_missing<P>(
     partitions.extract_if(.., is_missing).collect()
 }
 
-/// Adds topics to those of an answer. Each stands in it once: one that is there already, by its name, gets more partitions.
+/// Merges `more` into a response's topics. A topic that is already present gets the additional partitions.
 pub(super) fn merge<T, N: Eq + Hash>(
     topics: &mut Vec<T>,
     more: Vec<T>,
@@ -159,7 +160,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// Fills in topic ids by name; topics that are gone are left out, as a client by id could not name them.
+/// Fills in topic ids. Deleted topics are omitted, because they have no id to return.
 fn with_ids(image: &Image, group: &mut OffsetFetchResponseGroup) {
     group.topics.retain_mut(|topic| {
         if topic.topic_id.is_nil() {

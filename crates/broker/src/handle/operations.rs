@@ -1,4 +1,5 @@
-//! The sets of operations that responses give as "authorized" (KIP-430): all of a resource's, as long as no authorizer is set.
+//! The `authorized_operations` bit fields (KIP-430) without an authorizer: every operation of the resource
+//! type.
 
 /// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS.
 pub(crate) const TOPIC: i32 = set(&[3, 4, 5, 6, 7, 8, 10, 11]);

@@ -1,4 +1,4 @@
-//! How a handler has this node's controller decide.
+//! Runs a handler's operation on the controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::controller::{Client, ControllerHost, Turn, Unavailable};
 use crate::reply::Refusal;
 use crate::request::Call;
 
-/// This node's controller, for one request.
+/// A handle to this node's controller for one request.
 pub(super) struct OwnController {
     host: Arc<ControllerHost>,
     undecided: Option<Unavailable>,
@@ -22,11 +22,12 @@ impl OwnController {
         OwnController { host: call.services().controller().clone(), undecided: call.undecided().cloned() }
     }
 
-    /// Decides, commits, and waits until this node shows the outcome; or says why that is not to be had.
+    /// Runs `decide`, commits its records and waits until this node's metadata reflects them. The inner error
+    /// is the reason why that failed.
     ///
     /// # Errors
-    /// [`Refusal::Undecided`] where this node does not lead. The handler ends with it: whoever runs it looks for the
-    /// controller that does.
+    /// Returns [`Refusal::Undecided`] if this node is not the active controller. The handler must propagate
+    /// it, so that the dispatcher can try the active controller.
     pub(super) async fn ask<R: Send + 'static>(
         &self,
         timeout_ms: i32,
@@ -42,12 +43,12 @@ impl OwnController {
     }
 }
 
-/// The controller that decides for a client on a request that a handler has looked at or made: a broker finds the active one,
-/// a controller that is asked itself decides alone.
+/// Sends a request that a handler has validated or rebuilt to the controller, on behalf of a client. A broker
+/// listener forwards it to the active controller; a controller listener uses only the local one.
 pub(super) struct Decider {
     own: OwnController,
     version: i16,
-    /// Whom a broker asks for.
+    /// The client to forward for; `None` on a controller listener.
     client: Option<Client>,
 }
 
@@ -57,10 +58,10 @@ impl Decider {
         Decider { own: OwnController::of(call), version: call.version(), client }
     }
 
-    /// Has it decide.
+    /// Runs `decide` locally or forwards `request`.
     ///
     /// # Errors
-    /// As those of [`OwnController::ask`].
+    /// See [`OwnController::ask`].
     pub(super) async fn decide<R: Request<Response: Send> + Send + Sync + 'static>(
         &self,
         request: R,

@@ -1,5 +1,6 @@
-//! Produce (key 0): check, append, answer. With acks=1, or acks=all where this node is the whole ISR, without a hop. The first
-//! records of a transaction wait until its coordinator knows of them ([`verification`]).
+//! Produce (key 0): validates and appends records. With acks=1, or acks=all when this broker is the only ISR
+//! member, the request completes on the network thread without waiting. A transaction's first records for a
+//! partition wait for the transaction coordinator ([`verification`]).
 
 mod refused;
 mod whole;
@@ -29,7 +30,7 @@ use refused::Refused;
 const ZSTD_FROM: i16 = 7;
 /// The first version that names topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
-/// There is no response that could say it: the client learns by the closed connection.
+/// With acks=0 there is no response, so closing the connection is the only way to signal an error.
 const FAILED_WITHOUT_ACKS: Refusal = Refusal::Told("a produce request with acks=0 failed");
 /// The client id under which Kafka's own admin client may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -53,7 +54,8 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     appended(call, &request, &Verdicts::default())
 }
 
-/// What the transaction coordinator has to be asked before these records are appended.
+/// Starts transaction verification (KIP-890). Returns the partitions to check with the coordinator before the
+/// append, if any.
 fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id: &str) -> Option<Question> {
     let support = Support::of_produce(call.version());
     if !asks(support, call.services()) {
@@ -62,7 +64,7 @@ fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id:
     let mut question: Option<Question> = None;
     for topic in request.topic_data {
         for data in topic.partition_data {
-            // What is wrong otherwise is found when it is appended.
+            // The append reports malformed batches.
             let Ok(header) = BatchHeader::parse(data.records.unwrap_or_default()) else { continue };
             if !header.is_transactional() || !header.has_producer_id() {
                 continue;
@@ -80,7 +82,7 @@ fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id:
                 support,
                 partitions: Vec::new(),
             });
-            // Records of another producer are not asked for, and so not taken.
+            // Records from a different producer are not verified, so the append rejects them.
             if (question.producer.id, question.producer.epoch) == producer {
                 question.partitions.push((TopicPartition::new(partition.topic(), data.index), guard));
             }
@@ -89,8 +91,8 @@ fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id:
     question
 }
 
-/// Appends the records when the transaction coordinator has answered. Nothing that comes behind them on the connection
-/// overtakes them.
+/// Appends the records once the transaction coordinator has responded. Later requests on the connection wait,
+/// which preserves their order.
 fn held_back(call: &Call<'_>, question: Question) -> Outcome {
     let kept = call.keep();
     Outcome::Alone(Box::pin(async move {
@@ -159,7 +161,7 @@ fn appended(
         for wait in waits {
             let (topic, partition) = wait.place;
             if let Err(error) = wait.done(deadline).await {
-                // The records are in the log, and the answer says where, as Kafka's does.
+                // As in Kafka, the response keeps the offsets, because the records are in the log.
                 response.responses[topic].partition_responses[partition].error_code = error.code();
             }
         }

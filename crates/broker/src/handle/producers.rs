@@ -26,7 +26,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 .iter()
                 .map(|&partition_index| {
                     let mut response = PartitionResponse { partition_index, ..Default::default() };
-                    // Only what is wrong with the topic is told in words.
+                    // Only topic-level errors have a message.
                     let producers = if let Err(why) = topic_names::check(&topic.name) {
                         response.error_message = Some(why);
                         Err(ErrorCode::InvalidTopicException)

@@ -14,7 +14,7 @@ use crate::metadata::topic_names::METADATA;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// The first version that names directories, and says where the voters are.
+/// The first version with directory ids and voter endpoints.
 const DIRECTORIES_AND_NODES_FROM: i16 = 2;
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -32,7 +32,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
     let (sender, receiver) = oneshot::channel();
     let quorum = call.services().controller().quorum();
-    // The client may have left.
+    // The client may have disconnected.
     quorum
         .request(&call.context.listener_name, Request::DescribeQuorum, move |answer| _ = sender.send(answer));
     let (to, version) = (call.reply_to(), call.version());

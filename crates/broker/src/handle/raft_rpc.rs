@@ -1,8 +1,8 @@
 //! Raft's own requests, handed to the quorum: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot of the
 //! metadata partition, AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter.
 //!
-//! On the wire each of them could name many partitions; there is one. A request that does not name exactly that one is
-//! refused as Kafka refuses it. `wire` has the translation both ways.
+//! The wire format allows many partitions, but only the metadata partition exists. Any other request is
+//! rejected as in Kafka. `wire` converts between the protocol and Raft types.
 
 mod voters;
 pub(crate) mod wire;
@@ -16,7 +16,8 @@ use crate::request::Call;
 
 pub(crate) use voters::{add_voter, remove_voter, update_voter};
 
-/// Hands a request to the quorum and answers with what `encode` makes of its answer, `None` if the quorum has stopped.
+/// Submits a request to the quorum and responds with the result of `encode`, which gets `None` if the quorum
+/// has stopped.
 fn ask<M: Message>(
     call: &Call<'_>,
     request: Request,
@@ -24,7 +25,7 @@ fn ask<M: Message>(
 ) -> Result<Outcome, Refusal> {
     let (sender, receiver) = oneshot::channel();
     let quorum = call.services().controller().quorum();
-    // Whoever asked may be gone by then.
+    // The client may have disconnected by then.
     quorum.request(&call.context.listener_name, request, move |answer| _ = sender.send(answer));
     let (to, version) = (call.reply_to(), call.version());
     Ok(Outcome::Later(Box::pin(async move { to.with(&encode(receiver.await.ok(), version)) })))

@@ -13,7 +13,7 @@ use crate::request::Call;
 pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let mut request: AlterPartitionReassignmentsRequest = call.owned()?;
     if call.version() == 0 {
-        // The field came later; before, the factor could always change.
+        // Version 0 lacks the field and always allows changing the replication factor.
         request.allow_replication_factor_change = true;
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());

@@ -1,4 +1,5 @@
-//! SaslHandshake and SaslAuthenticate (keys 17 and 36) of a client that has logged in, or need not: both come too late.
+//! SaslHandshake (key 17) and SaslAuthenticate (key 36) after authentication or on a listener without SASL.
+//! Both return ILLEGAL_SASL_STATE.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{

@@ -35,7 +35,7 @@ fn described(
     request: &DescribeUserScramCredentialsRequest,
     image: &Image,
 ) -> DescribeUserScramCredentialsResponse {
-    // How often each was asked about; all of them once if nobody is named.
+    // How often each user is named. An empty list means every user, once.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     match request.users.as_deref() {
         None | Some([]) => users.extend(image.scram.keys().map(|(_, user)| (user.as_str(), 1))),
@@ -68,7 +68,7 @@ fn described(
     }
 }
 
-/// The keys that are kept of a salted password. The number of the mechanism is checked before.
+/// Derives the stored key and server key from a salted password. The caller has validated the mechanism.
 fn derived(mechanism: i8, salted_password: &[u8]) -> DerivedKeys {
     let hash = Hash::of_code(mechanism).expect("SECURITY-3 the mechanism of a credential was checked");
     let keys = hash.keys(salted_password);

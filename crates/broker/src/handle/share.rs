@@ -1,4 +1,4 @@
-//! ShareFetch (key 78) and ShareAcknowledge (key 79): what the requests ask for. Served they are in [`crate::share`].
+//! ShareFetch (key 78) and ShareAcknowledge (key 79): request validation. [`crate::share`] does the work.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_acknowledge_response::{
@@ -19,23 +19,23 @@ use crate::share::{self, DelayedShareFetch, Said, ShareFetchParams, leader_of};
 /// The epoch of a session's first request, and of its last.
 const OPENS: i32 = 0;
 const CLOSES: i32 = -1;
-/// `ShareAcquireMode`: never more records than asked for.
+/// The `ShareAcquireMode` that never returns more records than requested.
 const RECORD_LIMIT: i8 = 1;
-/// The first version whose members may hold on to records.
+/// The first version that can renew acquisition locks.
 const RENEW_FROM: i16 = 2;
 const RENEW: i8 = 4;
-/// The longest id of a member, in characters.
+/// The maximum length of a member id, in UTF-16 code units.
 const LONGEST_ID: usize = 36;
-/// What one partition takes until it is answered.
+/// The memory that one partition uses until the response is sent.
 const PARTITION_BYTES: usize = 200 + size_of::<share_fetch_response::PartitionData>();
 
-/// Ranges as they came: first and last offset, and what is said of them.
+/// Acknowledgement batches as received: first offset, last offset and acknowledge types.
 type Ranges = Vec<(i64, i64, Vec<i8>)>;
 
-/// Whose request it is.
+/// Returns the group and member that sent the request.
 ///
 /// # Errors
-/// Why nobody's.
+/// Fails if share groups are disabled or an id is missing or invalid.
 fn owner(
     call: &Call<'_>,
     group_id: Option<String>,
@@ -50,7 +50,7 @@ fn owner(
     Ok(SessionOwner { group_id, member_id })
 }
 
-/// What a member says of a partition, if it can be meant so.
+/// Validates and converts one partition's acknowledgement batches.
 fn said(ranges: Ranges, version: i16, renews: bool, may_renew: bool) -> Result<Vec<Acknowledged>, ErrorCode> {
     let highest = if version >= RENEW_FROM { RENEW } else { RENEW - 1 };
     let mut next = 0;
@@ -119,7 +119,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let mut partitions = match manager.fetch(&owner, epoch, &call.context.share, &added, &left_out) {
         Ok(partitions) => partitions,
         Err(error @ SessionError::LimitReached) => {
-            // Whoever is told at once asks at once.
+            // Delay the error, or the client would retry in a tight loop.
             let (to, wait) = (call.reply_to(), std::time::Duration::from_millis(max_wait_ms));
             return Ok(Outcome::Later(Box::pin(async move {
                 tokio::time::sleep(wait).await;
@@ -131,7 +131,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let mut forbidden = Vec::new();
     if let Some(access) = call.access().filter(|access| !access.is_super()) {
         let image = call.services().metadata.image();
-        // A topic that is not known now may be while the fetch waits.
+        // Reject unknown topics now: one could appear while the fetch waits and would escape authorization.
         let refusal = |topic_id| match image.topics.by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),
             Some(topic) if access.may(Operation::Read, Resource::Topic(&topic.name)) => None,
@@ -162,7 +162,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
         wanted: Wanted {
-            // A first batch is given however large it is, but not to a member that asks for no bytes at all.
+            // The first batch is returned regardless of its size, unless `max_bytes` is 0.
             max_records: if max_bytes == 0 { 0 } else { request.max_records.max(0).into() },
             batch_size: request.batch_size.max(1).into(),
             mode,

@@ -1,5 +1,5 @@
-//! ShareGroupHeartbeat (key 76) and ShareGroupDescribe (key 77): handed to the shard of the group. What the share coordinator is to
-//! know of the group's partitions, it is told behind the answer.
+//! ShareGroupHeartbeat (key 76) and ShareGroupDescribe (key 77): routed to the group's coordinator shard. New
+//! partitions are initialized in the share coordinator in the background.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,15 +26,15 @@ use crate::request::Call;
 use crate::services::Services;
 use crate::share;
 
-/// So long a heartbeat waits for the share coordinator's topic.
+/// How long a heartbeat waits for `__share_group_state` to be created.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// This node itself, where it asks a shard.
+/// The client identity of the node's own requests to a shard.
 const ITSELF: Client<'static> = Client { id: "", host: "", api_version: 0 };
 
-/// What the share coordinator has said of a partition.
+/// The share coordinator's result for one partition.
 type Told = ((Uuid, i32), Result<(), ErrorCode>);
 
-/// Asks the shard of a group.
+/// Submits a request to the group's coordinator shard.
 pub(super) fn ask_shard(services: &Services, group: &str, request: ShareRequest) -> GroupFuture {
     ask_as(services, services.group_partition(group), ITSELF, request)
 }
@@ -45,7 +45,7 @@ fn ask_as(services: &Services, partition: i32, client: Client<'_>, request: Shar
     })
 }
 
-/// As [`ask_shard`], and waits.
+/// Like [`ask_shard`], and waits for the response.
 pub(super) async fn asked(services: &Services, group: &str, request: ShareRequest) -> Option<ShareResponse> {
     match ask_shard(services, group, request).wait().await? {
         GroupResponse::Share(response) => Some(response),
@@ -78,7 +78,7 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
 }
 
-/// Whether the share coordinator is to be told of partitions, and its topic is not there.
+/// Returns whether partitions must be initialized but `__share_group_state` does not exist.
 fn lacks_topic(services: &Services, response: &GroupResponse) -> bool {
     let tells = match response {
         GroupResponse::Share(ShareResponse::Heartbeat(_, begin)) => !begin.partitions.is_empty(),
@@ -89,7 +89,7 @@ fn lacks_topic(services: &Services, response: &GroupResponse) -> bool {
         && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
 }
 
-/// Has the share coordinator's topic made, if it is not there. Who needs it in vain asks again.
+/// Creates `__share_group_state` if it is needed and missing. Failures are ignored, because clients retry.
 pub(super) async fn make_topic(services: &Services) {
     if services.persister.stores_state()
         && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
@@ -113,7 +113,7 @@ fn answered(
     to.with(&body)
 }
 
-/// Tells the share coordinator of partitions, and the group what came of it.
+/// Initializes partitions in the share coordinator and reports the results to the group.
 pub(super) async fn initialize(services: &Services, group: &str, begin: Begin) -> Vec<Told> {
     let Begin { state_epoch, partitions } = begin;
     let requests = partitions.into_iter().map(|(topic, partition, start_offset)| {
@@ -158,7 +158,8 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-/// Share groups that are to be deleted: each with the shard's answer, which names what the share coordinator is to forget.
+/// Starts deleting share groups. Each shard's response lists the share partitions whose state must be
+/// deleted.
 pub(super) fn begin_deletes(services: &Services, groups: &BTreeSet<String>) -> Vec<(String, GroupFuture)> {
     let begin = |group: &String| {
         let request = ShareRequest::BeginDelete { group: group.clone(), topics: None };
@@ -167,7 +168,8 @@ pub(super) fn begin_deletes(services: &Services, groups: &BTreeSet<String>) -> V
     groups.iter().map(begin).collect()
 }
 
-/// Has the share coordinator forget groups. Of groups of another kind, or with members, it knows nothing that may go.
+/// Deletes the groups' state in the share coordinator. Skips groups that have members or are not share
+/// groups.
 pub(super) async fn forget(services: &Services, groups: Vec<(String, GroupFuture)>) {
     for (group, answer) in groups {
         if let Some(GroupResponse::Share(ShareResponse::Gone(Ok(gone)))) = answer.wait().await {

@@ -1,5 +1,5 @@
-//! DescribeShareGroupOffsets, AlterShareGroupOffsets, DeleteShareGroupOffsets (keys 90 to 92): where share groups are in their
-//! partitions.
+//! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets (keys 90 to 92): the start
+//! offsets and lag of share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,9 +32,9 @@ use crate::request::Call;
 use crate::services::Services;
 use crate::share;
 
-/// What one partition takes until it is answered.
+/// The memory that one partition uses until the response is sent.
 const PARTITION_BYTES: usize = 300;
-/// ListOffsets: the end of the log.
+/// The ListOffsets timestamp for the latest offset.
 const LATEST: i64 = -1;
 
 pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -70,7 +70,7 @@ async fn describe_group(
     }
     let known = match asked(services, &group_id, ShareRequest::Known(group_id.clone())).await {
         Some(ShareResponse::Known(Ok(known))) => known,
-        // As OffsetFetch has it: a group that is not there is nowhere yet.
+        // As in OffsetFetch, an unknown group simply has no offsets.
         Some(ShareResponse::Known(Err(ErrorCode::GroupIdNotFound))) => Partitions::new(),
         Some(ShareResponse::Known(Err(error))) => return refused(error),
         _ => return refused(ErrorCode::NotCoordinator),
@@ -118,7 +118,7 @@ async fn describe_group(
     DescribeShareGroupOffsetsResponseGroup { topics: topics.collect(), ..refused(ErrorCode::None) }
 }
 
-/// Where partitions end, as their leaders say; those that say nothing are left out.
+/// Gets the partitions' high watermarks from their leaders. Partitions that fail are omitted.
 async fn ends(
     services: &Arc<Services>,
     image: &Image,
@@ -161,7 +161,8 @@ async fn ends(
     ends
 }
 
-/// Of a group that was not found, whether there is none or one of another kind, in the words of ShareGroupDescribe.
+/// Returns ShareGroupDescribe's message for GROUP_ID_NOT_FOUND, which distinguishes a missing group from one
+/// of another type.
 async fn why(services: &Arc<Services>, group: &str, error: ErrorCode) -> Option<String> {
     if error != ErrorCode::GroupIdNotFound {
         return None;

@@ -1,5 +1,5 @@
-//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState, ReadShareGroupStateSummary (keys 83
-//! to 87): each share partition is handed to its shard of the share coordinator.
+//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
+//! ReadShareGroupStateSummary (keys 83 to 87): each share partition is routed to its share coordinator shard.
 
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -11,17 +11,17 @@ use crate::coordinator::ResponseFuture;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// What one share partition takes until it is answered.
+/// The memory that one share partition uses until the response is sent.
 const PARTITION_BYTES: usize = 200;
 
-/// One share partition's answer, once it is there.
+/// A share partition and its pending response.
 type Asked = (Uuid, i32, ResponseFuture<Response>);
 
-/// Hands a request about one partition to its shard.
+/// Submits a request for one partition to its shard.
 fn ask(call: &Call<'_>, image: &Image, key: SharePartitionKey, request: Request) -> Asked {
     let (topic_id, partition) = (key.topic_id, key.partition);
     let is_there = image.topics.by_id(topic_id).is_some_and(|topic| topic.partition(partition).is_some());
-    // What groups know of topics that are gone is to go too.
+    // The state of a deleted topic must still be deletable.
     let answer = if partition < 0 {
         ResponseFuture::Ready(Err(ErrorCode::InvalidRequest))
     } else if !is_there && request != Request::Delete {
@@ -33,7 +33,7 @@ fn ask(call: &Call<'_>, image: &Image, key: SharePartitionKey, request: Request)
     (topic_id, partition, answer)
 }
 
-/// Reads the request, asks about each partition, and puts the answers together.
+/// Decodes the request, submits each partition and assembles the response.
 macro_rules! served {
     ($call:ident, $request:ty, $response:ident, $module:ident :: { $topic:ident, $result:ident }, |$partition:ident| $ask:expr, |$stored:ident, $into:ident| $fill:expr) => {{
         let request: $request = $call.owned()?;

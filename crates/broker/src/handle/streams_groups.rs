@@ -1,5 +1,6 @@
-//! StreamsGroupHeartbeat and StreamsGroupDescribe (KIP-1071): handed to the shard of the group. Topics that the application needs are made
-//! behind the answer, with the rights of the member that asked. StreamsGroupTopologyDescriptionUpdate (KIP-1331) is refused.
+//! StreamsGroupHeartbeat and StreamsGroupDescribe (KIP-1071): routed to the group's coordinator shard.
+//! Missing internal topics are created in the background, with the requesting member's permissions.
+//! StreamsGroupTopologyDescriptionUpdate (KIP-1331) is rejected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,26 +25,26 @@ use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
 use crate::request::Call;
 use crate::services::Services;
 
-/// The feature by which a cluster has these groups.
+/// The feature that enables streams groups.
 const STREAMS_VERSION: &str = "streams.version";
-/// The status that tells members of missing topics.
+/// The status code for missing internal topics.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
-/// The one task assignor that there is, by Apache Kafka's name.
+/// Apache Kafka's name for the only supported task assignor.
 const ASSIGNOR: &str = "sticky";
-/// The status of a topology's description that was asked for, and that nobody keeps.
+/// The status of a topology description that was requested but is not stored.
 const NOT_STORED: i8 = 1;
-/// So many failures are told where there may be many.
+/// The maximum number of topic creation failures listed in a status.
 const TOLD: usize = 3;
 
 fn is_served(call: &Call<'_>) -> bool {
     are_served(call, STREAMS_VERSION, "streams")
 }
 
-/// The member that has topics made.
+/// The member on whose behalf internal topics are created.
 struct Member {
     services: Arc<Services>,
     client: Client,
-    /// `None` where everybody may do everything.
+    /// `None` if no authorizer is configured.
     access: Option<Access>,
     to: ReplyTo,
 }
@@ -78,7 +79,8 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
 }
 
-/// Why the topics of a topology cannot be an application's own.
+/// Returns an error message if the topology uses an invalid topic name or one of the cluster's internal
+/// topics.
 fn wrong_names(request: &StreamsGroupHeartbeatRequest) -> Option<String> {
     let parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let mut names = parts.flat_map(|part| {
@@ -87,7 +89,9 @@ fn wrong_names(request: &StreamsGroupHeartbeatRequest) -> Option<String> {
         named.chain(internal.map(|topic| &topic.name))
     });
     names.find_map(|name| match topic_names::is_internal(name) {
-        true => Some(format!("Topic {name} belongs to the cluster: a topology cannot use it.")),
+        true => Some(format!(
+            "Topic {name} is an internal topic of the cluster and cannot be used in a topology."
+        )),
         false => topic_names::check(name).err(),
     })
 }
@@ -96,7 +100,7 @@ impl Member {
     fn answer(&self, response: GroupResponse) -> Result<Reply, Refusal> {
         let GroupResponse::StreamsGroupHeartbeat(mut body, missing) = response else { return Err(GONE) };
         if !missing.is_empty() {
-            // Not by the answer's interval: members that wait are told a shorter one.
+            // Use the configured interval: the response gives waiting members a shorter one.
             let interval_ms =
                 self.services.config.current().settings().int("group.streams.heartbeat.interval.ms");
             let pause = Duration::from_millis(2 * u64::try_from(interval_ms).unwrap_or(0));
@@ -109,7 +113,7 @@ impl Member {
         self.to.with(&body)
     }
 
-    /// Has topics made, and says what stands in the way.
+    /// Starts creating the topics. Returns a suffix for the status that lists denials or earlier failures.
     fn make(&self, missing: Vec<CreatableTopic>, pause: Duration) -> String {
         let may_all = self.access.as_ref().is_none_or(|it| it.sees(Operation::Create, Resource::Cluster));
         let may = |topic: &&CreatableTopic| {
@@ -165,8 +169,8 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-/// The description of an application's topology: nobody keeps it, so heartbeats never ask members for it. Apache Kafka hands it
-/// to a plug-in, and answers the same without one.
+/// Rejects a topology description. Ottla does not store them, so heartbeats never request one. Apache Kafka
+/// responds the same way when it has no plug-in for them.
 pub(crate) fn take_description(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let _: StreamsGroupTopologyDescriptionUpdateRequestView<'_> = call.view()?;
     let keeps_none = "The broker has no streams group topology description plugin configured.";

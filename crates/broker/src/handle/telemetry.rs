@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions and PushTelemetry (keys 71 and 72, KIP-714): what a client shall tell of itself, and what it tells.
+//! GetTelemetrySubscriptions and PushTelemetry (keys 71 and 72): client metrics (KIP-714).
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{
@@ -12,7 +12,7 @@ use crate::request::Call;
 use crate::security::principal::java_address;
 use crate::telemetry::{ClientMetadata, Push};
 
-/// The codecs in which clients may push, the best one first.
+/// The accepted compression codecs, in order of preference.
 const ACCEPTED: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
@@ -52,7 +52,7 @@ pub(crate) fn push(call: &Call<'_>) -> Result<Outcome, Refusal> {
     call.reply(&PushTelemetryResponse { error_code: error.code(), ..Default::default() })
 }
 
-/// What subscriptions may ask of the client.
+/// Returns the client attributes that subscriptions can match.
 fn metadata(call: &Call<'_>) -> ClientMetadata {
     let (software_name, software_version) = call.context.telemetry.software();
     let address = call.context.address;

@@ -1,4 +1,4 @@
-//! The metadata of a cluster with something wrong at every node, for the tests of what clients are told about it.
+//! Test fixture: the metadata of a cluster in which nodes are fenced or lack listeners.
 
 use ottla_metadata::{Delta, Image};
 use ottla_protocol::metadata_records::register_broker_record::BrokerEndpoint;
@@ -8,11 +8,12 @@ use ottla_protocol::metadata_records::{
 };
 use uuid::Uuid;
 
-/// A directory that broker 1 has.
+/// An online log directory.
 const ONLINE: Uuid = Uuid::from_u128(101);
 
-/// Brokers 1 (alive, in rack r1), 2 (fenced) and 3 (alive, without the listener INSIDE), controllers 4 and 5 of which
-/// only 4 listens as CONTROLLER; a topic with partitions that are led by 1, 2, 3 and nobody, each with all replicas.
+/// Builds an image with brokers 1 (alive, rack r1), 2 (fenced) and 3 (alive, no INSIDE listener), and
+/// controllers 4 and 5 (only 4 has a CONTROLLER listener). The topic's four partitions have leaders 1, 2, 3
+/// and none, and replicas on all brokers.
 pub(super) fn image(topic: &str) -> Image {
     let mut delta = Delta::default();
     for (broker_id, fenced, listeners) in

@@ -1,4 +1,5 @@
-//! CreateTopics, DeleteTopics, CreatePartitions: decided by the controller, answered when committed and shown here.
+//! CreateTopics, DeleteTopics and CreatePartitions. The controller makes the change, and the response is sent
+//! once it is committed and visible on this node.
 
 use ottla_metadata::decide::CreateContext;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -16,14 +17,14 @@ use crate::quota::MutationQuota;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// The first versions whose clients understand that the quota for changes is used up, and ask again (KIP-599).
+/// The first versions whose clients understand THROTTLING_QUOTA_EXCEEDED and retry (KIP-599).
 const STRICT_CREATE_FROM: i16 = 6;
 const STRICT_DELETE_FROM: i16 = 5;
 const STRICT_CREATE_PARTITIONS_FROM: i16 = 3;
-/// The first version of DeleteTopics that names topics one by one, by name or id.
+/// The first DeleteTopics version that identifies each topic by name or id.
 const NAMED_OR_BY_ID_FROM: i16 = 6;
 
-/// How much the client may have changed now.
+/// Returns the client's controller mutation quota.
 fn quota(call: &Call<'_>, strict_from: i16) -> MutationQuota {
     let (user, client_id) = (&call.context.principal.name, call.head.client_id.unwrap_or_default());
     call.services().quotas.mutations(user, client_id, call.version() >= strict_from)

@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn, AddOffsetsToTxn, EndTxn, DescribeTransactions, ListTransactions: handed to the shard of the
-//! transactional id.
+//! AddPartitionsToTxn, AddOffsetsToTxn, EndTxn, DescribeTransactions and ListTransactions: routed to the
+//! transaction coordinator shard of the transactional id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,21 +28,21 @@ use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 use crate::services::Services;
 
-const GONE: Refusal = Refusal::Told("the transaction coordinator went away while the request waited");
-/// The first version of AddPartitionsToTxn that brokers use among themselves, for several transactions at once.
+const GONE: Refusal = Refusal::Told("the transaction coordinator stopped before it responded");
+/// The first AddPartitionsToTxn version used between brokers, which batches several transactions.
 const BATCHED_FROM: i16 = 4;
-/// The first version of EndTxn whose clients take the producer's next epoch from the answer (KIP-890).
+/// The first EndTxn version whose response carries the bumped producer epoch (KIP-890).
 const EPOCH_BUMP_FROM: i16 = 5;
 /// The first versions of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn that know PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
-/// What one partition of a transaction takes until it is in the log.
+/// The memory that one partition of a transaction uses until it is written to the log.
 const PARTITION_BYTES: usize = 200;
 
 fn ask(services: &Services, transactional_id: &str, request: Request) -> TransactionFuture {
     services.transactions.ask(services.transaction_partition(transactional_id), request)
 }
 
-/// PRODUCER_FENCED as clients before `since` know it.
+/// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for versions before `since`.
 pub(super) fn fenced_as_known(code: i16, version: i16, since: i16) -> i16 {
     if version < since && code == ErrorCode::ProducerFenced.code() {
         ErrorCode::InvalidProducerEpoch.code()
@@ -85,7 +85,7 @@ pub(crate) fn add_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
             let mut codes = match (checked, answer) {
                 (Some(codes), _) => codes,
                 (None, Some(answer)) => answered(&transaction, answer.wait().await.ok_or(GONE)?),
-                (None, None) => unreachable!("what was not refused was asked about"),
+                (None, None) => unreachable!("a transaction that passes validation is submitted"),
             }
             .into_iter();
             let topic_results = transaction.topics.into_iter().map(|topic| {
@@ -114,7 +114,7 @@ pub(crate) fn add_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// The errors of all partitions, when one of them does not exist: then none is added.
+/// Returns an error for every partition if any of them does not exist, because none is added in that case.
 fn missing(image: &Image, topics: &[AddPartitionsToTxnTopic]) -> Option<Vec<ErrorCode>> {
     let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |index| (topic, *index)));
     let codes: Vec<ErrorCode> = all
@@ -149,13 +149,13 @@ fn put(
     ask(services, &transaction.transactional_id, request)
 }
 
-/// One error for each partition.
+/// Returns one error code per partition.
 fn answered(transaction: &AddPartitionsToTxnTransaction, response: Response) -> Vec<ErrorCode> {
     let count = transaction.topics.iter().map(|topic| topic.partitions.len()).sum();
     match response {
         Response::AddPartitions(error) => vec![error; count],
         Response::Verify(errors) => errors,
-        _ => unreachable!("a shard answers what it was asked"),
+        _ => unreachable!("the shard's response type matches the request"),
     }
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn add_offsets(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let partition = call.services().group_partition(&request.group_id);
     let partitions = vec![TopicPartition::new(topic_names::OFFSETS, partition)];
     let id = producer.transactional_id.clone();
-    // Clients of transaction version 2 do not ask this.
+    // Clients that use transaction version 2 do not send this request.
     let request = Request::AddPartitions { producer, partitions, client_version: 0 };
     let answer = ask(call.services(), &id, request);
     let to = call.reply_to();
@@ -186,21 +186,21 @@ pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let (version, services, to) = (call.version(), call.services().clone(), call.reply_to());
     Ok(Outcome::Later(Box::pin(async move {
         let partition = services.transaction_partition(&request.transactional_id);
-        // Without one the shard says so, should it need one.
+        // Ignore a failure: the shard returns an error if it needs a producer id and has none.
         let _ = stock(&services, partition).await;
         let client_version = if version >= EPOCH_BUMP_FROM { 2 } else { 0 };
         let answer = services.transactions.ask(partition, Request::EndTxn { request, client_version });
         let Response::EndTxn(mut body) = answer.wait().await.ok_or(GONE)? else { return Err(GONE) };
         body.error_code = fenced_as_known(body.error_code, version, FENCED_FROM);
         if version < EPOCH_BUMP_FROM {
-            // These versions have no place for them.
+            // These versions lack the fields.
             (body.producer_id, body.producer_epoch) = (-1, -1);
         }
         to.with(&body)
     })))
 }
 
-/// Sees to it that a shard has a producer id for whoever needs one next.
+/// Ensures that the shard has a spare producer id.
 pub(super) async fn stock(services: &Arc<Services>, partition: i32) -> Result<(), ErrorCode> {
     if services.transactions.look(partition, ottla_transactions::Shard::lacks_producer_id) {
         let fresh = services.producer_ids.give(services.controller()).await?;
@@ -281,7 +281,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-/// A pattern matches whole ids; an empty one is none.
+/// Compiles a pattern that must match the whole id. An empty pattern means no filter.
 fn pattern(text: Option<&str>) -> Result<Option<Re2Pattern>, ErrorCode> {
     match text.filter(|text| !text.is_empty()) {
         None => Ok(None),

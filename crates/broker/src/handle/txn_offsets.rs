@@ -1,4 +1,4 @@
-//! TxnOffsetCommit (key 28): offsets of a group that a producer commits in its transaction.
+//! TxnOffsetCommit (key 28): commits a group's offsets as part of a producer's transaction.
 
 use ottla_groups::{Client, Request, Response};
 use ottla_protocol::ErrorCode;
@@ -18,7 +18,7 @@ use crate::request::Call;
 
 /// The first version that names topics by id.
 const IDS_FROM: i16 = 6;
-/// Clients before this version cannot bear that the coordinator is loading (KAFKA-7296).
+/// Clients before this version cannot handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
 
 pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
@@ -53,7 +53,7 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let index = services.group_partition(&request.group_id);
         let support = Support::of_txn_offset_commit(version);
         let mut guard = None;
-        // Where the partition is not led here the group's shard says so.
+        // If this node does not lead the partition, the group's shard returns the error.
         if asks(support, &services)
             && let Ok(partition) = services.replicas.by_name(topic_names::OFFSETS, index)
             && let producer = (request.producer_id, request.producer_epoch)
@@ -106,7 +106,7 @@ fn all_refused(topic: &TxnOffsetCommitRequestTopic, error: ErrorCode) -> TxnOffs
     }
 }
 
-/// Each topic once.
+/// Merges two topic lists so that each topic appears once.
 fn merged(
     mut topics: Vec<TxnOffsetCommitResponseTopic>,
     more: Vec<TxnOffsetCommitResponseTopic>,

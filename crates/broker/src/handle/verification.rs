@@ -1,6 +1,6 @@
-//! Asking the transaction coordinator about a producer that writes to a partition in its transaction (KIP-890): whether the
-//! partition takes part, or, for clients of transaction version 2, to let it take part from now on (Kafka:
-//! `AddPartitionsToTxnManager`).
+//! Transaction verification (KIP-890, Kafka's `AddPartitionsToTxnManager`). Before a transactional write, the
+//! broker checks with the transaction coordinator that the partition is in the transaction. For clients that
+//! use transaction version 2, it adds the partition instead.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use tokio::time::{Instant, sleep};
 use crate::metadata::topic_names;
 use crate::services::Services;
 
-/// Whether there is anything to ask the coordinator for such a client.
+/// Returns whether this client's writes require a call to the coordinator.
 pub(super) fn asks(support: Support, services: &Services) -> bool {
     support.joins() || services.replicas.brokers().verifies_transactions()
 }
 
-/// The error, and what a client may be told in words.
+/// An error code and its message for the client.
 pub(super) type Failure = (ErrorCode, String);
 
-/// A producer's question about partitions.
+/// A request to verify or add partitions for one producer.
 #[derive(Debug)]
 pub(super) struct Question {
     pub(super) producer: Producer,
@@ -34,12 +34,12 @@ pub(super) struct Question {
     pub(super) partitions: Vec<(TopicPartition, VerificationGuard)>,
 }
 
-/// What was asked about each partition, and the guard or the failure that came of it.
+/// The verification guard or error of each checked partition.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts(HashMap<TopicPartition, Result<VerificationGuard, Failure>>);
 
 impl Verdicts {
-    /// The guard for an append, if the partition was asked about.
+    /// Returns the guard for an append, or `None` if the partition needed no verification.
     pub(super) fn of(&self, topic: &str, partition: i32) -> Result<Option<VerificationGuard>, Failure> {
         if self.0.is_empty() {
             return Ok(None);
@@ -49,7 +49,7 @@ impl Verdicts {
 }
 
 impl Question {
-    /// Asks once: an error for each partition, in their order.
+    /// Sends the request once. Returns an error code per partition, in order.
     pub(super) async fn ask(&self, services: &Arc<Services>) -> Vec<ErrorCode> {
         let count = self.partitions.len();
         let image = services.metadata.image();
@@ -64,7 +64,7 @@ impl Question {
         } else {
             match services.inter_broker.call(leader, self.request()).await {
                 Ok(response) => self.answers(&response),
-                // Kafka takes a coordinator that cannot be asked for one that need not be.
+                // As in Kafka, verification is skipped if the coordinator does not support it.
                 Err(ErrorCode::UnsupportedVersion) => vec![ErrorCode::None; count],
                 Err(error) => vec![error; count],
             }
@@ -81,13 +81,13 @@ impl Question {
         }
     }
 
-    /// The question to a shard of this node.
+    /// Builds the request for a local shard.
     fn here(&self) -> Request {
         let partitions = self.partitions.iter().map(|(at, _)| at.clone()).collect();
         self.support.question(self.producer.clone(), partitions)
     }
 
-    /// The same to another node.
+    /// Builds the request for a remote coordinator.
     fn request(&self) -> AddPartitionsToTxnRequest {
         let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
         for (at, _) in &self.partitions {
@@ -113,7 +113,7 @@ impl Question {
         let known = |code: i16| ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
         let whole = match known(response.error_code) {
             ErrorCode::None => ErrorCode::UnknownServerError,
-            // No business of the client's: the question could not be asked.
+            // The broker was denied, not the client, so the client must not see an authorization error.
             ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
             error => error,
         };
@@ -133,13 +133,14 @@ impl Question {
             .collect()
     }
 
-    /// Whether the transaction before is still being ended. Clients from before version 2 try again by themselves.
+    /// Returns whether to retry because the previous transaction is still completing. Clients before
+    /// transaction version 2 retry by themselves.
     fn is_early(&self, errors: &[ErrorCode]) -> bool {
         self.support.joins() && errors.contains(&ErrorCode::ConcurrentTransactions)
     }
 
-    /// Asks for a produce request. While the transaction before is still being ended it asks again for a short time: a
-    /// client would wait for longer, and send all its records anew.
+    /// Verifies the partitions of a Produce request. Retries briefly on CONCURRENT_TRANSACTIONS, because the
+    /// client would back off for longer and resend all its records.
     pub(super) async fn ask_for_produce(self, services: &Arc<Services>) -> Verdicts {
         let begun = Instant::now();
         let errors = loop {
@@ -164,7 +165,7 @@ impl Question {
     }
 }
 
-/// A coordinator's error as producers know it, with what it was.
+/// Converts a coordinator error to one that producers understand, with a message that names the original.
 fn of_produce(error: ErrorCode, support: Support) -> Failure {
     let told = support.told_to_producer(error);
     let why = match told {
@@ -172,7 +173,7 @@ fn of_produce(error: ErrorCode, support: Support) -> Failure {
             "Unable to verify the partition has been added to the transaction. Underlying error: {error}"
         ),
         ErrorCode::InvalidTxnState => "Partition was not added to the transaction".to_owned(),
-        _ => format!("the transaction coordinator refused the partition: {error}"),
+        _ => format!("the transaction coordinator rejected the partition: {error}"),
     };
     (told, why)
 }

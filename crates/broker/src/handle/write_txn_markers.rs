@@ -1,4 +1,4 @@
-//! WriteTxnMarkers (key 27): the ends of transactions, appended to the partitions that this node leads.
+//! WriteTxnMarkers (key 27): appends commit and abort markers to the partitions that this node leads.
 
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 
@@ -6,7 +6,7 @@ use crate::coordinator::write_markers;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// What an append and its answer take, until the answer has left.
+/// The memory that one marker and its result use until the response is sent.
 const MARKER_BYTES: usize = 300;
 
 pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {

@@ -1,9 +1,9 @@
-//! One client's connection: frames in, responses out, in request order.
+//! A client connection: reads request frames and writes responses in request order.
 //!
-//! What arrives together leaves together: all requests read in one wake-up are handled, then their responses leave in
-//! one vectored write. A request whose answer comes later holds back the connection's next requests, as in Kafka; but
-//! Produce requests behind a Produce that waits for its replicas are appended meanwhile, so that the replicas fetch
-//! them together. Their answers keep the order of the requests.
+//! All requests read in one wake-up are handled, and then their responses are sent in one vectored write. As
+//! in Kafka, a delayed response blocks the connection's later requests. The exception is pipelined Produce
+//! requests: while one waits for replication, the following ones are appended, so that followers fetch them
+//! together. Their responses stay in request order.
 
 use std::collections::VecDeque;
 use std::future::{self, Future as _, poll_fn};
@@ -25,49 +25,49 @@ use crate::reply::{Outcome, Pending, Refusal};
 use crate::request::RequestContext;
 use crate::request::thread::NetThread;
 
-/// A connection's own buffer above this size is given back when it is empty.
+/// A connection releases an empty receive buffer that is larger than this.
 const KEEP_BYTES: usize = 16 * 1024;
-/// The least room that is made for the rest of a frame.
+/// The minimum growth of the buffer for an incomplete frame, unless less is missing.
 const GROW_BYTES: usize = 64 * 1024;
-/// So much of a frame that has begun is copied before what comes next, so that one call reads its rest and all behind
-/// it. The rest of what is longer comes alone.
+/// An incomplete frame up to this size is copied to the front of the thread's buffer, so that one call reads
+/// its remainder and the frames after it. The remainder of a larger frame is read separately.
 const CARRY_BYTES: usize = 32 * 1024;
 
-/// Responses of more bytes than this leave before further requests are looked at.
+/// Once this many response bytes are queued, they are sent before more requests are handled.
 const OUTBOX_BYTES: usize = 1024 * 1024;
-/// After this many bytes of requests the thread's other connections have their turn.
+/// After reading this many bytes, a connection yields to the thread's other connections.
 const TURN_BYTES: usize = 1024 * 1024;
-/// So many Produce requests of a connection wait for their replicas at a time.
+/// The maximum number of Produce requests per connection that wait for replication concurrently.
 const OVERLAP: usize = 64;
 
-/// A connection under way.
+/// An open client connection.
 pub(crate) struct Connection {
     thread: Rc<NetThread>,
     stream: Transport,
     context: Rc<RequestContext>,
-    /// The beginning of a frame whose rest has not come yet, or frames behind one that is still being answered.
+    /// Received bytes not handled yet: an incomplete frame, or frames blocked by a delayed response.
     held: Vec<u8>,
     outbox: Outbox,
-    /// Answers that come later, in the order of their requests.
+    /// The delayed responses, in request order.
     due: VecDeque<Pending>,
-    /// Whether all of these are answers to Produce requests.
+    /// Whether all delayed responses are for Produce requests.
     overlaps: bool,
-    /// Whether the client sends nothing more. What it asked before is still answered.
+    /// Whether the client has closed its side. Its earlier requests are still answered.
     has_left: bool,
-    /// Bytes read since the thread's other connections had their turn.
+    /// Bytes read since the connection last yielded.
     turn_bytes: usize,
 }
 
 enum Drained {
-    /// All whole frames were handled.
+    /// All complete frames were handled.
     Dry,
-    /// The next frame has to wait for the answers that are due.
+    /// The next frame must wait for the delayed responses.
     Held,
-    /// The client has used too much: nothing more is read of it for a while.
+    /// The client is throttled, so the connection is not read for a while.
     Muted,
-    /// So many responses are ready that they leave before more are made.
+    /// The send queue is full and must be flushed first.
     Full,
-    /// The last response asks for the end.
+    /// The last response closes the connection.
     Ended,
 }
 
@@ -86,31 +86,31 @@ impl Connection {
         }
     }
 
-    /// The same, of whose requests so much was read with its login.
+    /// Sets the bytes that were read past the end of authentication.
     pub(crate) fn beginning_with(self, held: Vec<u8>) -> Connection {
         Connection { held, ..self }
     }
 
-    /// Serves the client until it leaves, breaks the protocol or the node stops.
+    /// Serves requests until the client disconnects or violates the protocol, or the node stops.
     pub(crate) async fn serve(mut self, open: Rc<Open>) {
         let end = self.run(&open).await;
         if self.has_left || matches!(end, Err(End::Io(_))) {
             self.context.members.was_left();
         }
         match end {
-            Ok(()) => debug!(client = %self.context.address, "client left"),
+            Ok(()) => debug!(client = %self.context.address, "client closed the connection"),
             Err(End::Refused(refusal)) => {
                 self.tell(&refusal);
-                // What was already answered still leaves.
+                // Send the responses that are already queued.
                 let _ = self.stream.flush(&mut self.outbox, || ()).await;
             }
-            Err(End::Io(error)) => debug!(client = %self.context.address, %error, "connection broke"),
+            Err(End::Io(error)) => debug!(client = %self.context.address, %error, "connection failed"),
         }
     }
 
-    /// One line about a client that is refused, within the node's budget for such lines.
+    /// Logs why the connection is closed, subject to the node's log rate limit.
     fn tell(&self, refusal: &Refusal) {
-        // The node says itself what it waits for; its clients need not be counted.
+        // The node logs what its startup is waiting for; a line per client would add nothing.
         if matches!(refusal, Refusal::NotYet) {
             return;
         }
@@ -147,7 +147,7 @@ impl Connection {
                     if self.has_left && self.due.is_empty() {
                         return Ok(());
                     }
-                    // Many that turn out to be ready at once must not keep the thread to themselves.
+                    // Yield now and then, so that a run of ready responses cannot starve other connections.
                     tokio::task::coop::consume_budget().await;
                     let may_read = matches!(drained, Drained::Dry) && !self.has_left;
                     let next = poll_fn(|cx| self.poll_next(cx, may_read)).await?;
@@ -158,12 +158,12 @@ impl Connection {
         }
     }
 
-    /// Waits until the client may go on. What it asked before is still answered.
+    /// Waits until the throttle time has passed, and meanwhile completes earlier requests.
     async fn rest(&mut self) -> Result<Drained, End> {
         let mut over = pin!(tokio::time::sleep(self.context.channel.rest()));
         poll_fn(|cx| {
             if over.as_mut().poll(cx).is_ready() {
-                // An answer that has left meanwhile may have said more.
+                // A response sent in the meantime may have extended the throttle time.
                 if !self.context.channel.rest().is_zero() {
                     return Poll::Ready(Ok(Drained::Muted));
                 }
@@ -175,7 +175,8 @@ impl Connection {
         .await
     }
 
-    /// Takes the answers that are there by now; if there are none, reads where it `may_read`.
+    /// Queues the delayed responses that are ready. If there are none and `may_read` is set, reads from the
+    /// socket.
     fn poll_next(&mut self, cx: &mut Context<'_>, may_read: bool) -> Poll<Result<Drained, End>> {
         let mut is_answered = false;
         while let Some(first) = self.due.front_mut() {
@@ -198,8 +199,8 @@ impl Connection {
         if may_read { self.poll_read(cx) } else { Poll::Pending }
     }
 
-    /// Waits for bytes and handles the whole frames among them. A read that leaves room has emptied the socket: by
-    /// way of `poll_read` the runtime knows that, and saves a call that would find nothing.
+    /// Reads from the socket and handles the complete frames. A short read means that the socket is drained;
+    /// using `poll_read` lets the runtime see this and skip a system call that would return nothing.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Drained, End>> {
         let begun = self.held.len();
         if begun <= CARRY_BYTES {
@@ -228,7 +229,7 @@ impl Connection {
         Poll::Ready(Ok(Drained::Dry))
     }
 
-    /// Keeps what has come of the next frames.
+    /// Keeps the unhandled bytes for later.
     fn hold(&mut self, rest: &[u8]) {
         self.held.clear();
         if rest.is_empty() && self.held.capacity() > KEEP_BYTES {
@@ -237,8 +238,9 @@ impl Connection {
         self.held.extend_from_slice(rest);
     }
 
-    /// Room for the rest of the frame that has begun: never more than what has come already, and a little. Returns how
-    /// much: one more than what is missing, so that its end shows that the socket is empty.
+    /// Reserves space for the rest of an incomplete frame and returns its size. The buffer at most doubles
+    /// (or grows by `GROW_BYTES`), so a length prefix alone cannot force a large allocation. One extra byte
+    /// makes the last read a short one, which shows that the socket is drained.
     fn make_room(&mut self) -> Result<usize, End> {
         let missing = match frame_size(&self.held, self.thread.limits.request_max_bytes)? {
             Some(size) => (4 + size).saturating_sub(self.held.len()),
@@ -269,8 +271,8 @@ impl Connection {
         Ok(drained)
     }
 
-    /// Handles whole frames from the front of `data` until none is left or one has to wait; the first value says how
-    /// many bytes were used.
+    /// Handles complete frames from the front of `data` until none is left or one must wait. Returns the
+    /// number of bytes consumed and the reason for stopping.
     fn drain(&mut self, data: &[u8]) -> Result<(usize, Drained), Refusal> {
         let mut used = 0;
         while !self.context.channel.is_muted()
@@ -311,13 +313,13 @@ impl Connection {
         Ok((used, self.emptied()))
     }
 
-    /// How it goes on when no whole frame is left, or none may be taken.
+    /// Returns the state after the last complete frame, or when the connection is muted.
     fn emptied(&self) -> Drained {
         if self.context.channel.is_muted() { Drained::Muted } else { Drained::Dry }
     }
 }
 
-/// The size of the frame at the front of `data`, once its four bytes are there.
+/// Returns the size of the first frame in `data`, or `None` if its length prefix is incomplete.
 fn frame_size(data: &[u8], max_bytes: i32) -> Result<Option<usize>, Refusal> {
     let Some(size) = data.first_chunk::<4>() else { return Ok(None) };
     match i32::from_be_bytes(*size) {

@@ -1,5 +1,6 @@
-//! A connection with TLS, once hands are shaken. The library only seals and opens records here; the socket is read and
-//! written in large pieces. Left to itself it would ask the system for 4 KiB at a time, and hand over one record a call.
+//! A TLS connection after the handshake. rustls only encrypts and decrypts records here, and the socket is
+//! read and written in large chunks. By default rustls would read 4 KiB at a time and return one record per
+//! call.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, IoSlice, Write};
@@ -13,16 +14,17 @@ use tokio_rustls::server::TlsStream;
 
 use crate::reply::outbox::{Outbox, Unsent};
 
-/// So much is read at a time, and so much is sealed: eight whole records. No more than that waits for a slow client.
+/// The size of one read or one encrypted chunk: eight full TLS records. At most this much is buffered for a
+/// slow client.
 const PIECE_BYTES: usize = 128 * 1024;
-/// What the records of a piece are longer than their contents, and a little.
+/// An upper bound on the TLS record overhead of one chunk.
 const SEALS_BYTES: usize = 512;
 const PAGE_BYTES: usize = 4096;
-/// Where in its page a piece begins. The library copies each record to the fifth byte of a page, and AMD's Zen 3 copies
-/// thirty times slower where the target lies 1 to 31 bytes further into its page than the source.
+/// The offset of a chunk within its memory page. rustls copies each record to offset 5 of a page, and AMD Zen
+/// 3 copies 30 times slower if the destination's page offset is 1 to 31 bytes above the source's.
 const PIECE_AT: usize = PAGE_BYTES / 2 + 5;
 
-/// Lends the thread's room for a piece, which a thread without TLS never makes.
+/// Runs `work` with the thread's chunk buffer, which is allocated on first use.
 fn with_piece<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     thread_local! {
         static ROOM: RefCell<Vec<u8>> = RefCell::new(vec![0; PAGE_BYTES + PIECE_BYTES]);
@@ -33,25 +35,25 @@ fn with_piece<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     })
 }
 
-/// A socket, and the session on it.
+/// A socket and its TLS session.
 pub(crate) struct Encrypted {
     socket: TcpStream,
     session: ServerConnection,
-    /// What was read, and for whose contents there was no room.
+    /// Ciphertext that was read but did not fit into the caller's buffer.
     ahead: Vec<u8>,
 }
 
 impl From<TlsStream<TcpStream>> for Encrypted {
     fn from(stream: TlsStream<TcpStream>) -> Encrypted {
         let (socket, mut session) = stream.into_inner();
-        // It is given one piece at a time.
+        // No limit is needed, because the session gets one chunk at a time.
         session.set_buffer_limit(None);
         Encrypted { socket, session, ahead: Vec::new() }
     }
 }
 
 impl Encrypted {
-    /// Sends everything; `moved` is called whenever the client has taken some of it.
+    /// Encrypts and sends the whole queue. Calls `moved` after each write that makes progress.
     pub(crate) fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -78,8 +80,8 @@ impl Encrypted {
         }
     }
 
-    /// Opens the records that there are, and then those of `sealed`, until `out` is full; the rest is kept. The answer says
-    /// whether the client has said that nothing follows. An error comes again with the next call.
+    /// Decrypts the buffered records and then those in `sealed` until `out` is full, and keeps the rest.
+    /// Returns whether the client sent `close_notify`. An error is repeated on the next call.
     fn open(&mut self, mut sealed: &[u8], out: &mut ReadBuf<'_>) -> io::Result<bool> {
         loop {
             let opened = self.session.process_new_packets();
@@ -96,7 +98,7 @@ impl Encrypted {
                 reader.consume(taken);
             }
             if let Err(error) = opened {
-                // The alert that says why, if there is room for it.
+                // Try to send the TLS alert, without blocking.
                 let _ = self.session.write_tls(&mut AtOnce(&self.socket));
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
@@ -114,7 +116,7 @@ impl AsyncRead for Encrypted {
         let (this, room) = (self.get_mut(), out.remaining());
         let ahead = std::mem::take(&mut this.ahead);
         let mut is_over = this.open(&ahead, out);
-        // What has come before an end or an error is handed over first.
+        // Return the data that preceded an end of stream or an error first.
         while out.remaining() == room && !is_over? && room > 0 {
             is_over = ready!(with_piece(|piece| -> Poll<io::Result<bool>> {
                 let mut sealed = ReadBuf::new(&mut piece[..(room + SEALS_BYTES).min(PIECE_BYTES)]);
@@ -129,7 +131,7 @@ impl AsyncRead for Encrypted {
     }
 }
 
-/// A socket that takes what it has room for, and does not wait.
+/// A `Write` adapter that returns `WouldBlock` instead of waiting for the socket.
 struct AtOnce<'a>(&'a TcpStream);
 
 impl Write for AtOnce<'_> {

@@ -1,5 +1,5 @@
-//! The way in over a listener that asks for TLS or a login: the handshake, then Kafka's conversation around SASL, then the
-//! connection is served like any other.
+//! Connection setup on a secured listener: the TLS handshake (including mTLS), then SASL authentication. Both
+//! finish before any request other than ApiVersions is handled, and they set the connection's principal.
 
 use std::io;
 use std::rc::Rc;
@@ -28,19 +28,19 @@ use crate::security::{ListenerSecurity, Rules, Sasl};
 
 /// The first byte of every TLS connection: a handshake record.
 const HANDSHAKE: u8 = 0x16;
-/// How long a client that logs in by SCRAM waits for this broker to know its users.
+/// How long a SCRAM authentication waits for a starting broker to load the credentials.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Room for what has not come yet: most messages of logins are shorter, and are read by one call.
+/// The minimum read size. Most SASL messages are shorter and need one read.
 const FRAME_BYTES: usize = 512;
 
-/// Why a client does not come in.
+/// The reason why a connection was not established.
 enum Denied {
-    /// The connection broke, or was left.
+    /// The connection failed or was closed.
     Gone,
-    /// For the log.
+    /// Authentication failed for this reason, which is still to be logged.
     Because(String),
-    /// The log has it already.
+    /// Authentication failed, and the reason has been logged.
     Noted,
 }
 
@@ -50,8 +50,8 @@ impl From<io::Error> for Denied {
     }
 }
 
-/// Lets a client in, whose name is known then; `None` for one that is refused, which is told to it and to the log.
-/// The bytes are what it has sent behind its login.
+/// Runs the TLS handshake and SASL exchange. Returns the transport, the authenticated context and any bytes
+/// read past the exchange. On failure, logs the reason and returns `None`.
 pub(crate) async fn enter(
     thread: &Rc<NetThread>,
     stream: TcpStream,
@@ -91,9 +91,9 @@ async fn pass(
     if stream.peek(&mut first).await? == 0 {
         return Err(Denied::Gone);
     }
-    // An alert would be read as the length of an answer, of hundreds of megabytes.
+    // Send no TLS alert: a plaintext client would read it as a response length of hundreds of megabytes.
     if first[0] != HANDSHAKE {
-        let why = "SSL handshake failed: the client does not speak TLS, its security.protocol is another one";
+        let why = "SSL handshake failed: the client is not using TLS; check its security.protocol";
         return Err(Denied::Because(why.to_owned()));
     }
     let shaken = shake(tls, stream).await;
@@ -116,7 +116,7 @@ async fn pass(
     Ok((Transport::Tls(Box::new(stream.into())), principal, None))
 }
 
-/// The handshake, by the configuration that fits its client.
+/// Runs the TLS handshake with the server configuration that matches the ClientHello.
 async fn shake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let config = tls.for_client(&hello.client_hello()).clone();
@@ -133,7 +133,7 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
     let mut login = Authenticator::default();
     loop {
         let frame = frame(stream, ahead, sasl.receive_bytes).await?;
-        // Users of SCRAM are in the metadata, which a broker that starts does not have yet.
+        // SCRAM credentials are in the metadata, which a starting broker has not loaded yet.
         if matches!(login.mechanism(), Some(Mechanism::Scram(_)))
             && peer.listener == Listener::Broker
             && !services.life.is_serving()
@@ -154,9 +154,9 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
                 let call = Call::read(thread, peer, &frame);
                 let answered = call.and_then(|call| forwarding::serve(&call));
                 let Ok(Outcome::Reply(reply)) = answered else {
-                    return Err(Denied::Because("an ApiVersions that cannot be read".to_owned()));
+                    return Err(Denied::Because("malformed ApiVersions request".to_owned()));
                 };
-                // Its head is the shortest one in every version, and the error comes first.
+                // ApiVersions always uses response header version 0, and the error code is the first field.
                 login.versions_told(reply.bytes.get(8..10) != Some(&[0, 0]));
                 send(stream, &reply.bytes).await?;
             }
@@ -183,7 +183,8 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
     stream.flush().await
 }
 
-/// One frame without its length; what comes behind it stays in `ahead`. Beyond [`FRAME_BYTES`] memory is taken as bytes come.
+/// Reads one frame without its length prefix and leaves later bytes in `ahead`. Beyond [`FRAME_BYTES`], the
+/// buffer grows only as data arrives.
 async fn frame<S: AsyncRead + Unpin>(
     stream: &mut S,
     ahead: &mut Vec<u8>,
@@ -209,7 +210,7 @@ async fn frame<S: AsyncRead + Unpin>(
 fn size(length: i32, most: usize) -> Result<usize, Denied> {
     usize::try_from(length).ok().filter(|size| *size <= most).ok_or_else(|| {
         let looks_like_tls = length >> 16 == 0x1603;
-        let hint = if looks_like_tls { ": the client speaks TLS, and this listener does not" } else { "" };
+        let hint = if looks_like_tls { ": the client is using TLS, but this listener is not" } else { "" };
         Denied::Because(format!("Failing SASL authentication due to invalid receive size {length}{hint}"))
     })
 }

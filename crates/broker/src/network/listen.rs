@@ -26,18 +26,18 @@ use crate::security::ListenerSecurity;
 use crate::services::Services;
 use crate::start_error::StartError;
 
-/// Connections that may wait to be accepted where nobody says how many. The system has a limit of its own
-/// (`net.core.somaxconn` on Linux). One too many is dropped without a word, and its client tries again after a second.
+/// The default listen backlog. The OS has its own limit (`net.core.somaxconn` on Linux). A connection that
+/// overflows the backlog is dropped silently, and the client retries after a second.
 const BACKLOG: i32 = 4_096;
 
-/// How many connections may wait to be accepted: `socket.listen.backlog.size`, but not for its default of 50, which every
-/// restart of a cluster with more clients than that would overrun.
+/// Returns `socket.listen.backlog.size` if it is set explicitly. Kafka's default of 50 is not used, because
+/// it overflows on every restart of a cluster with more clients than that.
 fn backlog(config: &NodeConfig) -> i32 {
     if config.settings().is_set("socket.listen.backlog.size") { config.sockets.backlog } else { BACKLOG }
 }
 
-/// Binds every listener but those that are `given`, by name, and listen already; what cannot be bound is known before anything
-/// is started.
+/// Binds every listener except those with a pre-bound socket in `given`. Runs first, so that a bind failure
+/// is reported before anything else starts.
 pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Accepting>, StartError> {
     let mut sockets = Vec::new();
     for wanted in &config.listeners.bound {
@@ -62,7 +62,7 @@ pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Acce
                     sockets.push(Accepting { listener_name, listener, security, socket });
                     break;
                 }
-                // A machine without IPv6 takes the IPv4 address instead; a taken port is an error at once.
+                // Fall back to IPv4 on a machine without IPv6. A port that is in use fails immediately.
                 Err(source) => {
                     let taken = source.kind() == io::ErrorKind::AddrInUse;
                     last = Some(StartError::Bind { listener: wanted.name.clone(), address, source });
@@ -79,13 +79,13 @@ pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Acce
     match given.pop() {
         None => Ok(sockets),
         Some((name, socket)) => {
-            let why = "the node has no listener of this name left for the socket that it was given";
+            let why = "a pre-bound socket was given for a listener that is not configured or already has one";
             Err(unusable(name, &socket, io::Error::new(io::ErrorKind::InvalidInput, why)))
         }
     }
 }
 
-/// Sockets that listen already, each with the name of its listener.
+/// Pre-bound listening sockets, each with its listener name.
 pub(crate) type Given = Vec<(String, std::net::TcpListener)>;
 
 fn unusable(listener: String, socket: &std::net::TcpListener, source: io::Error) -> StartError {
@@ -93,7 +93,7 @@ fn unusable(listener: String, socket: &std::net::TcpListener, source: io::Error)
     StartError::Bind { listener, address, source }
 }
 
-/// Where a listener may be bound; the first of these that can be is enough.
+/// Returns the candidate addresses of a listener. The first one that can be bound is used.
 fn addresses(wanted: &ottla_config::Listener) -> Result<Vec<SocketAddr>, StartError> {
     let Some(host) = &wanted.host else {
         return Ok(vec![
@@ -111,7 +111,7 @@ fn addresses(wanted: &ottla_config::Listener) -> Result<Vec<SocketAddr>, StartEr
     Ok(found.min_by_key(SocketAddr::is_ipv6).into_iter().collect())
 }
 
-/// Binds one address. An unspecified IPv6 address takes IPv4 clients too, as a JVM does.
+/// Binds one address. The IPv6 wildcard also accepts IPv4 clients, as in the JVM.
 fn bind(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
@@ -124,24 +124,24 @@ fn bind(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> 
     Ok(socket.into())
 }
 
-/// A listener that accepts.
+/// A bound listener socket.
 pub(crate) struct Accepting {
     pub(crate) listener_name: Arc<str>,
     pub(crate) listener: Listener,
-    /// What it asks for before the first request.
+    /// The TLS and SASL configuration; `None` for PLAINTEXT.
     pub(crate) security: Option<Arc<ListenerSecurity>>,
     pub(crate) socket: std::net::TcpListener,
 }
 
-/// The thread that accepts for all listeners. It does nothing else, so that nobody waits in the system's queue for longer
-/// than the limits of [`Admission`] ask for.
+/// The thread that accepts connections for all listeners (Kafka's `Acceptor`). It does nothing else, so
+/// connections wait in the backlog only as long as [`Admission`] requires.
 pub(crate) struct Acceptor {
     stop: oneshot::Sender<()>,
     join: std::thread::JoinHandle<()>,
 }
 
 impl Acceptor {
-    /// Accepts from now on; connections go to the network threads by turns.
+    /// Starts the thread. It assigns connections to the network threads round-robin.
     pub(crate) fn start(
         sockets: Vec<Accepting>,
         services: &Services,
@@ -165,7 +165,7 @@ impl Acceptor {
                     let door = door.clone();
                     tokio::spawn(async move {
                         if let Err(error) = door.accept(socket).await {
-                            error!("listener {name} cannot accept: {error}");
+                            error!("failed to accept connections on listener {name}: {error}");
                         }
                     });
                 }
@@ -176,14 +176,14 @@ impl Acceptor {
         Ok(Acceptor { stop, join })
     }
 
-    /// Accepts no more.
+    /// Stops accepting and joins the thread.
     pub(crate) fn stop(self) {
         drop(self.stop);
         let _ = self.join.join();
     }
 }
 
-/// Who may come in, and where they go.
+/// The accept loop of a listener: applies the connection limits and hands connections to the network threads.
 #[derive(Clone)]
 struct Door {
     admission: Arc<Admission>,
@@ -224,8 +224,12 @@ impl Door {
     /// Accepts until the network threads are gone.
     async fn accept(self, from: Accepting) -> io::Result<()> {
         let Accepting { listener_name, listener, security, socket } = from;
-        // Not tokio's listener, which would have this thread watch every connection until it is handed on.
-        #[expect(deprecated, reason = "for what may change its descriptor; this listener owns one for life")]
+        // Tokio's listener would register every accepted socket with this thread's reactor until it is handed
+        // over.
+        #[expect(
+            deprecated,
+            reason = "concerns types whose descriptor can change; this listener's never does"
+        )]
         let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
         for to in self.threads.iter().cycle() {
             let (stream, address) = loop {
@@ -235,7 +239,7 @@ impl Door {
                         if let Some(leave) = self.lines.spend(wall_ms()) {
                             warn!("listener {listener_name}: cannot accept: {error}{leave}");
                         }
-                        // Out of descriptors, mostly: wait for some to be closed instead of spinning.
+                        // Usually out of file descriptors: wait for some to be closed instead of spinning.
                         tokio::time::sleep(Duration::from_millis(100)).await;
                     }
                 }
@@ -248,7 +252,7 @@ impl Door {
             let ClientQuotas { addresses, arrivals, .. } = &*self.quotas;
             let now_ms = self.quotas.now_ms();
             arrivals.accepted(&listener_name, wait_ms, now_ms);
-            // Nodes are not kept from their controllers by what clients may do.
+            // Client quotas must not lock cluster nodes out of the controllers.
             let is_free = listener == Listener::Controller && addresses.is_of_a_node(address.ip());
             if !is_free && let Some(rest) = addresses.rest(address.ip(), now_ms) {
                 arrivals.turned_away(&listener_name, rest.as_secs_f64() * 1_000.0, now_ms);
@@ -284,7 +288,7 @@ impl Door {
 mod tests {
     use super::*;
 
-    /// How many of 200 clients are connected although nobody accepts.
+    /// Returns how many of 200 clients can connect while nothing accepts.
     fn connected(line: &str) -> usize {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
@@ -319,6 +323,6 @@ mod tests {
     #[test]
     fn a_storm_waits_in_the_queue_and_not_for_retransmission() {
         assert_eq!(connected(""), 200);
-        assert!(connected("socket.listen.backlog.size=20") < 30, "as it was asked for");
+        assert!(connected("socket.listen.backlog.size=20") < 30, "the configured backlog applies");
     }
 }

@@ -1,4 +1,5 @@
-//! Network threads: each one current-thread runtime that owns its connections for life.
+//! Network threads (Kafka's `SocketServer` processors). Each runs a single-threaded runtime and owns its
+//! connections until they close.
 
 pub(crate) mod connection;
 mod encrypted;
@@ -36,16 +37,16 @@ use crate::share::ShareConnection;
 use crate::telemetry::TelemetryConnection;
 use transport::Transport;
 
-/// An open connection as those see it who may close it.
+/// A handle for closing a connection that is idle or over the limit.
 pub(crate) struct Open {
     permit: Permit,
-    /// By the thread's own clock, which is never set.
+    /// The time of the last activity, on the thread's monotonic clock.
     active_ms: Cell<i64>,
     close: tokio::sync::Notify,
 }
 
 impl Open {
-    /// Something has come or gone.
+    /// Records activity on the connection.
     pub(crate) fn touch(&self, thread: &NetThread) {
         self.active_ms.set(thread.running_ms());
     }
@@ -59,7 +60,7 @@ struct Connections {
 }
 
 impl Connections {
-    /// Counts a connection in for as long as the entry is held.
+    /// Registers a connection until the returned entry is dropped.
     fn enter(self: &Rc<Self>, open: Rc<Open>) -> Entry {
         let number = self.last.get() + 1;
         self.last.set(number);
@@ -68,7 +69,7 @@ impl Connections {
     }
 }
 
-/// A connection among those of its thread.
+/// A guard that unregisters a connection on drop.
 struct Entry {
     connections: Rc<Connections>,
     number: u64,
@@ -86,12 +87,12 @@ pub(crate) struct Accepted {
     pub(crate) address: SocketAddr,
     pub(crate) listener_name: Arc<str>,
     pub(crate) listener: Listener,
-    /// What the listener asks for before the first request; nothing for one in plaintext.
+    /// The TLS and SASL configuration; `None` for PLAINTEXT.
     pub(crate) security: Option<Arc<ListenerSecurity>>,
     pub(crate) permit: Permit,
 }
 
-/// A running network thread: where to send connections.
+/// A handle for sending connections to a network thread and joining it.
 pub(crate) struct Handle {
     pub(crate) accepted: mpsc::UnboundedSender<Accepted>,
     pub(crate) join: std::thread::JoinHandle<()>,
@@ -119,7 +120,7 @@ pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io
                     continue;
                 }
                 if let Err(error) = adopt(&connections, accepted) {
-                    debug!(%error, "a connection broke before it was served");
+                    debug!(%error, "failed to set up an accepted connection");
                 }
             }
         });
@@ -166,7 +167,7 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
     };
     let (thread, served) = (thread.clone(), open.clone());
     let entered = async move {
-        // The handshake's state is gone once the client is in.
+        // Boxed, so that the handshake state is freed once the client is authenticated.
         let entered = Box::pin(entrance::enter(&thread, stream, &security, context)).await;
         if let Some((stream, context, ahead)) = entered {
             Connection::new(thread, stream, context).beginning_with(ahead).serve(served).await;
@@ -176,17 +177,17 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
     Ok(())
 }
 
-/// Serves a connection until it ends, or has to.
+/// Serves a connection until it ends or is closed through its handle.
 async fn attend(entry: Entry, open: Rc<Open>, address: SocketAddr, served: impl Future<Output = ()>) {
     let _entry = entry;
     tokio::select! {
         biased;
         () = served => {}
-        () = open.close.notified() => debug!(%address, "connection was idle for too long, or one too many"),
+        () = open.close.notified() => debug!(%address, "closing connection: it is idle or exceeds max.connections"),
     }
 }
 
-/// Closes connections on which nothing has come or gone for `connections.max.idle.ms`.
+/// Closes connections that have been idle for `connections.max.idle.ms`.
 async fn sweep_idle(connections: Weak<Connections>) {
     loop {
         let idle_ms = match connections.upgrade() {
@@ -205,7 +206,7 @@ async fn sweep_idle(connections: Weak<Connections>) {
     }
 }
 
-/// Closes connections where there are more than `max.connections`, the one that was silent for longest first.
+/// Closes connections in excess of `max.connections`, least recently used first.
 async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>) {
     loop {
         let surplus = admission.surplus();
@@ -215,7 +216,7 @@ async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>
             for open in open {
                 if open.permit.must_leave() {
                     open.close.notify_one();
-                    // Other threads have connections too; each closes one of its own in turn.
+                    // Yield, so that the other threads close their share too.
                     tokio::task::yield_now().await;
                 }
             }
@@ -224,7 +225,7 @@ async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>
     }
 }
 
-/// Closes every connection when the node is cut off from all others.
+/// Closes every connection when fault injection isolates the node from the network.
 async fn close_all_that_are_cut(connections: Weak<Connections>, gate: Gate) {
     loop {
         gate.becomes(false).await;

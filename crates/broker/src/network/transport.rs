@@ -1,4 +1,4 @@
-//! A client's connection, with TLS or without.
+//! The transport of a client connection: plaintext or TLS.
 
 use std::future::poll_fn;
 use std::io;
@@ -11,14 +11,14 @@ use tokio::net::TcpStream;
 use super::encrypted::Encrypted;
 use crate::reply::outbox::{Outbox, Unsent};
 
-/// What a connection reads from and sends to.
+/// The byte stream of a connection.
 pub(crate) enum Transport {
     Plain(TcpStream),
     Tls(Box<Encrypted>),
 }
 
 impl Transport {
-    /// Sends everything; `moved` is called whenever the client has taken some of it.
+    /// Sends the whole queue. Calls `moved` after each write that makes progress.
     pub(crate) async fn flush(&mut self, outbox: &mut Outbox, moved: impl Fn()) -> Result<(), Unsent> {
         match self {
             Transport::Plain(stream) => outbox.flush(stream, moved).await,

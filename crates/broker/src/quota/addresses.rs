@@ -1,6 +1,6 @@
-//! How fast one address may open connections (`connection_creation_rate`, KIP-612). Who is too fast is taken in and left
-//! alone for a while, and then the connection is closed. At controllers' listeners that is for strangers: nodes of the cluster
-//! come there as often as they need.
+//! Per-IP connection rate quotas (`connection_creation_rate`, KIP-612). A connection over the quota is
+//! accepted, left unread for the throttle time and then closed. On controller listeners, the cluster's own
+//! nodes are exempt.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs};
@@ -16,7 +16,7 @@ use super::rate::{Rate, Windows};
 
 const KEY: &str = "connection_creation_rate";
 
-/// The quotas of addresses, and how fast each has connected.
+/// The per-IP quotas and the measured connection rates.
 #[derive(Debug)]
 pub(crate) struct AddressQuotas {
     is_on: AtomicBool,
@@ -25,11 +25,11 @@ pub(crate) struct AddressQuotas {
     nodes: Arc<Mutex<Nodes>>,
 }
 
-/// Where the cluster's nodes are.
+/// The hosts of the cluster's nodes and their IP addresses.
 #[derive(Debug, Default)]
 struct Nodes {
     hosts: BTreeSet<String>,
-    /// Nothing until the hosts were looked up for the first time.
+    /// `None` until the first DNS lookup completes.
     at: Option<HashSet<IpAddr>>,
 }
 
@@ -50,7 +50,7 @@ impl AddressQuotas {
         }
     }
 
-    /// Takes the quotas of an image. Names of hosts are looked up now, as in Kafka.
+    /// Loads the quotas from a metadata image. As in Kafka, host names are resolved at this point.
     pub(super) fn take(&self, image: &Image) {
         let (mut of, mut default) = (HashMap::new(), None);
         for (entity, values) in image.quotas.iter() {
@@ -67,7 +67,7 @@ impl AddressQuotas {
         self.find_nodes(image);
     }
 
-    /// Looks up where the nodes of an image are, which may take a while, if anybody has a quota.
+    /// Resolves the nodes' host names on a background thread, if any per-IP quota is set.
     pub(crate) fn find_nodes(&self, image: &Image) {
         let endpoints = image.brokers.values().flat_map(|broker| &broker.endpoints);
         let endpoints = endpoints.chain(image.controllers.values().flat_map(|node| &node.endpoints));
@@ -87,19 +87,20 @@ impl AddressQuotas {
         });
         if let Err(error) = looks {
             warn!(
-                "the addresses of nodes are not looked up: {error}; quotas of addresses do not hold at controllers' listeners"
+                "failed to start resolving node addresses: {error}; per-IP quotas are not enforced on controller listeners"
             );
         }
     }
 
-    /// Whether a node of the cluster may be at this address: this one is at those of its own machine.
+    /// Returns whether the address may belong to a cluster node. Localhost always may, and so does every
+    /// address before the first lookup.
     pub(crate) fn is_of_a_node(&self, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
         let own = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         own.contains(&ip) || self.nodes.lock().at.as_ref().is_none_or(|at| at.contains(&ip))
     }
 
-    /// Counts a new connection; says for how long one that came too soon is left alone.
+    /// Records a new connection. Returns the throttle time if it exceeds the quota.
     pub(crate) fn rest(&self, ip: IpAddr, now_ms: i64) -> Option<Duration> {
         if !self.is_on.load(Ordering::Relaxed) {
             return None;
@@ -116,7 +117,7 @@ impl AddressQuotas {
         if rest_ms <= 0.0 {
             return None;
         }
-        // It does not come in, and so does not count.
+        // A rejected connection does not count toward the rate.
         rate.record(-1.0, windows, now_ms);
         Some(Duration::from_millis(rest_ms as u64))
     }

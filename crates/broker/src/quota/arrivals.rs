@@ -1,5 +1,5 @@
-//! How connections come to each listener: how many a second, how long those that came too fast had to wait, and who was let in
-//! (Kafka's `socket-server-metrics`).
+//! Per-listener connection metrics: accept rate, throttle times and authentication results (Kafka's
+//! `socket-server-metrics`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::rate::{Mean, Rate, Windows};
 use crate::metrics::{Family, Tell, counter, gauge};
 
-/// What came to each listener.
+/// The connection metrics of all listeners.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     windows: Windows,
@@ -19,9 +19,9 @@ pub(crate) struct Arrivals {
 #[derive(Debug, Default)]
 struct Arrival {
     accepted: Rate,
-    /// For the rates of the node and the listener.
+    /// Delays caused by the broker-wide and listener rate limits.
     waits_ms: Mean,
-    /// For an address's quota.
+    /// Delays caused by per-IP quotas.
     rests_ms: Mean,
     let_in: u64,
     refused: u64,
@@ -40,7 +40,7 @@ impl Arrivals {
         }
     }
 
-    /// A connection was accepted after it had to wait for so long.
+    /// Records a connection that was accepted after a delay of `wait_ms`.
     pub(crate) fn accepted(&self, listener: &Arc<str>, wait_ms: f64, now_ms: i64) {
         self.at(listener, |arrival, windows| {
             arrival.accepted.record(1.0, windows, now_ms);
@@ -50,12 +50,12 @@ impl Arrivals {
         });
     }
 
-    /// A connection is left alone for so long and then closed: its address has come too often.
+    /// Records a connection that exceeded its per-IP quota and is closed after the throttle time.
     pub(crate) fn turned_away(&self, listener: &Arc<str>, rest_ms: f64, now_ms: i64) {
         self.at(listener, |arrival, windows| arrival.rests_ms.record(rest_ms, windows, now_ms));
     }
 
-    /// A client has shown who it is, or has not.
+    /// Records a successful or failed authentication.
     pub(crate) fn authenticated(&self, listener: &Arc<str>, is_in: bool) {
         self.at(listener, |arrival, _| {
             arrival.let_in += u64::from(is_in);
@@ -63,42 +63,42 @@ impl Arrivals {
         });
     }
 
-    /// Tells all of it, family by family.
+    /// Reports the metrics, grouped by family.
     pub(super) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
         type Read = fn(&mut Arrival, Windows, i64) -> f64;
         const FAMILIES: [(Family, Read); 5] = [
             (
                 gauge(
                     "kafka_server_socket_server_metrics_connection_accept_rate",
-                    "Connections that a listener accepts a second.",
+                    "Connections accepted per second.",
                 ),
                 |arrival, windows, now_ms| arrival.accepted.measure(windows, now_ms).0,
             ),
             (
                 gauge(
                     "kafka_server_socket_server_metrics_connection_accept_throttle_time",
-                    "Milliseconds that connections had to wait for the rates of the node and the listener, on average.",
+                    "Average delay of connections by the broker-wide and listener rate limits, in milliseconds.",
                 ),
                 |arrival, windows, now_ms| arrival.waits_ms.measure(windows, now_ms),
             ),
             (
                 gauge(
                     "kafka_server_socket_server_metrics_ip_connection_accept_throttle_time",
-                    "Milliseconds after which connections from addresses over their quota are closed, on average.",
+                    "Average delay before a connection over its per-IP quota is closed, in milliseconds.",
                 ),
                 |arrival, windows, now_ms| arrival.rests_ms.measure(windows, now_ms),
             ),
             (
                 counter(
                     "kafka_server_socket_server_metrics_successful_authentication_total",
-                    "Clients that came in by a login or over TLS.",
+                    "Connections that completed SASL authentication or a TLS handshake.",
                 ),
                 |arrival, _, _| arrival.let_in as f64,
             ),
             (
                 counter(
                     "kafka_server_socket_server_metrics_failed_authentication_total",
-                    "Clients that did not come in: a wrong password, a certificate that does not count, another protocol.",
+                    "Connections that failed to authenticate: wrong credentials, an untrusted certificate or the wrong protocol.",
                 ),
                 |arrival, _, _| arrival.refused as f64,
             ),
@@ -133,7 +133,11 @@ mod tests {
         });
         let of = |name, listener: &str| told[&(name, listener.to_owned())];
         assert_eq!(of("connection_accept_rate", "OPEN"), 10.0);
-        assert_eq!(of("connection_accept_throttle_time", "OPEN"), 40.0, "of those that had to wait");
+        assert_eq!(
+            of("connection_accept_throttle_time", "OPEN"),
+            40.0,
+            "only delayed connections are averaged"
+        );
         assert_eq!(of("ip_connection_accept_throttle_time", "LOGIN"), 800.0);
         assert_eq!(of("ip_connection_accept_throttle_time", "OPEN"), 0.0);
         assert_eq!(of("successful_authentication_total", "LOGIN"), 1.0);

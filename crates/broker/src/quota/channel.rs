@@ -1,5 +1,6 @@
-//! Quotas as one connection meets them. Its answers leave at once and say how long it has to rest; until then nothing more
-//! is read of it (KIP-219), so that clients rest that do not know how to.
+//! The quota state of one connection. A throttled client gets its response immediately, with the throttle
+//! time. The connection is then muted for that long (KIP-219), which also slows down clients that ignore the
+//! field.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -8,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use super::{ClientQuotas, Quota, QuotaType};
 
-/// What quotas have to do with a connection.
+/// The cached quotas and the mute state of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Channel {
     found: RefCell<Found>,
-    /// Until when nothing is read of it.
+    /// The time until which the connection is not read.
     muted: Cell<Option<Instant>>,
-    /// Whether a replica fetches on it. Other rules hold for these.
+    /// Whether a follower fetches on this connection. Followers are exempt from client quotas.
     pub(crate) is_replicas: Cell<bool>,
 }
 
-/// What holds for the connection's client, as long as neither the quotas nor its id change.
+/// The cached quota lookup, valid until the quotas or the client id change.
 #[derive(Debug, Default)]
 struct Found {
     generation: u64,
@@ -26,7 +27,7 @@ struct Found {
     quotas: Option<Rc<Quotas>>,
 }
 
-/// The quotas that hold for a client.
+/// The quotas that apply to a client.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     pub(crate) produce: Option<Quota>,
@@ -35,7 +36,7 @@ pub(crate) struct Quotas {
 }
 
 impl Channel {
-    /// The quotas of the connection's client; nothing for one that has none.
+    /// Returns the client's quotas, or `None` if it has none.
     pub(crate) fn quotas(&self, all: &ClientQuotas, user: &str, client_id: &str) -> Option<Rc<Quotas>> {
         let generation = all.generation();
         if generation == 0 || self.is_replicas.get() {
@@ -56,29 +57,29 @@ impl Channel {
         found.quotas.clone()
     }
 
-    /// Nothing more is read for so long.
+    /// Stops reading from the connection for at least `ms` milliseconds.
     pub(crate) fn mute(&self, ms: i32) {
         let until = Instant::now() + Duration::from_millis(ms.max(0) as u64);
         self.muted.set(self.muted.get().max(Some(until)));
     }
 
-    /// Whether the connection rests.
+    /// Returns whether the connection is muted.
     pub(crate) fn is_muted(&self) -> bool {
         self.muted.get().is_some()
     }
 
-    /// For how long it still rests.
+    /// Returns the remaining throttle time.
     pub(crate) fn rest(&self) -> Duration {
         self.muted.get().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
-    /// The rest is over.
+    /// Resumes reading from the connection.
     pub(crate) fn unmute(&self) {
         self.muted.set(None);
     }
 }
 
-/// What an answer has beside records, about.
+/// The approximate size of a Fetch response without its records.
 const HEAD_BYTES: usize = 60;
 
 /// The quotas of one fetch.
@@ -88,7 +89,7 @@ pub(crate) struct FetchQuotas {
 }
 
 impl FetchQuotas {
-    /// The most bytes of records that one answer may have.
+    /// Returns the maximum record bytes in one response.
     pub(crate) fn most_bytes(&self) -> usize {
         self.of_client
             .fetch
@@ -96,18 +97,18 @@ impl FetchQuotas {
             .map_or(usize::MAX, |quota| (quota.burst() as usize).saturating_sub(HEAD_BYTES))
     }
 
-    /// Counts an answer with so many bytes of records; says for how many milliseconds the client has to rest. If it has to
-    /// it gets an empty one, which does not count: the records come when it asks again.
+    /// Records a response with `record_bytes` of records and returns the throttle time. A throttled client
+    /// gets an empty response, so its usage is reverted; a later fetch returns the records.
     pub(crate) fn throttle_ms(&self, record_bytes: usize) -> i32 {
         let bytes = (record_bytes + HEAD_BYTES) as f64;
         let (now_ms, Quotas { fetch, request, .. }) = (self.all.now_ms(), &*self.of_client);
-        // The time that this request takes is counted behind it.
+        // This request's own time is recorded after it completes.
         let by_time = request.as_ref().map_or(0.0, |quota| quota.spend(0.0, now_ms).min(quota.window_ms()));
         let by_bytes = fetch.as_ref().map_or(0.0, |quota| {
             let is_over = quota.spend(0.0, now_ms) > 0.0;
             let throttle_ms = quota.spend(bytes, now_ms);
-            // A batch that is more than may ever pass at once would never be read. It is when nothing is owed, and the
-            // next answers wait for it.
+            // A batch larger than the maximum burst could never be fetched. Let it through if the client is
+            // within its quota, and throttle the following fetches.
             if !is_over && bytes > quota.burst() { 0.0 } else { throttle_ms }
         });
         let throttle_ms = by_time.max(by_bytes);

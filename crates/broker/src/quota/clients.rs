@@ -1,6 +1,6 @@
-//! What clients have used of their quotas on this broker (Kafka's `ClientQuotaManager`).
+//! Tracks client quota usage on this broker (Kafka's `ClientQuotaManager`).
 //!
-//! Where nobody has a quota, a request costs one look at a number that says so.
+//! If no quota is configured, a request costs one atomic load.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use super::arrivals::Arrivals;
 use super::limits::{ClientLimits, QuotaType, SharedBy};
 use super::rate::{Mean, Rate, TokenBucket, Windows};
 
-/// What nobody has used for so long is forgotten.
+/// Usage that has been inactive for this long is dropped.
 const FORGET_MS: i64 = 3_600_000;
 
-/// The quotas that hold, and what was used of each.
+/// The configured client quotas and their usage.
 pub(crate) struct ClientQuotas {
     /// Changes with the limits; 0 while there are none.
     generation: AtomicU64,
@@ -28,16 +28,16 @@ pub(crate) struct ClientQuotas {
     changes: AtomicU64,
     limits: ArcSwap<ClientLimits>,
     usages: Mutex<HashMap<Holder, Arc<Usage>>>,
-    /// Of connections, by address.
+    /// The per-IP connection rate quotas.
     pub(crate) addresses: AddressQuotas,
-    /// What came to each listener.
+    /// The connection metrics of each listener.
     pub(crate) arrivals: Arrivals,
     windows: Windows,
     mutation_windows: Windows,
     started: Instant,
 }
 
-/// Whose usage is counted together: nothing for what the quota does not look at.
+/// The entity whose usage is counted together. A field is `None` if the quota does not distinguish by it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Holder {
     pub(super) kind: QuotaType,
@@ -45,21 +45,21 @@ pub(super) struct Holder {
     pub(super) client: Option<Box<str>>,
 }
 
-/// What a holder has used.
+/// The usage of one entity.
 #[derive(Debug, Default)]
 pub(super) struct Usage(Mutex<Used>);
 
 #[derive(Debug, Default)]
 struct Used {
     rate: Rate,
-    /// Of what the controller changes for a client, with its limit.
+    /// The token bucket and limit of a controller mutation quota.
     bucket: Option<(TokenBucket, f64)>,
-    /// How long it had to rest.
+    /// The average throttle time.
     rests_ms: Mean,
     last_ms: i64,
 }
 
-/// A quota as it holds for a client.
+/// A client's quota: the limit and the usage that it shares with other connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Quota {
     limit: f64,
@@ -68,7 +68,7 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// So much is used now; says for how many milliseconds the client has to rest.
+    /// Records usage and returns the throttle time in milliseconds.
     pub(crate) fn spend(&self, value: f64, now_ms: i64) -> f64 {
         let mut used = self.usage.0.lock();
         used.last_ms = now_ms;
@@ -76,17 +76,17 @@ impl Quota {
         used.rate.throttle_ms(self.limit, self.windows, now_ms)
     }
 
-    /// What was recorded is not used after all.
+    /// Reverts recorded usage.
     pub(crate) fn take_back(&self, value: f64, now_ms: i64) {
         self.usage.0.lock().rate.record(-value, self.windows, now_ms);
     }
 
-    /// The client was told to rest.
+    /// Records a throttle time for the metrics.
     pub(crate) fn note_rest(&self, throttle_ms: f64, now_ms: i64) {
         self.usage.0.lock().rests_ms.record(throttle_ms, self.windows, now_ms);
     }
 
-    /// What may be used at once.
+    /// Returns the largest allowed burst.
     pub(crate) fn burst(&self) -> f64 {
         self.windows.burst(self.limit)
     }
@@ -96,8 +96,8 @@ impl Quota {
         self.windows.size_ms as f64
     }
 
-    /// Takes so much out of the bucket, though that may be less. One that owes already gives nothing if `is_strict`. Says
-    /// whether it gave, and how long the client has to rest.
+    /// Takes `count` tokens, overdrawing the bucket if necessary. With `is_strict`, an already overdrawn
+    /// bucket grants nothing. Returns whether the tokens were granted, and the throttle time.
     fn draw(&self, count: f64, is_strict: bool, now_ms: i64) -> (bool, f64) {
         let mut used = self.usage.0.lock();
         let Used { rate, bucket, last_ms, .. } = &mut *used;
@@ -114,19 +114,20 @@ impl Quota {
     }
 }
 
-/// What one request may have the controller change (Kafka's `ControllerMutationQuota`).
+/// The controller mutation quota of one request (KIP-599, Kafka's `ControllerMutationQuota`).
 #[derive(Debug)]
 pub(crate) struct MutationQuota {
     quotas: Arc<ClientQuotas>,
-    /// Nothing where there is no limit.
+    /// `None` if there is no limit.
     quota: Option<Quota>,
-    /// Whether its client understands that it has to ask again later. The others get what they ask for, and rest.
+    /// Whether the client understands THROTTLING_QUOTA_EXCEEDED and retries. Older clients' requests succeed
+    /// and are throttled afterwards.
     is_strict: bool,
     throttle_ms: f64,
 }
 
 impl MutationQuota {
-    /// Counts partitions that are made or deleted; false where the quota is used up.
+    /// Records created or deleted partitions. Returns `false` if the quota is exhausted.
     pub(crate) fn spend(&mut self, partitions: usize) -> bool {
         let Some(quota) = &self.quota else { return true };
         let (is_given, throttle_ms) = quota.draw(partitions as f64, self.is_strict, self.quotas.now_ms());
@@ -134,7 +135,7 @@ impl MutationQuota {
         is_given
     }
 
-    /// For how long the client has to rest.
+    /// Returns the throttle time for the response and records it in the metrics.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         if let Some(quota) = self.quota.as_ref().filter(|_| self.throttle_ms > 0.0) {
             quota.note_rest(self.throttle_ms, self.quotas.now_ms());
@@ -168,29 +169,29 @@ impl ClientQuotas {
         }
     }
 
-    /// Takes the quotas of an image; what was used stays.
+    /// Loads the quotas from a metadata image and keeps the recorded usage.
     pub(crate) fn take(&self, image: &Image) {
         self.addresses.take(image);
         let limits = ClientLimits::of(image);
         let is_empty = limits.is_empty();
         self.limits.store(Arc::new(limits));
-        // Whoever sees a new number finds limits that are at least as new.
+        // Stored after the limits: a reader that sees the new generation sees limits at least as new.
         let next = self.changes.fetch_add(1, Ordering::Relaxed) + 1;
         self.generation.store(if is_empty { 0 } else { next }, Ordering::Release);
         self.forget();
     }
 
-    /// Which limits hold: another number whenever they change, and 0 while there are none.
+    /// Returns a number that changes whenever the limits change, or 0 while there are none.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Milliseconds on the clock of all quotas.
+    /// Returns the time on the monotonic clock that all quotas use.
     pub(crate) fn now_ms(&self) -> i64 {
         self.started.elapsed().as_millis() as i64
     }
 
-    /// The quota that holds for a user under a client id.
+    /// Returns the quota for a user and client id.
     pub(crate) fn quota(&self, kind: QuotaType, user: &str, client: &str) -> Option<Quota> {
         let (limit, shared_by) = self.limits.load().find(kind, user, client)?;
         let holder = Holder {
@@ -210,7 +211,7 @@ impl ClientQuotas {
         Some(Quota { limit, windows, usage })
     }
 
-    /// What a request of this user may have the controller change.
+    /// Returns the controller mutation quota for one request.
     pub(crate) fn mutations(self: &Arc<Self>, user: &str, client: &str, is_strict: bool) -> MutationQuota {
         let is_on = self.generation() != 0;
         let quota = if is_on { self.quota(QuotaType::ControllerMutation, user, client) } else { None };
@@ -225,7 +226,7 @@ impl ClientQuotas {
         retain_used(&mut self.usages.lock(), self.now_ms());
     }
 
-    /// What each holder has used: a second, on average how long it had to rest, and what is left in its bucket.
+    /// Returns each entity's rate per second, average throttle time and remaining tokens.
     pub(super) fn usages(&self) -> Vec<(Holder, [f64; 3])> {
         self.forget();
         let (usages, now_ms) = (self.usages.lock(), self.now_ms());
@@ -242,7 +243,7 @@ impl ClientQuotas {
 }
 
 fn retain_used(usages: &mut HashMap<Holder, Arc<Usage>>, now_ms: i64) {
-    // A connection that holds on to it would go on counting there.
+    // Keep usage that a connection still references, or it would record into a detached entry.
     let is_held = |usage: &Arc<Usage>| Arc::strong_count(usage) > 1;
     usages.retain(|_, usage| is_held(usage) || now_ms - usage.0.lock().last_ms < FORGET_MS);
 }

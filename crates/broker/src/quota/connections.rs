@@ -1,11 +1,13 @@
-//! How many connections there may be, and how fast new ones may come (Kafka's `ConnectionQuotas`).
+//! Connection count and creation rate limits (Kafka's `ConnectionQuotas`).
 //!
-//! Where a place is missing, or connections come too fast, the listener waits and with it those in the system's
-//! backlog, as in Kafka; only one address too many is turned away. The controllers' listeners, and the one that brokers
-//! use among themselves where clients have others, are not held back by what clients do: they have counts of their own.
+//! As in Kafka, when no slot is free or the rate is exceeded, the listener stops accepting and new
+//! connections wait in the kernel's backlog. Only a connection over the per-IP limit is rejected. Controller
+//! listeners, and the inter-broker listener if clients have another one, are counted separately so that
+//! clients cannot block them.
 //!
-//! Where `max.connections` is lowered below what is open, or brokers take places that clients have, connections of
-//! clients are closed, those that have been silent for longest first. The other limits only hold for new connections.
+//! If `max.connections` is lowered below the number of open connections, or inter-broker connections push the
+//! count over it, client connections are closed, least recently used first. The other limits apply only to
+//! new connections.
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
@@ -19,32 +21,33 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// The longest that one connection waits for the rate, Kafka's quota window.
+/// The longest delay of one connection for the rate limit: Kafka's quota window.
 const LONGEST_WAIT_MS: f64 = 1_000.0;
-/// A rate is looked at over this time: so much of it may come at once (Kafka's ten whole windows).
+/// The period over which the rate is measured, which sets the allowed burst (Kafka's ten full windows).
 const RATE_WINDOW_MS: f64 = 10_000.0;
 
-/// The limits, as configured now.
+/// The current connection limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Limits {
     /// `max.connections`.
     pub(crate) max: usize,
     pub(crate) per_ip: PerIp,
-    /// The same on the controller's listeners: what the file says. Kafka has a limit that is set at run time hold there,
-    /// too, and then may keep brokers from their controller.
+    /// The per-IP limits of controller listeners, from the static configuration only. Kafka also applies
+    /// dynamic limits there, which can lock brokers out of their controller.
     pub(crate) per_ip_apart: PerIp,
     /// `max.connection.creation.rate`.
     pub(crate) rate: i32,
-    /// `max.connections` and `max.connection.creation.rate` of single listeners. Those of controllers take from what is set
-    /// at run time only what names them: with a few connections too few nobody could set it back.
+    /// `max.connections` and `max.connection.creation.rate` per listener. A controller listener uses a
+    /// dynamic value only if it is set for that listener by name, because a limit that is too low could
+    /// otherwise never be reverted.
     pub(crate) of_listener: HashMap<Arc<str>, (usize, i32)>,
-    /// The listener of the brokers, where clients have others.
+    /// The inter-broker listener, if clients have another one.
     pub(crate) protected: Option<Arc<str>>,
-    /// The controller's listeners: Kafka's controller has a socket server, and so a count, of its own.
+    /// The controller listeners. They are counted separately, like the socket server of Kafka's controller.
     pub(crate) apart: HashSet<Arc<str>>,
 }
 
-/// How many connections one address may have.
+/// The connection limits per IP address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PerIp {
     /// `max.connections.per.ip`.
@@ -68,7 +71,7 @@ impl PerIp {
 }
 
 impl Limits {
-    /// The limits of a node that is configured like this now, and like `file` when it started.
+    /// Computes the limits from the current configuration and the static one (`file`).
     pub(crate) fn of(config: &NodeConfig, file: &NodeConfig) -> Limits {
         let of = |listener: &str, key: &str, otherwise: fn(&NodeConfig) -> i32| {
             let own = format!("listener.name.{}.{key}", listener.to_lowercase());
@@ -105,13 +108,13 @@ fn count_of(value: i32) -> usize {
     usize::try_from(value).unwrap_or(0)
 }
 
-/// The connections that are open.
+/// Counts the open connections and enforces the limits.
 #[derive(Debug)]
 pub(crate) struct Admission {
     state: Mutex<State>,
-    /// Told whenever a place becomes free or the limits change.
+    /// Notified when a slot is freed or the limits change.
     freed: Notify,
-    /// Told whenever there may be connections too many.
+    /// Notified when the count may exceed `max.connections`.
     surplus: Notify,
     started: Instant,
 }
@@ -120,7 +123,7 @@ pub(crate) struct Admission {
 struct State {
     limits: Limits,
     all: usize,
-    /// How many of them were told to go.
+    /// The number of connections that are being closed to get under the limit.
     leaving: usize,
     by_ip: HashMap<Source, usize>,
     by_listener: HashMap<Arc<str>, usize>,
@@ -128,17 +131,17 @@ struct State {
     pace_of_listener: HashMap<Arc<str>, Pace>,
 }
 
-/// An address, and the listener that counts it apart from the others.
+/// The key of a per-IP count: the address, and the listener if that is counted separately.
 type Source = (IpAddr, Option<Arc<str>>);
 
-/// When the next connection would be due if all came evenly at the highest rate.
+/// A rate limiter that tracks when the next connection would be due at the maximum rate.
 #[derive(Debug, Default, Clone, Copy)]
 struct Pace {
     due_ms: f64,
 }
 
 impl Pace {
-    /// Counts one connection; says how long it has to wait.
+    /// Records one connection and returns its delay.
     fn wait_ms(&mut self, now_ms: f64, rate: i32) -> f64 {
         if rate == i32::MAX {
             return 0.0;
@@ -151,7 +154,7 @@ impl Pace {
     }
 }
 
-/// The right of one connection to be open; given back when dropped.
+/// The slot of one open connection, released on drop.
 pub(crate) struct Permit {
     of: Arc<Admission>,
     source: Source,
@@ -161,7 +164,8 @@ pub(crate) struct Permit {
 }
 
 impl Permit {
-    /// Whether this connection has to go because there are too many; says so once, and only as often as needed.
+    /// Returns whether this connection must close to get under `max.connections`. Returns `true` at most once
+    /// per connection, and for no more connections than necessary.
     pub(crate) fn must_leave(&self) -> bool {
         let mut state = self.of.state.lock();
         let stays = state.all - state.leaving <= state.limits.max || state.is_protected(&self.listener);
@@ -205,7 +209,7 @@ impl State {
         self.limits.protected.as_deref() == Some(listener) || self.limits.apart.contains(listener)
     }
 
-    /// Counts a new connection; says how long it has to wait for the rates.
+    /// Records a new connection and returns its delay under the broker-wide and listener rates.
     fn pace_ms(&mut self, listener: &Arc<str>, now_ms: f64) -> f64 {
         let rate = self.limits.rate;
         let all_ms = if self.is_protected(listener) { 0.0 } else { self.pace.wait_ms(now_ms, rate) };
@@ -233,26 +237,28 @@ impl Admission {
         })
     }
 
-    /// Other limits, for what comes from now on; a lower `max.connections` also for what is there.
+    /// Replaces the limits. They apply to new connections; a lower `max.connections` also closes existing
+    /// ones.
     pub(crate) fn configure(&self, limits: Limits) {
         self.state.lock().limits = limits;
         self.freed.notify_waiters();
         self.surplus.notify_waiters();
     }
 
-    /// How many connections are open, by listener.
+    /// Returns the number of open connections per listener.
     pub(crate) fn open(&self) -> Vec<(Arc<str>, usize)> {
         let state = self.state.lock();
         state.by_listener.iter().map(|(listener, count)| (listener.clone(), *count)).collect()
     }
 
-    /// Ends when there may be connections too many; from the moment of the call on none is missed.
+    /// Returns a future that completes when the count may exceed the limit. It sees every notification after
+    /// this call.
     pub(crate) fn surplus(&self) -> Notified<'_> {
         self.surplus.notified()
     }
 
-    /// Waits until one more connection may be on `listener`; says for how many milliseconds it waited for the rates. Only the
-    /// listener's own task may ask.
+    /// Waits for a free slot on `listener` and returns the rate limit delay in milliseconds. Only the
+    /// listener's accept task may call it.
     pub(crate) async fn place(&self, listener: &Arc<str>) -> f64 {
         let now_ms = self.started.elapsed().as_secs_f64() * 1_000.0;
         let wait_ms = self.state.lock().pace_ms(listener, now_ms);
@@ -260,7 +266,7 @@ impl Admission {
             tokio::time::sleep(Duration::from_secs_f64(wait_ms / 1_000.0)).await;
         }
         loop {
-            // Made before the look: a place that becomes free in between is not missed.
+            // Created before the check, so that a slot freed in between is not missed.
             let freed = self.freed.notified();
             if self.state.lock().has_place(listener) {
                 return wait_ms;
@@ -269,10 +275,10 @@ impl Admission {
         }
     }
 
-    /// A permit for one more connection from `ip`.
+    /// Takes a slot for a connection from `ip`.
     ///
     /// # Errors
-    /// How many an address may have, where this one has as many.
+    /// Returns the per-IP limit if the address has reached it.
     pub(crate) fn admit(self: &Arc<Self>, listener: &Arc<str>, ip: IpAddr) -> Result<Permit, usize> {
         let ip = ip.to_canonical();
         let mut state = self.state.lock();
@@ -332,7 +338,11 @@ mod tests {
         let any = (i32::MAX as usize, i32::MAX);
         assert_eq!(most(&[("max.connections", "1"), ("max.connection.creation.rate", "2")]), [(1, 2), any]);
         let own = ("listener.name.controller.max.connections", "7");
-        assert_eq!(most(&[("max.connections", "1"), own])[1], (7, i32::MAX), "who names them means them");
+        assert_eq!(
+            most(&[("max.connections", "1"), own])[1],
+            (7, i32::MAX),
+            "a listener-specific limit applies"
+        );
     }
 
     #[test]
@@ -402,9 +412,9 @@ mod tests {
         assert!(!own.must_leave(), "the brokers' listener is protected");
         let told: Vec<bool> = held.iter().map(Permit::must_leave).collect();
         assert_eq!(told, [true, true, false, false]);
-        assert!(!held.iter().any(Permit::must_leave), "each is told once");
+        assert!(!held.iter().any(Permit::must_leave), "each connection is chosen once");
         drop(held.drain(..2));
-        assert!(!held.iter().any(Permit::must_leave), "three are left: as many as there may be");
+        assert!(!held.iter().any(Permit::must_leave), "three are left, which is the limit");
         let _second = admission.admit(&broker, address(9)).unwrap();
         assert!(held[0].must_leave() && !held[1].must_leave(), "a client makes room for a broker");
     }

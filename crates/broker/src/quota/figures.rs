@@ -1,43 +1,43 @@
-//! The figures of quotas, under the names that rules for Apache Kafka's JMX exporter give them.
+//! Quota metrics, named as the usual JMX exporter rules name Apache Kafka's.
 
 use super::clients::{ClientQuotas, Holder};
 use super::limits::QuotaType;
 use crate::metrics::{Family, Tell, gauge};
 
 impl ClientQuotas {
-    /// Tells what came to the listeners, and what everybody has used that has a quota.
+    /// Reports the listeners' connection metrics and the usage of every client that has a quota.
     pub(crate) fn tell(&self, tell: &mut Tell<'_>) {
         self.arrivals.tell(self.now_ms(), tell);
         use QuotaType::{ControllerMutation, Fetch, Produce, Request};
         const FAMILIES: [(Family, &[QuotaType], usize); 5] = [
             (
-                gauge("kafka_server_quota_byte_rate", "Bytes a second of clients that have a quota."),
+                gauge("kafka_server_quota_byte_rate", "Bytes per second used by clients that have a quota."),
                 &[Produce, Fetch],
                 0,
             ),
             (
                 gauge(
                     "kafka_server_quota_request_time",
-                    "Percent of a thread that clients with a quota use.",
+                    "Percentage of one thread's time used by clients that have a quota.",
                 ),
                 &[Request],
                 0,
             ),
             (
-                gauge("kafka_server_quota_mutation_rate", "Partitions a second that clients make or delete."),
+                gauge("kafka_server_quota_mutation_rate", "Partitions created or deleted per second."),
                 &[ControllerMutation],
                 0,
             ),
             (
-                gauge("kafka_server_quota_tokens", "Partitions that clients may make or delete at once."),
+                gauge(
+                    "kafka_server_quota_tokens",
+                    "Tokens left in the controller mutation quota, in partitions.",
+                ),
                 &[ControllerMutation],
                 2,
             ),
             (
-                gauge(
-                    "kafka_server_quota_throttle_time",
-                    "Milliseconds that clients had to rest, on average.",
-                ),
+                gauge("kafka_server_quota_throttle_time", "Average throttle time in milliseconds."),
                 &QuotaType::ALL,
                 1,
             ),

@@ -1,11 +1,11 @@
-//! Which quota holds for a client, and with whom it shares it (Kafka's `DefaultQuotaCallback`). Made anew whenever quotas
-//! change, and only read from then on.
+//! Resolves which quota applies to a client and which clients share it (Kafka's `DefaultQuotaCallback`). The
+//! table is immutable and is rebuilt when quotas change.
 
 use std::collections::HashMap;
 
 use ottla_metadata::Image;
 
-/// What is limited for clients.
+/// The type of a client quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum QuotaType {
     Produce,
@@ -18,7 +18,7 @@ impl QuotaType {
     pub(crate) const ALL: [QuotaType; 4] =
         [QuotaType::Produce, QuotaType::Fetch, QuotaType::Request, QuotaType::ControllerMutation];
 
-    /// The key by which it is set.
+    /// Returns the quota's config key.
     fn key(self) -> &'static str {
         match self {
             QuotaType::Produce => "producer_byte_rate",
@@ -29,18 +29,18 @@ impl QuotaType {
     }
 }
 
-/// Who shares a quota.
+/// The set of connections that share a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum SharedBy {
     /// Connections of one user with one client id.
     UserAndClient,
-    /// Everything of a user.
+    /// All connections of one user.
     User,
-    /// Everything under a client id, whichever users.
+    /// All connections with one client id, regardless of the user.
     Client,
 }
 
-/// What is set for one user, or for those without a quota of their own.
+/// The quotas of one user, or of the default user.
 #[derive(Debug, Default)]
 struct OfUser {
     own: Option<f64>,
@@ -61,11 +61,11 @@ impl OfUser {
 struct OfType {
     users: HashMap<Box<str>, OfUser>,
     default_user: OfUser,
-    /// Of client ids, whoever the user is.
+    /// Client id quotas that apply regardless of the user.
     any_user: OfUser,
 }
 
-/// All quotas of clients.
+/// All configured client quotas.
 #[derive(Debug, Default)]
 pub(crate) struct ClientLimits {
     of: [OfType; QuotaType::ALL.len()],
@@ -73,7 +73,7 @@ pub(crate) struct ClientLimits {
 }
 
 impl ClientLimits {
-    /// What an image says.
+    /// Builds the table from a metadata image.
     pub(crate) fn of(image: &Image) -> ClientLimits {
         let mut limits = ClientLimits { is_empty: true, ..ClientLimits::default() };
         for (entity, values) in image.quotas.iter() {
@@ -102,12 +102,12 @@ impl ClientLimits {
         limits
     }
 
-    /// Whether nobody is limited.
+    /// Returns whether no client quota is configured.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
 
-    /// The quota that holds for this user under this client id, and who shares it.
+    /// Returns the quota for this user and client id, and the connections that share it.
     pub(crate) fn find(&self, kind: QuotaType, user: &str, client: &str) -> Option<(f64, SharedBy)> {
         let of = &self.of[kind as usize];
         let by_user = of.users.get(user).and_then(|of_user| of_user.find(client));
@@ -137,8 +137,8 @@ mod tests {
         image
     }
 
-    /// Kafka's order, from the quota that is meant most to the one that is meant least; each is looked at with all that
-    /// come behind it.
+    /// Checks Kafka's precedence, from the most to the least specific quota. Each is tested together with all
+    /// that follow it.
     #[test]
     fn the_first_that_is_configured_wins() {
         const ORDER: [(Entity<'_>, SharedBy); 8] = [

@@ -1,4 +1,5 @@
-//! How much is let in, and how fast: connections, what clients send and ask for, and replicas.
+//! Quotas and limits: connections, client bandwidth and request time, controller mutations, and replication
+//! throttles.
 
 mod addresses;
 mod arrivals;

@@ -1,5 +1,5 @@
-//! The arithmetic of client quotas: a rate over a few windows, and how long its client has to rest when it is too high
-//! (Kafka's `Rate`, `SampledStat` and `QuotaUtils`). No clock: every call says what time it is.
+//! Quota arithmetic: rates over sample windows and throttle times (Kafka's `Rate`, `SampledStat` and
+//! `QuotaUtils`). The caller passes in the current time.
 
 use std::collections::VecDeque;
 
@@ -15,13 +15,14 @@ impl Windows {
         Windows { count: i64::from(count.max(1)), size_ms: i64::from(size_seconds.max(1)) * 1_000 }
     }
 
-    /// What may pass at once at `limit` a second: all windows but the one under way.
+    /// Returns the largest burst allowed at `limit` per second: the budget of all windows except the current
+    /// one.
     pub(crate) fn burst(self, limit: f64) -> f64 {
         limit * ((self.count - 1).max(1) * self.size_ms) as f64 / 1_000.0
     }
 }
 
-/// What passed in one window.
+/// The total recorded in one window.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     began_ms: i64,
@@ -29,7 +30,7 @@ struct Sample {
     sum: f64,
 }
 
-/// How much has passed lately.
+/// A rate measured over the most recent windows.
 #[derive(Debug, Default)]
 pub(crate) struct Rate {
     /// Oldest first.
@@ -37,7 +38,7 @@ pub(crate) struct Rate {
 }
 
 impl Rate {
-    /// So much has passed; a negative value takes back what was recorded and did not pass after all.
+    /// Records a value. A negative value reverts an earlier one.
     pub(crate) fn record(&mut self, value: f64, windows: Windows, now_ms: i64) {
         match self.samples.back_mut() {
             Some(last) if now_ms - last.began_ms < windows.size_ms => {
@@ -45,7 +46,7 @@ impl Rate {
                 last.last_ms = now_ms;
             }
             _ => {
-                // One more than is measured: the oldest overlaps with what is.
+                // Keep one extra sample, because the oldest overlaps the measured period.
                 if self.samples.len() as i64 > windows.count {
                     self.samples.pop_front();
                 }
@@ -54,8 +55,8 @@ impl Rate {
         }
     }
 
-    /// How much has passed a second, and over how many milliseconds that is measured. A client that has just begun is
-    /// measured as if it had been silent before.
+    /// Returns the rate per second and the measured period in milliseconds. A new client is measured as if it
+    /// had been idle before.
     pub(crate) fn measure(&mut self, windows: Windows, now_ms: i64) -> (f64, f64) {
         self.samples.retain(|sample| now_ms - sample.last_ms < windows.count * windows.size_ms);
         let elapsed_ms = self.samples.front().map_or(0, |oldest| now_ms - oldest.began_ms);
@@ -65,14 +66,14 @@ impl Rate {
         (sum / elapsed_ms * 1_000.0, elapsed_ms)
     }
 
-    /// How long to rest until the rate is `limit` again; 0 where it is not higher.
+    /// Returns the throttle time that brings the rate back to `limit`, or 0 if it is within the limit.
     pub(crate) fn throttle_ms(&mut self, limit: f64, windows: Windows, now_ms: i64) -> f64 {
         let (rate, elapsed_ms) = self.measure(windows, now_ms);
         if rate > limit { ((rate - limit) / limit * elapsed_ms).round() } else { 0.0 }
     }
 }
 
-/// What something took lately, on average.
+/// An average over the most recent windows.
 #[derive(Debug, Default)]
 pub(crate) struct Mean {
     sum: Rate,
@@ -85,15 +86,15 @@ impl Mean {
         self.count.record(1.0, windows, now_ms);
     }
 
-    /// 0 where there was nothing.
+    /// Returns the average, or 0 without samples.
     pub(crate) fn measure(&mut self, windows: Windows, now_ms: i64) -> f64 {
         let (sum, count) = (self.sum.measure(windows, now_ms).0, self.count.measure(windows, now_ms).0);
         if count > 0.0 { sum / count } else { 0.0 }
     }
 }
 
-/// What is left to be spent at a rate (Kafka's `TokenBucket`): all windows' worth at once at most, and one request may
-/// take more than there is.
+/// A token bucket (Kafka's `TokenBucket`). Its capacity is the budget of all windows, and one request may
+/// overdraw it.
 #[derive(Debug)]
 pub(crate) struct TokenBucket {
     tokens: f64,
@@ -101,7 +102,7 @@ pub(crate) struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// A full one.
+    /// Creates a full bucket.
     pub(crate) fn full(limit: f64, windows: Windows, now_ms: i64) -> TokenBucket {
         TokenBucket { tokens: TokenBucket::most(limit, windows), filled_ms: now_ms }
     }
@@ -110,7 +111,7 @@ impl TokenBucket {
         limit * (windows.count * windows.size_ms) as f64 / 1_000.0
     }
 
-    /// What there is now.
+    /// Refills the bucket and returns its balance.
     pub(crate) fn tokens(&mut self, limit: f64, windows: Windows, now_ms: i64) -> f64 {
         let more = limit * (now_ms - self.filled_ms).max(0) as f64 / 1_000.0;
         self.tokens = (self.tokens + more).min(TokenBucket::most(limit, windows));
@@ -118,12 +119,12 @@ impl TokenBucket {
         self.tokens
     }
 
-    /// Takes `count` of what [`TokenBucket::tokens`] has said.
+    /// Takes `count` tokens. Call [`TokenBucket::tokens`] first to refill the bucket.
     pub(crate) fn take(&mut self, count: f64) {
         self.tokens -= count;
     }
 
-    /// How long to rest until nothing is owed.
+    /// Returns the time until the balance is no longer negative.
     pub(crate) fn throttle_ms(&self, limit: f64) -> f64 {
         if self.tokens < 0.0 { (-self.tokens / limit * 1_000.0).round() } else { 0.0 }
     }
@@ -135,13 +136,13 @@ mod tests {
 
     const WINDOWS: Windows = Windows { count: 11, size_ms: 1_000 };
 
-    /// Seen with Apache Kafka 4.3.1: a first request of 200 kB and its head.
+    /// Observed with Apache Kafka 4.3.1: a first request of 200 kB plus its header.
     #[test]
     fn a_first_request_is_measured_over_ten_windows() {
         let mut rate = Rate::default();
         rate.record(200_120.0, WINDOWS, 5);
         assert_eq!(rate.throttle_ms(10_240.0, WINDOWS, 5), 9_543.0);
-        assert_eq!(rate.throttle_ms(20_012.0, WINDOWS, 5), 0.0, "just as much as may be");
+        assert_eq!(rate.throttle_ms(20_012.0, WINDOWS, 5), 0.0, "exactly at the limit");
         assert_eq!(WINDOWS.burst(10_240.0), 102_400.0);
     }
 
@@ -175,7 +176,8 @@ mod tests {
         }
     }
 
-    /// Seen with Apache Kafka 4.3.1: 60 partitions at a rate of 1 pass, and the next request does not.
+    /// Observed with Apache Kafka 4.3.1: at a rate of 1, a request for 60 partitions passes and the next one
+    /// does not.
     #[test]
     fn a_bucket_may_be_overdrawn_once() {
         let mut bucket = TokenBucket::full(1.0, WINDOWS, 7);

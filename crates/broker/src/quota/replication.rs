@@ -1,7 +1,8 @@
-//! Replication throttles (KIP-73): replicas in a topic's throttled lists are sent, or fetched, no faster than a rate that
-//! an operator sets while partitions move. Replicas that are in sync are never held back.
+//! Replication throttles (KIP-73): limit the rate at which a topic's throttled replicas are sent or fetched,
+//! typically during a reassignment. In-sync replicas are never throttled.
 //!
-//! The rate is measured over a few windows, as Kafka's `ReplicationQuotaManager` does: what has just begun may burst.
+//! As in Kafka's `ReplicationQuotaManager`, the rate is measured over several windows, so a transfer may
+//! start with a burst.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -11,10 +12,10 @@ use parking_lot::Mutex;
 /// No limit: the default of both rates.
 const UNLIMITED: i64 = i64::MAX;
 
-/// One direction's limit and what has passed lately.
+/// The limit and recent traffic of one direction (leader or follower).
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// Bytes a second.
+    /// Bytes per second.
     limit: AtomicI64,
     seen: Mutex<Windows>,
 }
@@ -23,7 +24,7 @@ pub(crate) struct Throttle {
 struct Windows {
     window_ms: i64,
     most: usize,
-    /// Number of a window, and the bytes in it; oldest first.
+    /// The window number and its byte count, oldest first.
     bytes: VecDeque<(i64, u64)>,
 }
 
@@ -43,18 +44,18 @@ impl Throttle {
         self.limit.store(limit, Ordering::Relaxed);
     }
 
-    /// Whether there is a limit. Nothing else need be asked where there is none.
+    /// Returns whether a limit is set. If not, callers can skip all other throttle checks.
     pub(crate) fn is_on(&self) -> bool {
         self.limit.load(Ordering::Relaxed) != UNLIMITED
     }
 
-    /// Whether more has passed than may.
+    /// Returns whether the measured rate exceeds the limit.
     pub(crate) fn is_exceeded(&self, now_ms: i64) -> bool {
         let limit = self.limit.load(Ordering::Relaxed);
         limit != UNLIMITED && self.seen.lock().rate(now_ms) > limit as f64
     }
 
-    /// So many bytes of a throttled replica have passed.
+    /// Records bytes transferred for a throttled replica.
     pub(crate) fn record(&self, bytes: usize, now_ms: i64) {
         self.seen.lock().add(bytes as u64, now_ms);
     }
@@ -77,7 +78,7 @@ impl Windows {
         }
     }
 
-    /// Bytes a second since the oldest window began, one window at least.
+    /// Returns the bytes per second since the oldest window began, measured over at least one window.
     fn rate(&mut self, now_ms: i64) -> f64 {
         self.forget(now_ms);
         let Some((first, _)) = self.bytes.front() else { return 0.0 };
@@ -87,7 +88,7 @@ impl Windows {
     }
 }
 
-/// Whether a throttled list names this partition of this broker.
+/// Returns whether a throttled replicas list includes this partition on this broker.
 pub(crate) fn names(list: &[String], partition: i32, broker: i32) -> bool {
     list.iter().any(|entry| {
         entry == "*"
@@ -125,7 +126,7 @@ mod tests {
             }
         }
         assert!((55_000..66_000).contains(&passed), "{passed} bytes in 60 s");
-        // Long ago is forgotten.
+        // Old windows expire.
         assert!(!throttle.is_exceeded(120_000));
         throttle.set(i64::MAX);
         assert!(!throttle.is_on());

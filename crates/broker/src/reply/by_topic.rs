@@ -1,4 +1,4 @@
-//! The topics of an answer that tells of partitions one by one.
+//! Groups per-partition results by topic for a response.
 
 use std::hash::Hash;
 
@@ -6,7 +6,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
 
-/// Topics in the order in which they came up first, each once, whatever order its partitions come in.
+/// The topics of a response, each once and in order of first appearance.
 #[derive(Debug)]
 pub(crate) struct ByTopic<K, T> {
     topics: Vec<T>,
@@ -14,7 +14,7 @@ pub(crate) struct ByTopic<K, T> {
 }
 
 impl<K: Eq + Hash, T> ByTopic<K, T> {
-    /// The topic that a request calls `key`, which `new` makes when it comes up first.
+    /// Returns the entry for `key`, creating it with `new` on first use.
     pub(crate) fn topic(&mut self, key: K, new: impl FnOnce(&K) -> T) -> &mut T {
         let place = match self.places.entry(key) {
             Entry::Occupied(known) => *known.get(),

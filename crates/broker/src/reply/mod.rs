@@ -1,4 +1,4 @@
-//! What a handler gives back, and the bytes that leave for it.
+//! Handler results and encoded responses.
 
 mod by_topic;
 pub(crate) mod outbox;
@@ -17,24 +17,24 @@ use crate::controller::Unavailable;
 
 pub(crate) use by_topic::ByTopic;
 
-/// One response on its way to the socket: framed bytes, and file slices that belong between them.
+/// An encoded response: the framed bytes and the record data to insert between them.
 #[derive(Debug, Default)]
 pub(crate) struct Reply {
     pub(crate) bytes: Vec<u8>,
     pub(crate) inserts: Vec<Insert>,
-    /// Whether the connection ends after this response.
+    /// Whether to close the connection after this response.
     pub(crate) last: bool,
 }
 
 impl Reply {
-    /// Its bytes on the wire, file slices included.
+    /// Returns the size on the wire, including file slices.
     pub(crate) fn size(&self) -> usize {
         let length = self.bytes.first_chunk().map_or(0, |length| i32::from_be_bytes(*length));
         LENGTH_BYTES + usize::try_from(length).unwrap_or(0)
     }
 }
 
-/// Record data that goes in front of byte `at` of a reply.
+/// Record data to send before byte `at` of a response.
 #[derive(Debug)]
 pub(crate) struct Insert {
     pub(crate) at: usize,
@@ -47,7 +47,7 @@ pub(crate) enum InsertData {
     File(Slice),
 }
 
-/// What a response's head needs of its request.
+/// The request fields needed to encode its response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReplyTo {
     pub(crate) api: ApiKey,
@@ -62,23 +62,24 @@ impl From<&RequestHead<'_>> for ReplyTo {
 }
 
 impl ReplyTo {
-    /// Length, correlation id and, in newer versions, the tags of a head.
+    /// Returns the size of the length prefix and the response header: the correlation id and, in flexible
+    /// versions, the tagged fields.
     pub(crate) fn head_bytes(self) -> usize {
         LENGTH_BYTES + 4 + usize::from(self.api.response_header_version(self.version) > 0)
     }
 
-    /// Frames a body that is written already.
+    /// Frames a body that is already encoded.
     pub(crate) fn with_body(self, body: &[u8]) -> Result<Reply, Refusal> {
         let mut bytes = vec![0; self.head_bytes()];
         bytes[LENGTH_BYTES..LENGTH_BYTES + 4].copy_from_slice(&self.correlation_id.to_be_bytes());
         bytes.extend_from_slice(body);
         let length = i32::try_from(bytes.len() - LENGTH_BYTES);
-        let length = length.map_err(|_| Refusal::Told("an answer of 2 GiB"))?;
+        let length = length.map_err(|_| Refusal::Told("the response is larger than 2 GiB"))?;
         bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         Ok(Reply { bytes, inserts: Vec::new(), last: false })
     }
 
-    /// Frames `body`.
+    /// Encodes and frames `body`.
     pub(crate) fn with<M: Message>(self, body: &M) -> Result<Reply, Refusal> {
         self.with_slices(body, Vec::new())
     }
@@ -106,18 +107,19 @@ impl ReplyTo {
     }
 }
 
-/// A response that is not there yet. It runs on its connection's network thread.
+/// A delayed response. The future runs on the connection's network thread.
 pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Reply, Refusal>>>>;
 
-/// What came of a request.
+/// The result of handling a request.
 pub(crate) enum Outcome {
-    /// The response.
+    /// The response is ready.
     Reply(Reply),
-    /// None is wanted (acks=0).
+    /// The request has no response (acks=0).
     Silence,
-    /// It comes later; the connection's next requests wait for it (but for Produce behind Produce).
+    /// The response is delayed. Later requests on the connection wait for it, except that a Produce may
+    /// follow a Produce.
     Later(Pending),
-    /// It comes later, and all of the connection's next requests wait for it.
+    /// The response is delayed, and all later requests on the connection wait for it.
     Alone(Pending),
 }
 
@@ -127,7 +129,7 @@ impl From<Reply> for Outcome {
     }
 }
 
-/// Why a connection is closed instead of answered.
+/// The reason for closing a connection instead of responding.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error(
@@ -142,21 +144,22 @@ pub(crate) enum Refusal {
     Version { api: ApiKey, version: i16 },
     #[error("received request api key {api:?} which is not enabled on this listener")]
     NotServed { api: ApiKey },
-    #[error("no response of {api:?} version {version} can carry the answer: {error}")]
+    #[error("failed to encode the {api:?} response in version {version}: {error}")]
     Unanswerable { api: ApiKey, version: i16, error: EncodeError },
-    #[error("{api:?} cannot be checked against the rights of its client: {error}")]
+    #[error("failed to authorize the {api:?} request: {error}")]
     Unchecked { api: ApiKey, error: GuardError },
     #[error("{0}")]
     Told(&'static str),
     #[error(
-        "received request api key {api:?} of {received} bytes that asks about {count} things: more than an answer may hold"
+        "received request api key {api:?} of {received} bytes with {count} entries: the response would be too large"
     )]
     Answer { api: ApiKey, received: usize, count: usize },
-    #[error("this broker does not serve yet")]
+    #[error("the broker is still starting")]
     NotYet,
-    /// No reason to close it: this node's controller does not decide, and another one may.
+    /// Does not close the connection: the local controller is not active, and the request can be tried on
+    /// another one.
     #[error("{0}")]
     Undecided(Unavailable),
-    #[error("cannot read a log file: {0}")]
+    #[error("failed to read a log segment: {0}")]
     File(#[from] std::io::Error),
 }

@@ -1,7 +1,9 @@
-//! Responses on their way to one socket: what is there leaves together, with as few calls as the kernel allows.
+//! The send queue of one connection. Queued responses are written together, in as few system calls as
+//! possible.
 //!
-//! Record data goes from the page cache to the socket by one copy, the kernel's: the log maps the file, `writev` reads
-//! the map. Files are mapped when their turn comes, so that a long response costs no more maps than one call can take.
+//! Record data is copied once, by the kernel, from the page cache to the socket: the log maps the file and
+//! `writev` reads the mapping. Files are mapped just before they are sent, so a long response needs no more
+//! mappings than one call can write.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,7 +20,7 @@ use crate::reply::{InsertData, Reply};
 
 /// The most parts of one vectored write.
 const PARTS: usize = 128;
-/// What a part takes that is not in memory, for the count of [`Outbox::memory_bytes`].
+/// The size charged to [`Outbox::memory_bytes`] for a file slice.
 const FILE_PART_BYTES: usize = 64;
 
 enum Part {
@@ -27,7 +29,7 @@ enum Part {
     Mapped { mapped: Mapped, sent: usize },
 }
 
-/// Why responses do not leave.
+/// The reason why sending failed.
 #[derive(Debug)]
 pub(crate) enum Unsent {
     /// The client is gone.
@@ -36,7 +38,7 @@ pub(crate) enum Unsent {
     File(io::Error),
 }
 
-/// The parts that have not left yet, in order.
+/// The unsent parts of responses, in order.
 #[derive(Default)]
 pub(crate) struct Outbox {
     parts: VecDeque<Part>,
@@ -44,7 +46,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Puts a response behind the others.
+    /// Appends a response to the queue.
     pub(crate) fn push(&mut self, reply: Reply) {
         let mut bytes = Bytes::from(reply.bytes);
         let mut taken = 0;
@@ -71,12 +73,12 @@ impl Outbox {
         }
     }
 
-    /// Bytes in memory that wait to leave; parts of files count little.
+    /// Returns the memory held by the queue. A file slice counts as a small constant.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.memory_bytes
     }
 
-    /// Sends everything; `moved` is called whenever the client has taken some of it.
+    /// Sends the whole queue. Calls `moved` after each write that makes progress.
     pub(crate) async fn flush(&mut self, stream: &TcpStream, moved: impl Fn()) -> Result<(), Unsent> {
         while !self.parts.is_empty() {
             self.open_next().map_err(Unsent::File)?;
@@ -89,7 +91,7 @@ impl Outbox {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     stream.writable().await.map_err(Unsent::Socket)?;
                 }
-                // The kernel could not read the map: the file has been cut meanwhile.
+                // The kernel could not read the mapping because the file was truncated.
                 Err(error) if error.raw_os_error() == Some(rustix::io::Errno::FAULT.raw_os_error()) => {
                     return Err(Unsent::File(error));
                 }
@@ -100,14 +102,15 @@ impl Outbox {
         Ok(())
     }
 
-    /// Whether everything has left.
+    /// Returns whether everything has been sent.
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
 
-    /// Fills `piece` from the front, for bytes that are encrypted on their way; returns how many there are. It is filled whatever
-    /// the parts are, because each piece makes records of its own, and each record is work for both ends. Files are read, not
-    /// mapped: one that is cut meanwhile must be an error.
+    /// Moves bytes from the front of the queue into `piece` for TLS encryption and returns their count. It
+    /// fills across part boundaries, because each call produces separate TLS records and each record costs
+    /// CPU time on both ends. Files are read, not mapped, so that a concurrent truncation is an error and not
+    /// a crash.
     pub(crate) fn gather(&mut self, piece: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while filled < piece.len()
@@ -126,7 +129,7 @@ impl Outbox {
                     slice.advance(taken);
                     (taken, slice.len())
                 }
-                Part::Mapped { .. } => panic!("OUTBOX-2 only what leaves as it is, is mapped"),
+                Part::Mapped { .. } => panic!("OUTBOX-2 only plaintext connections map files"),
             };
             filled += taken;
             if left == 0 {
@@ -139,7 +142,7 @@ impl Outbox {
         Ok(filled)
     }
 
-    /// Maps the files among the parts that leave next. A file that cannot be mapped is read.
+    /// Maps the file slices of the next write. A slice that cannot be mapped is read into memory.
     fn open_next(&mut self) -> io::Result<()> {
         for part in self.parts.iter_mut().take(PARTS) {
             if let Part::File(slice) = part {

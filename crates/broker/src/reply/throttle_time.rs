@@ -1,4 +1,5 @@
-//! Where an answer says for how long its client has to rest: mostly in front, in some APIs at the end, in a few nowhere.
+//! Reads and sets `throttle_time_ms` in encoded responses. The field comes first in most APIs, last in some,
+//! and is absent in a few.
 
 use bytes::Bytes;
 use ottla_protocol::ApiKey;
@@ -10,12 +11,12 @@ use ottla_protocol::wire::Message;
 
 use super::{Refusal, Reply, ReplyTo};
 
-/// Where the field is in an answer's body.
+/// The position of `throttle_time_ms` in a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FieldAt {
-    /// So many bytes behind its beginning.
+    /// At this byte offset.
     At(usize),
-    /// Behind everything but the tags.
+    /// Last, before the tagged fields.
     Last,
 }
 
@@ -50,14 +51,14 @@ fn place(api: ApiKey, version: i16) -> Option<FieldAt> {
 }
 
 impl Reply {
-    /// How long the client has to rest, where the answer begins with it.
+    /// Returns `throttle_time_ms` if the field is at a fixed offset, and 0 otherwise.
     pub(crate) fn throttle_time_ms(&self, to: ReplyTo) -> i32 {
         let Some(FieldAt::At(at)) = place(to.api, to.version) else { return 0 };
         let field = self.bytes.get(to.head_bytes() + at..).and_then(|rest| rest.first_chunk());
         field.map_or(0, |bytes| i32::from_be_bytes(*bytes))
     }
 
-    /// Says how long the client has to rest, in an answer that has room for it.
+    /// Sets `throttle_time_ms` if the response has that field.
     pub(crate) fn with_throttle_time(mut self, to: ReplyTo, ms: i32) -> Result<Reply, Refusal> {
         match place(to.api, to.version) {
             None => Ok(self),
@@ -87,10 +88,10 @@ impl Reply {
         }
     }
 
-    /// Writes the answer anew. It was written here, and is left as it is should that fail.
+    /// Decodes, modifies and re-encodes the response. If decoding fails, the response is returned unchanged.
     fn amended<M: Message>(self, to: ReplyTo, amend: impl FnOnce(&mut M)) -> Result<Reply, Refusal> {
         let body = Bytes::copy_from_slice(self.bytes.get(to.head_bytes()..).unwrap_or_default());
-        // An ApiVersions that is refused is answered in version 0, which has no room for it.
+        // An unsupported ApiVersions request is answered in version 0, which lacks the field.
         let Ok(mut body) = M::decode_sharing(&body, to.version) else { return Ok(self) };
         amend(&mut body);
         Ok(Reply { last: self.last, ..to.with(&body)? })
@@ -106,7 +107,7 @@ mod tests {
 
     use super::*;
 
-    /// Every answer of the schema, in each of its versions.
+    /// Checks every version of every response in the schema.
     #[test]
     fn the_place_is_that_of_the_schema() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/schema/rpc");

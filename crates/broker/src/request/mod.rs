@@ -1,4 +1,4 @@
-//! One request: who asks, over which listener, for what. All that a handler sees.
+//! A request and its context (principal, listener, connection state), as passed to handlers.
 
 pub(crate) mod session;
 pub(crate) mod thread;
@@ -29,10 +29,11 @@ use crate::services::Services;
 use crate::share::ShareConnection;
 use crate::telemetry::TelemetryConnection;
 
-/// What an answer may take beyond four times the bytes of its request.
+/// The memory that a response may use in addition to four times the size of its request.
 const ANSWER_BYTES: usize = 32 << 20;
 
-/// Who asks: the same for all requests of a connection, and another for each request in an Envelope.
+/// The client's identity and connection state (Kafka's `RequestContext`). All requests of a connection share
+/// one; each request in an Envelope has its own.
 #[derive(Debug)]
 pub(crate) struct RequestContext {
     pub(crate) address: SocketAddr,
@@ -40,28 +41,28 @@ pub(crate) struct RequestContext {
     /// `listener.name` as configured, upper case.
     pub(crate) listener_name: Arc<str>,
     pub(crate) listener: Listener,
-    /// A broker passed the client's request on in an envelope.
+    /// Whether a broker forwarded the request in an Envelope.
     pub(crate) forwarded: bool,
-    /// The login by which it came in, where it needed one.
+    /// The SASL session, if the listener uses SASL.
     pub(crate) session: Option<Session>,
-    /// The session of the replica that fetches here.
+    /// The fetch session of a follower on this connection.
     pub(crate) replica_session: FetchSessionCache,
-    /// Where it was allowed to write.
+    /// Cached authorization results for Produce.
     pub(crate) permits: RefCell<WritePermits>,
-    /// What it has used of its quotas.
+    /// The connection's quota and mute state.
     pub(crate) channel: Channel,
-    /// The members of groups that are heard on it.
+    /// The group members that heartbeat on this connection.
     pub(crate) members: MemberConnection,
     /// Set once a broker has sent a heartbeat here: shows the controller that the connection is open.
     pub(crate) heartbeat_token: OnceCell<Arc<()>>,
     /// The share sessions that end with the connection.
     pub(crate) share: ShareConnection,
-    /// What its client says of itself.
+    /// The client information reported for telemetry.
     pub(crate) telemetry: TelemetryConnection,
 }
 
 impl RequestContext {
-    /// A client whose request came to a controller's listener in an envelope. Its port is not told.
+    /// Creates the context of a request forwarded in an Envelope, which does not carry the client's port.
     pub(crate) fn forwarded(client: Client, listener_name: &Arc<str>) -> RequestContext {
         RequestContext {
             address: SocketAddr::new(client.address, 0),
@@ -80,7 +81,7 @@ impl RequestContext {
         }
     }
 
-    /// The same client, now that it has said who it is.
+    /// Returns the context of the same connection after it has authenticated as `principal`.
     pub(crate) fn known_as(&self, principal: &Principal, session: Option<Session>) -> RequestContext {
         RequestContext {
             address: self.address,
@@ -99,43 +100,43 @@ impl RequestContext {
         }
     }
 
-    /// Whether it may have to do with delegation tokens: it has said who it is, and not by one. Of a client whose request was
-    /// passed on the first was seen there.
+    /// Returns whether the client may use the delegation token APIs: it must be authenticated, and not with a
+    /// token. For a forwarded request, the forwarding broker has checked the first condition.
     pub(crate) fn may_ask_for_tokens(&self) -> bool {
         let who = &self.principal;
         !who.token_authenticated && (self.forwarded || who.name != anonymous().name)
     }
 
-    /// Who asks, as `Type:name`.
+    /// Returns the principal as `Type:name`.
     pub(crate) fn principal_text(&self) -> String {
         format!("{}:{}", self.principal.r#type, self.principal.name)
     }
 
-    /// Who asks, as an Envelope says it.
+    /// Returns the client's address and principal for an Envelope.
     pub(crate) fn client(&self) -> Client {
         Client { address: self.address.ip(), principal: self.principal.clone() }
     }
 
-    /// The host as Kafka writes it in group descriptions.
+    /// Returns the client host in the format of Kafka's group descriptions.
     pub(crate) fn host(&self) -> String {
         format!("/{}", self.address.ip().to_canonical())
     }
 }
 
-/// One request as its handler sees it.
+/// A request as passed to its handler, borrowed from the receive buffer.
 pub(crate) struct Call<'a> {
     pub(crate) thread: &'a Rc<NetThread>,
     pub(crate) context: &'a Rc<RequestContext>,
     pub(crate) head: RequestHead<'a>,
-    /// Head and body, as they came.
+    /// The header and body as received.
     frame: &'a [u8],
     pub(crate) body: &'a [u8],
-    /// Why no controller decides, once all were asked that could.
+    /// Set once all attempts to reach an active controller have failed.
     undecided: Option<&'a Unavailable>,
 }
 
 impl<'a> Call<'a> {
-    /// Reads the head of a frame.
+    /// Parses the request header of a frame.
     pub(crate) fn read(
         thread: &'a Rc<NetThread>,
         context: &'a Rc<RequestContext>,
@@ -161,17 +162,19 @@ impl<'a> Call<'a> {
         ReplyTo::from(&self.head)
     }
 
-    /// Whether a broker passed the request on, or is about to: what it checks is checked.
+    /// Returns whether the request came through a broker listener, here or on a forwarding broker, which has
+    /// done the broker-side validation.
     pub(crate) fn is_forwarded(&self) -> bool {
         self.context.listener == Listener::Broker || self.context.forwarded
     }
 
-    /// Why no controller decides on it: then the handler says that in its API's words, and asks nobody.
+    /// Returns why no active controller could be reached. If set, the handler must return its API's error
+    /// response without calling a controller.
     pub(crate) fn undecided(&self) -> Option<&'a Unavailable> {
         self.undecided
     }
 
-    /// What the client may do; `None` where everybody may do everything.
+    /// Returns the client's view of the ACLs, or `None` if no authorizer is configured.
     pub(crate) fn access(&self) -> Option<Access> {
         let services = self.services();
         let authorization = services.authorization.as_ref()?;
@@ -189,7 +192,7 @@ impl<'a> Call<'a> {
         self.thread.now_ms()
     }
 
-    /// The request was a sign of life of a group's member.
+    /// Records that a group member is alive on this connection.
     pub(crate) fn hears(&self, group: &str, member: &str) {
         let services = self.services();
         if services.config.file().early_expulsion {
@@ -198,12 +201,12 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The request, borrowed from its frame.
+    /// Decodes the body without copying.
     pub(crate) fn view<V: View<'a>>(&self) -> Result<V, Refusal> {
         V::view_front(self.body, self.head.version).map_err(|error| self.malformed(error))
     }
 
-    /// The request, owned.
+    /// Decodes the body into an owned message.
     pub(crate) fn owned<M: Message>(&self) -> Result<M, Refusal> {
         M::decode_front(self.body, self.head.version).map_err(|error| self.malformed(error))
     }
@@ -212,8 +215,9 @@ impl<'a> Call<'a> {
         Refusal::Body { api: self.head.api, version: self.head.version, error }
     }
 
-    /// Refuses a request that asks about so many things, each of which takes `each` bytes until the answer has left,
-    /// that a small request would make this node hold a large one. Any client that asks about what there is passes.
+    /// Rejects the request if `count` entries of `each` bytes exceed four times its size plus 32 MiB. This
+    /// prevents a small request from forcing a large allocation. Requests for resources that exist stay below
+    /// the limit.
     pub(crate) fn afford(&self, count: usize, each: usize) -> Result<(), Refusal> {
         let received = self.body.len();
         if count.saturating_mul(each) <= received.saturating_mul(4).saturating_add(ANSWER_BYTES) {
@@ -222,27 +226,27 @@ impl<'a> Call<'a> {
         Err(Refusal::Answer { api: self.head.api, received, count })
     }
 
-    /// Answers with `body`.
+    /// Responds immediately with `body`.
     pub(crate) fn reply<M: Message>(&self, body: &M) -> Result<Outcome, Refusal> {
         self.reply_to().with(body).map(Outcome::Reply)
     }
 
-    /// Head and body, as they came.
+    /// Returns the header and body as received.
     pub(crate) fn frame(&self) -> &'a [u8] {
         self.frame
     }
 
-    /// The frame with another body.
+    /// Returns a copy of the frame with its body replaced.
     pub(crate) fn with_body(&self, body: &[u8]) -> Vec<u8> {
         [&self.frame[..self.frame.len() - self.body.len()], body].concat()
     }
 
-    /// The same request with another frame.
+    /// Parses another frame in the context of this request.
     pub(crate) fn again<'b>(&'b self, frame: &'b [u8]) -> Result<Call<'b>, Refusal> {
         Ok(Call { undecided: self.undecided, ..Call::read(self.thread, self.context, frame)? })
     }
 
-    /// A copy that outlives the frame.
+    /// Copies the request so that it outlives the receive buffer.
     pub(crate) fn keep(&self) -> KeptCall {
         KeptCall {
             thread: self.thread.clone(),
@@ -256,11 +260,11 @@ impl<'a> Call<'a> {
     }
 }
 
-/// A request that is answered after its frame is gone.
+/// An owned copy of a request, for handling it after the receive buffer is reused.
 pub(crate) struct KeptCall {
     thread: Rc<NetThread>,
     context: Rc<RequestContext>,
-    /// Without the client's id.
+    /// The header, without the client id.
     head: RequestHead<'static>,
     client_id: Option<String>,
     frame: Bytes,
@@ -280,19 +284,19 @@ impl KeptCall {
         }
     }
 
-    /// Head and body, as they came.
+    /// Returns the header and body as received.
     pub(crate) fn frame(&self) -> &Bytes {
         &self.frame
     }
 
-    /// Nobody decides on it, for this reason.
+    /// Records why no active controller could be reached.
     pub(crate) fn give_up(&mut self, why: Unavailable) {
         self.undecided = Some(why);
     }
 }
 
 impl Outcome {
-    /// Waits for the response; without one, `silent` says what that means.
+    /// Waits for the response. Returns `silent` if the request has none.
     pub(crate) async fn reply(self, silent: Result<Reply, Refusal>) -> Result<Reply, Refusal> {
         match self {
             Outcome::Reply(reply) => Ok(reply),

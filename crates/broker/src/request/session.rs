@@ -1,4 +1,4 @@
-//! What is left of a login while its connection is served: it may end, and be done again meanwhile (KIP-368).
+//! The SASL session of a connection: expiry and re-authentication (KIP-368, `connections.max.reauth.ms`).
 
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, LazyLock};
@@ -19,27 +19,29 @@ use crate::security::tokens::DelegationTokens;
 use crate::security::{ListenerSecurity, Sasl};
 use crate::services::Services;
 
-/// Who repeats a login more often than this is refused. The first repetition may come at once: a token may be about to end.
+/// The minimum interval between re-authentications. The first may follow the authentication immediately,
+/// because a token may be about to expire.
 const PAUSE_MS: i64 = 1_000;
-const UNEXPECTED: Refusal = Refusal::Told("something else came in the middle of a login");
+const UNEXPECTED: Refusal = Refusal::Told("unexpected request during SASL re-authentication");
 
-/// How a client logged in, and for how many milliseconds that counts; nothing: as long as its connection.
+/// The mechanism and session lifetime of an authentication. Without a lifetime, the session lasts as long as
+/// the connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Login {
     pub(crate) mechanism: Mechanism,
     pub(crate) lifetime_ms: Option<i64>,
 }
 
-/// The login of a connection.
+/// The SASL session of a connection.
 pub(crate) struct Session {
     /// Re-authentication uses the listener's current users and keys.
     listener: Arc<ListenerSecurity>,
     login: Cell<Login>,
-    /// When the client logged in last.
+    /// The time of the last successful authentication.
     began_ms: Cell<i64>,
-    /// From when on it may begin the next login.
+    /// The earliest time at which the next re-authentication may start.
     next_ms: Cell<i64>,
-    /// A login that is under way again.
+    /// The re-authentication in progress.
     again: RefCell<Option<Authenticator>>,
 }
 
@@ -55,10 +57,12 @@ impl Session {
         Session { listener, login: Cell::new(login), began_ms, next_ms, again: RefCell::default() }
     }
 
-    /// Answers what belongs to a login; `None` for every other request, as long as the login counts.
+    /// Handles a request that is part of a re-authentication. Returns `None` for any other request while the
+    /// session is valid.
     ///
     /// # Errors
-    /// When it does not any more, or something else comes in the middle of the next one: the connection ends.
+    /// Fails, closing the connection, if the session has expired or another request interrupts a
+    /// re-authentication.
     pub(crate) fn meet(&self, call: &Call<'_>) -> Result<Option<Outcome>, Refusal> {
         let Login { mechanism, lifetime_ms: Some(lifetime_ms) } = self.login.get() else { return Ok(None) };
         let now_ms = call.now_ms();
@@ -68,7 +72,7 @@ impl Session {
             if call.api() != ApiKey::SaslHandshake {
                 let is_over = age_ms > lifetime_ms;
                 return if is_over {
-                    Err(Refusal::Told("the login is over, and was not done again"))
+                    Err(Refusal::Told("the SASL session expired and the client did not re-authenticate"))
                 } else {
                     Ok(None)
                 };
@@ -127,7 +131,7 @@ impl Session {
     }
 }
 
-/// Counts a client that has failed to show who it is, and tells the log why.
+/// Counts a failed authentication and logs the reason.
 pub(crate) fn note_failure((services, now_ms): (&Services, i64), peer: &RequestContext, why: &str) {
     let name = &peer.listener_name;
     services.quotas.arrivals.authenticated(name, false);
@@ -140,7 +144,7 @@ pub(crate) fn note_failure((services, now_ms): (&Services, i64), peer: &RequestC
     }
 }
 
-/// Those who may log in here, at this moment.
+/// A snapshot of the credentials that a listener accepts.
 struct Known<'a> {
     sasl: &'a Sasl,
     image: Arc<Image>,
@@ -164,7 +168,11 @@ impl Users for Known<'_> {
     }
 
     fn bearer(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
-        let none = || Refused { why: "tokens are not on offer".to_owned(), scope: None, unknown_key: false };
+        let none = || Refused {
+            why: "OAUTHBEARER is not enabled on this listener".to_owned(),
+            scope: None,
+            unknown_key: false,
+        };
         self.sasl.bearer.as_ref().ok_or_else(none)?.verify(token, now_ms)
     }
 }
@@ -173,7 +181,8 @@ fn nonce() -> String {
     format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
 }
 
-/// Hands a message of a login to its machine. A failure is noted once, and at once: who guesses need not stay for the end.
+/// Passes a SASL message to the authenticator. A failure is logged once and immediately, because a client
+/// that guesses passwords may disconnect before the exchange ends.
 pub(crate) fn react(
     login: &mut Authenticator,
     frame: &[u8],

@@ -1,4 +1,4 @@
-//! What the connections of one network thread share.
+//! State shared by the connections of one network thread.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,22 +12,22 @@ use crate::lifecycle::clock::wall_ms;
 use crate::partition::Tools;
 use crate::services::Services;
 
-/// Bytes of the buffer that a thread's connections read into and send from by turns.
+/// The size of the I/O buffer that a thread's connections take turns to use.
 const SCRATCH_BYTES: usize = 256 * 1024;
-/// A buffer of a long frame that is kept for the next one is at most this large: memory that was given back costs a
-/// fault a page when it is used anew.
+/// The largest frame buffer that is kept for reuse. Memory returned to the OS costs a page fault per page
+/// when it is used again.
 const SPARE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Limits of the sockets.
+/// Socket settings.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     /// `socket.request.max.bytes`.
     pub(crate) request_max_bytes: i32,
     /// `connections.max.idle.ms`; negative for never.
     pub(crate) idle_ms: i64,
-    /// `socket.send.buffer.bytes`, -1 for the system's.
+    /// `socket.send.buffer.bytes`; -1 for the OS default.
     pub(crate) send_buffer_bytes: i32,
-    /// `socket.receive.buffer.bytes`, -1 for the system's.
+    /// `socket.receive.buffer.bytes`; -1 for the OS default.
     pub(crate) receive_buffer_bytes: i32,
 }
 
@@ -42,7 +42,7 @@ impl Limits {
     }
 }
 
-/// What a network thread's connections share.
+/// The services and buffers shared by a network thread's connections.
 pub(crate) struct NetThread {
     pub(crate) services: Arc<Services>,
     pub(crate) limits: Limits,
@@ -71,7 +71,7 @@ impl NetThread {
         wall_ms()
     }
 
-    /// Gives `held` room for `more` bytes: in the spare buffer if that is large enough.
+    /// Reserves `more` bytes in `held`, swapping in the spare buffer if that is large enough.
     pub(crate) fn lend(&self, held: &mut Vec<u8>, more: usize) {
         let mut spare = self.spare.borrow_mut();
         if spare.capacity() >= held.len() + more {
@@ -82,7 +82,8 @@ impl NetThread {
         }
     }
 
-    /// Takes back the buffer of a long frame.
+    /// Keeps a frame buffer for reuse if it is at least as large as the current spare and within the size
+    /// limit.
     pub(crate) fn give_back(&self, mut held: Vec<u8>) {
         let mut spare = self.spare.borrow_mut();
         if (spare.capacity()..=SPARE_BYTES).contains(&held.capacity()) {

@@ -1,4 +1,4 @@
-//! Who decides what clients may do, by the entries in the metadata.
+//! The node's authorizer (Kafka's `StandardAuthorizer`), backed by the ACLs in the metadata.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::lifecycle::clock::wall_ms;
 use crate::metrics::line_budget::{LineBudget, tame};
 use crate::start_error::StartError;
 
-/// Who writes decisions down, by Kafka's name.
+/// The name of Kafka's authorization audit logger.
 const LOGGER: &str = "kafka.authorizer.logger";
-/// Denials that are written down at once, and the milliseconds after which there is one more. They have a budget of their
-/// own: who cannot even log in does not crowd them out.
+/// The rate limit for logging denials: the burst, and the milliseconds per additional line. It is separate
+/// from the node's other limit so that failed authentications cannot suppress denials.
 const LINES: (u32, i64) = (200, 1_000);
 
-/// The authorizer of a node, and the entries as they are in the metadata.
+/// The authorizer and its cached index of the ACLs.
 pub(crate) struct Authorization {
     pub(crate) authorizer: Arc<Authorizer>,
     entries: ArcSwap<Entries>,
@@ -29,7 +29,7 @@ pub(crate) struct Authorization {
     loaded_at: AtomicI64,
 }
 
-/// The entries of one image, in order.
+/// The ACL index built from one metadata image.
 #[derive(Default)]
 struct Entries {
     image: Arc<Image>,
@@ -37,7 +37,7 @@ struct Entries {
 }
 
 impl Authorization {
-    /// What the configuration asks for; `None` where everybody may do everything.
+    /// Creates the configured authorizer, or returns `None` if `authorizer.class.name` is not set.
     pub(crate) fn of(config: &NodeConfig) -> Result<Option<Authorization>, StartError> {
         let settings = config.settings();
         let class = settings.text("authorizer.class.name").unwrap_or_default();
@@ -48,7 +48,7 @@ impl Authorization {
         if class != STANDARD_AUTHORIZER {
             return Err(wrong(
                 "authorizer.class.name",
-                format!("{class} is a Java class, which cannot run here: {STANDARD_AUTHORIZER} is served"),
+                format!("cannot load the Java class {class}; only {STANDARD_AUTHORIZER} is supported"),
             ));
         }
         let super_users = SuperUsers::parse(settings.raw("super.users").unwrap_or_default())
@@ -65,7 +65,7 @@ impl Authorization {
         }
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
         let lines = LineBudget::new(LINES.0, LINES.1);
-        // Who asks for these wants all of them.
+        // Not rate-limited: an operator who enables debug logging wants every line.
         let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", tame(&line.to_string())));
         let authorizer = Authorizer {
             super_users,
@@ -94,7 +94,7 @@ impl Authorization {
         self.loaded_at.fetch_min(image.provenance.offset, Ordering::AcqRel);
     }
 
-    /// The entries as they are now. They are put in order anew when one has changed.
+    /// Returns the ACLs of `image`. The index is rebuilt only if an ACL has changed.
     pub(crate) fn acls(&self, image: &Arc<Image>) -> Arc<Acls> {
         if image.provenance.offset < self.loaded_at.load(Ordering::Acquire) {
             return Arc::new(Acls::unknown());
@@ -109,7 +109,8 @@ impl Authorization {
     }
 }
 
-/// A denial as it stands in the log, if there is room for it. Clients choose the names in it.
+/// Formats a denial for the log, or returns `None` if the rate limit is reached. The text is sanitized
+/// because clients choose the names in it.
 fn audited(lines: &LineBudget, now_ms: i64, denial: fmt::Arguments<'_>) -> Option<String> {
     let leave = lines.spend(now_ms)?;
     Some(format!("{}{leave}", tame(&denial.to_string())))

@@ -16,11 +16,11 @@ use crate::start_error::StartError;
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
-/// Who vouches for clients.
+/// The verifier of OAUTHBEARER tokens.
 pub(crate) enum Bearer {
-    /// Nobody: for tests.
+    /// Accepts unsigned tokens. For tests only.
     Unsigned(Unsecured),
-    /// An issuer.
+    /// Verifies signatures with the issuer's keys.
     Signed(Box<Issuer>),
 }
 
@@ -31,14 +31,14 @@ pub(crate) struct Issuer {
 }
 
 impl Keys<'_> {
-    /// What the keys of a listener say of tokens; `entry` is that of its login module.
+    /// Builds the token verifier from the listener's settings. `entry` is its JAAS login module entry.
     pub(super) fn bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
         let text = |key: &str| self.of_bearer(key).filter(|value| !value.is_empty());
         let Some(url) = text(URL) else {
             let handler = self.own(&format!("oauthbearer.{HANDLER}")).unwrap_or_default().trim();
             if !handler.is_empty() && !handler.contains("Unsecured") {
                 let why = format!(
-                    "{handler} checks signatures, and needs the keys of the issuer: set it to the URL of its JWKS"
+                    "{handler} verifies signatures and needs the issuer's keys: set this key to the URL of its JWKS"
                 );
                 return Err(self.wrong(URL, why));
             }
@@ -92,7 +92,7 @@ impl Bearer {
         }
     }
 
-    /// Whom a token vouches for.
+    /// Verifies a token and returns the identity that it asserts.
     pub(crate) fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
         let issuer = match self {
             Bearer::Unsigned(rules) => return rules.verify(token, now_ms),
@@ -100,7 +100,7 @@ impl Bearer {
         };
         let keys = issuer.cache.keys();
         if keys.is_empty() {
-            let why = "the keys of the issuer are not known: its JWKS could not be loaded".to_owned();
+            let why = "cannot verify the token: the issuer's JWKS could not be loaded".to_owned();
             return Err(Refused { why, scope: None, unknown_key: true });
         }
         issuer.rules.verify(token, &keys, now_ms)

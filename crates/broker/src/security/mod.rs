@@ -1,5 +1,6 @@
-//! Listeners that ask for TLS or a login: what their keys say, read before anything is started. A plaintext listener has
-//! nothing of this. The way in is `network/entrance.rs`.
+//! The TLS and SASL configuration of listeners and of connections to other nodes. It is loaded and validated
+//! before anything starts. PLAINTEXT listeners have none. `network/handshake.rs` applies it to new
+//! connections.
 
 pub(crate) mod authorizer;
 pub(crate) mod issuer;
@@ -26,32 +27,33 @@ use tracing::warn;
 use crate::start_error::StartError;
 use issuer::Bearer;
 
-/// A listener that asks for something, and what it asks for now: key stores and logins may change while it is open. Who
-/// is in already stays.
+/// A secured listener and its current configuration. Key stores and credentials can be reloaded (certificate
+/// rotation) without affecting established connections.
 pub(crate) struct ListenerSecurity {
     pub(crate) listener: Listener,
     pub(crate) now: ArcSwap<Rules>,
 }
 
-/// What is asked of those who come in.
+/// A snapshot of a listener's TLS and SASL configuration.
 pub(crate) struct Rules {
     pub(crate) tls: Option<tls::Server>,
-    /// From the name in a certificate to a user's.
+    /// `ssl.principal.mapping.rules`: maps a certificate's distinguished name to a user name.
     pub(crate) mapping: PrincipalMapping,
     pub(crate) sasl: Option<Sasl>,
-    /// What a client in this process needs to come in, but for a login.
+    /// The settings that an in-process client needs to connect, except for SASL credentials.
     pub(crate) client: Vec<(String, String)>,
-    /// The same certificate for people with browsers, who are asked for none.
+    /// A TLS configuration for browsers, with the same certificate and no client authentication.
     pub(crate) for_people: Option<Arc<ServerConfig>>,
 }
 
-/// How clients log in.
+/// The SASL configuration of a listener.
 pub(crate) struct Sasl {
-    /// With the milliseconds for which a login counts; 0 for as long as its connection lives.
+    /// The enabled mechanisms, each with its session lifetime in milliseconds (`connections.max.reauth.ms`);
+    /// 0 for unlimited.
     pub(crate) mechanisms: Vec<(Mechanism, i64)>,
-    /// Passwords of PLAIN by user.
+    /// The PLAIN passwords by user name.
     pub(crate) passwords: HashMap<String, String>,
-    /// How tokens of OAUTHBEARER are checked, where that is on offer.
+    /// The token verifier, if OAUTHBEARER is enabled.
     pub(crate) bearer: Option<Bearer>,
     /// `sasl.server.max.receive.size`.
     pub(crate) receive_bytes: usize,
@@ -59,15 +61,15 @@ pub(crate) struct Sasl {
     pub(crate) failure_delay: Duration,
 }
 
-/// The values that count for one listener.
+/// The node's configuration as seen by one listener, with its `listener.name.*` overrides.
 struct Keys<'a> {
     config: &'a NodeConfig,
     listener: &'a str,
     protocol: SecurityProtocol,
 }
 
-/// How this node reaches other ones at a listener of theirs, which is like its own: with the same stores, and by the
-/// `username` and `password` of the listener's login module.
+/// Builds the client-side security for connections to other nodes' listeners. It uses the stores of this
+/// node's listener of the same name, and the `username` and `password` in that listener's login module.
 pub(crate) fn outgoing(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
@@ -92,7 +94,7 @@ pub(crate) fn outgoing(
     if protocol.uses_sasl() && mechanism == Mechanism::OAuthBearer.name() && mechanism_key == TO_CONTROLLERS {
         return Err(keys.wrong(
             mechanism_key,
-            "nodes do not come to controllers by tokens here. Use PLAIN or certificates there",
+            "OAUTHBEARER is not supported for connections to controllers; use PLAIN or certificates",
         ));
     }
     let jaas = format!("{}.sasl.jaas.config", mechanism.to_lowercase());
@@ -105,7 +107,7 @@ pub(crate) fn outgoing(
     Security::load(protocol, &get).map_err(|error| keys.wrong(mechanism_key, error))
 }
 
-/// Has connections to other nodes made with the key stores as they are now.
+/// Validates and reloads the key stores for new connections to other nodes.
 pub(crate) fn renewed(
     security: &Security,
     config: &NodeConfig,
@@ -116,7 +118,7 @@ pub(crate) fn renewed(
     security.renew(&|key| keys.text(key)).map_err(|error| keys.wrong("ssl.keystore.location", error))
 }
 
-/// Who this node is by the certificate that it shows at a listener like its own; nobody in particular without one.
+/// Returns the principal of this node's certificate on the listener, or `User:ANONYMOUS` if there is none.
 pub(crate) fn own_certificate(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
@@ -130,7 +132,7 @@ pub(crate) fn own_certificate(
     Ok(user.map_or_else(Principal::anonymous, |user| Principal::user(&user)))
 }
 
-/// The key of the mechanism by which controllers are reached.
+/// The config key of the SASL mechanism for connections to controllers.
 const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
 impl<'a> Keys<'a> {
@@ -149,12 +151,12 @@ impl<'a> Keys<'a> {
             .map_err(|error| self.wrong(RULES, error))
     }
 
-    /// A key that only the listener's own prefix sets, for all mechanisms or one.
+    /// Returns the value set with this listener's prefix, ignoring the node-wide value.
     fn own(&self, key: &str) -> Option<&str> {
         self.config.settings().raw(&format!("listener.name.{}.{key}", self.listener.to_lowercase()))
     }
 
-    /// A key that the listener may have for OAUTHBEARER alone.
+    /// Returns the listener's OAUTHBEARER-specific value, falling back to the listener or node value.
     fn of_bearer(&self, key: &str) -> Option<String> {
         let own = self.own(&format!("oauthbearer.{key}")).map(|value| value.trim().to_owned());
         own.or_else(|| ottla_config::keys::node_key(key).and_then(|_| self.text(key)))
@@ -166,7 +168,7 @@ impl<'a> Keys<'a> {
 }
 
 impl ListenerSecurity {
-    /// Reads what a listener asks for; `None` for one in plaintext.
+    /// Loads and validates a listener's security configuration. Returns `None` for PLAINTEXT.
     pub(crate) fn of(
         config: &NodeConfig,
         listener: &Listener,
@@ -178,7 +180,7 @@ impl ListenerSecurity {
         Keys::of(config, listener).check_stores()?;
         if matches!(rules.sasl, Some(Sasl { bearer: Some(Bearer::Unsigned(_)), .. })) {
             warn!(
-                "the listener {} takes tokens of OAUTHBEARER that nobody has signed, which is for tests alone: set sasl.oauthbearer.jwks.endpoint.url",
+                "listener {} accepts unsigned OAUTHBEARER tokens, which is safe only in tests; set sasl.oauthbearer.jwks.endpoint.url",
                 listener.name
             );
         }
@@ -186,7 +188,7 @@ impl ListenerSecurity {
         Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), now })))
     }
 
-    /// Whether it could be open with this configuration.
+    /// Validates `config` as a replacement for the listener's configuration, without applying it.
     pub(crate) fn check(&self, config: &NodeConfig) -> Result<(), StartError> {
         self.replacement(config).map(drop)
     }
@@ -233,13 +235,14 @@ impl Rules {
 }
 
 impl Keys<'_> {
-    /// Whom this listener's own clients trust: what it trusts itself, else its own certificates.
+    /// Returns the settings for an in-process client. It trusts the listener's trust store if there is one,
+    /// and otherwise the listener's own certificates.
     fn client(&self) -> Result<Vec<(String, String)>, StartError> {
         let mut settings = vec![("security.protocol".to_owned(), self.protocol.name().to_owned())];
         if !self.protocol.uses_tls() {
             return Ok(settings);
         }
-        // Empty, it turns the look at names off.
+        // An empty value disables host name verification.
         const NAMES: &str = "ssl.endpoint.identification.algorithm";
         settings.push((NAMES.to_owned(), self.text(NAMES).unwrap_or_default()));
         let mut take = |key: &str| {
@@ -275,7 +278,7 @@ impl Keys<'_> {
                 let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
                 self.wrong(
                     MECHANISMS,
-                    format!("{name} is not served by this release: {} are", known.join(", ")),
+                    format!("{name} is not supported; the supported mechanisms are {}", known.join(", ")),
                 )
             })?;
             let of_mechanism = |key: &str| format!("{}.{key}", name.to_lowercase());
@@ -295,9 +298,10 @@ impl Keys<'_> {
                     Mechanism::OAuthBearer => OAUTHBEARER_MODULE,
                 };
                 if entry.module != module {
-                    return Err(
-                        self.wrong(&key, format!("{} is no module for {name}: {module} is", entry.module))
-                    );
+                    return Err(self.wrong(
+                        &key,
+                        format!("{} is not a login module for {name}; use {module}", entry.module),
+                    ));
                 }
                 if mechanism == Mechanism::Plain {
                     passwords
@@ -316,7 +320,7 @@ impl Keys<'_> {
             mechanisms.push((mechanism, session_ms));
         }
         if mechanisms.is_empty() {
-            return Err(self.wrong(MECHANISMS, "a listener with SASL needs a mechanism"));
+            return Err(self.wrong(MECHANISMS, "a SASL listener needs at least one mechanism"));
         }
         let settings = self.config.settings();
         Ok(Sasl {

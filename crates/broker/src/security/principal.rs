@@ -1,4 +1,4 @@
-//! Who a client is, in the form in which brokers tell controllers.
+//! Principals in the form that brokers forward to controllers in an Envelope.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -14,12 +14,12 @@ static ANONYMOUS: LazyLock<Arc<DefaultPrincipalData>> = LazyLock::new(|| {
     })
 });
 
-/// Who a client is that did not say so.
+/// Returns `User:ANONYMOUS`, the principal of an unauthenticated client.
 pub(crate) fn anonymous() -> Arc<DefaultPrincipalData> {
     ANONYMOUS.clone()
 }
 
-/// A principal in the form of an envelope.
+/// Converts a principal to its Envelope form.
 pub(crate) fn named(principal: &Principal) -> Arc<DefaultPrincipalData> {
     Arc::new(DefaultPrincipalData {
         r#type: principal.kind().to_owned(),
@@ -28,7 +28,8 @@ pub(crate) fn named(principal: &Principal) -> Arc<DefaultPrincipalData> {
     })
 }
 
-/// An address as Java writes it, which entries compare: IPv6 in full, and no IPv4 inside of it.
+/// Formats an address as Java does, for comparison with ACL hosts: IPv6 uncompressed, and IPv4-mapped
+/// addresses as IPv4.
 pub(crate) fn java_address(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),

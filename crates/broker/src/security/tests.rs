@@ -1,4 +1,4 @@
-//! What listeners ask for, and what is refused before anything starts.
+//! Tests loading and validating the security configuration of listeners.
 
 use super::*;
 
@@ -26,12 +26,13 @@ fn a_plaintext_listener_has_nothing_of_it() {
 
 #[test]
 fn what_is_not_served_is_refused_by_its_key() {
-    let refused = |protocol: &str, lines: &str| security(protocol, lines).err().expect("it is refused");
+    let refused =
+        |protocol: &str, lines: &str| security(protocol, lines).err().expect("the configuration is rejected");
     let text = refused("SASL_PLAINTEXT", "");
-    assert!(text.contains("sasl.enabled.mechanisms") && text.contains("GSSAPI is not served"), "{text}");
+    assert!(text.contains("sasl.enabled.mechanisms") && text.contains("GSSAPI is not supported"), "{text}");
     let text = refused("SASL_PLAINTEXT", "sasl.enabled.mechanisms=PLAIN\n");
     assert!(text.contains("Could not find a 'KafkaServer' or 'ext.KafkaServer' entry"), "{text}");
-    // Without keys every signature would be as good as any.
+    // Without the issuer's keys, signatures cannot be verified.
     let signed = "sasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.ext.oauthbearer.sasl.jaas.config=\
                   org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;\n\
                   listener.name.ext.oauthbearer.sasl.server.callback.handler.class=\
@@ -53,7 +54,7 @@ fn secured_listeners_are_read() {
     let store = "ssl.keystore.location=$/java.p12\nssl.keystore.password=store-secret\n";
     let tls = security("SSL", store).unwrap().unwrap();
     assert!(tls.tls.is_some() && tls.sasl.is_none());
-    // Asked for of all listeners with TLS, it is not of those who log in by a password.
+    // The node-wide `ssl.client.auth` does not apply to SASL listeners.
     let both = format!(
         "{store}ssl.client.auth=required\nssl.truststore.location=$/trust.jks\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512\n{PLAIN}"
     );

@@ -1,5 +1,5 @@
-//! The cluster's delegation tokens, as a node knows them that has the secret key: which HMAC belongs to which, and what
-//! verifies a login by one. Both are worked out when somebody asks for the first time, not when a node starts.
+//! Delegation tokens (KIP-48) on a node that has the secret key: looks tokens up by HMAC and derives their
+//! SCRAM credentials. Both are computed on first use, not at startup.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use ottla_security::sasl::scram::{Credential, Hash, salt};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// The type of everyone who logs in, as tokens write it.
+/// The prefix of a user principal in a token's owner.
 const USER: &str = "User:";
 
-/// What a node makes and knows tokens by.
+/// The delegation token secret, settings and caches of a node.
 #[derive(Debug)]
 pub(crate) struct DelegationTokens {
     secret: TokenSecret,
@@ -35,7 +35,7 @@ struct Known {
 }
 
 impl DelegationTokens {
-    /// What the configuration asks for; `None` without `delegation.token.secret.key`.
+    /// Reads the settings. Returns `None` if `delegation.token.secret.key` is not set.
     pub(crate) fn of(config: &NodeConfig) -> Option<Arc<DelegationTokens>> {
         let settings = config.settings();
         let secret = settings.text("delegation.token.secret.key").filter(|secret| !secret.is_empty())?;
@@ -48,7 +48,7 @@ impl DelegationTokens {
         }))
     }
 
-    /// An id for a new token, and its HMAC.
+    /// Generates a token id and its HMAC.
     pub(crate) fn fresh(&self) -> (String, Bytes) {
         let id = uuid_text::encode(&uuid_text::random());
         let hmac = self.hmac(&id);
@@ -63,7 +63,7 @@ impl DelegationTokens {
         TokenTimes { max_lifetime_ms: self.max_lifetime_ms, renewal_ms: self.renewal_ms, now_ms }
     }
 
-    /// The id of the token whose HMAC somebody has shown.
+    /// Returns the id of the token with this HMAC.
     pub(crate) fn id_of(&self, image: &Image, hmac: &[u8]) -> Option<String> {
         let mut known = self.known.lock();
         if !known.ids.contains_key(hmac) {
@@ -76,7 +76,8 @@ impl DelegationTokens {
         known.ids.get(hmac).filter(|id| image.tokens.contains_key(*id)).cloned()
     }
 
-    /// What verifies a login by a token that counts.
+    /// Returns the SCRAM credential, owner and remaining lifetime of a token, or `None` if it is unknown or
+    /// expired.
     pub(crate) fn login(&self, image: &Image, hash: Hash, token_id: &str, now_ms: i64) -> Option<Token> {
         let token = image.tokens.get(token_id).filter(|token| !is_expired(token, now_ms))?;
         let owner = token.owner.strip_prefix(USER)?.to_owned();
@@ -134,7 +135,7 @@ mod tests {
         assert_eq!(tokens.id_of(&image, &hmac), None);
         put(&mut image, "other", 1);
         assert_eq!(tokens.id_of(&image, &hmac), None);
-        assert_eq!(tokens.known.lock().ids.len(), 1, "what is gone is forgotten");
+        assert_eq!(tokens.known.lock().ids.len(), 1, "deleted tokens are evicted");
     }
 
     #[test]
@@ -142,7 +143,7 @@ mod tests {
         let (tokens, mut image) = (tokens(), Image::default());
         put(&mut image, "t", 1_000);
         let login = |now_ms| tokens.login(&image, Hash::Sha256, "t", now_ms);
-        let first = login(400).expect("it counts");
+        let first = login(400).expect("the token is valid");
         assert_eq!((first.owner.as_str(), first.lifetime_ms), ("bob", 600));
         assert_eq!(login(400), Some(first), "its credential stays");
         assert_eq!(login(1_001), None);

@@ -1,4 +1,4 @@
-//! The share sessions that were opened on a connection: they end with it.
+//! Closes a connection's share sessions when the connection closes.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 
 use super::SharePartitionManager;
 
-/// What a connection has opened.
+/// The share sessions opened on one connection.
 #[derive(Default)]
 pub(crate) struct ShareConnection {
     opened: RefCell<Option<Opened>>,
@@ -22,7 +22,7 @@ struct Opened {
 }
 
 impl ShareConnection {
-    /// The connection's number, on which `owner` opens a session.
+    /// Records that `owner` uses a session on this connection, and returns the connection's id.
     pub(super) fn opens(&self, manager: &Arc<SharePartitionManager>, owner: &SessionOwner) -> u64 {
         let mut opened = self.opened.borrow_mut();
         let opened = opened.get_or_insert_with(|| Opened {
@@ -41,7 +41,7 @@ impl Drop for ShareConnection {
     fn drop(&mut self) {
         let Some(Opened { manager, number, owners }) = self.opened.take() else { return };
         if Handle::try_current().is_err() {
-            // The node stops: whoever leads the partitions next hands everything out anew.
+            // The node is stopping. The partitions' next leaders will redeliver the records.
             return;
         }
         for owner in owners {

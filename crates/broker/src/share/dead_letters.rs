@@ -1,5 +1,6 @@
-//! The way of records that share groups give up to their dead-letter queues (KIP-1191, Kafka's `ShareGroupDLQManager`): a queue is
-//! a topic that the group names. What cannot go there is given up all the same, and the log says why.
+//! Writes records that a share group has rejected or failed to deliver to its dead-letter queue topic
+//! (KIP-1191, Kafka's `ShareGroupDLQManager`). If the write fails, the records are still archived and the
+//! reason is logged.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,11 +25,11 @@ use crate::lifecycle::clock::wall_ms;
 use crate::metrics::line_budget::LineBudget;
 use crate::partition::ReplicaManager;
 
-/// So many ranges of records are taken to their queues together.
+/// The maximum number of offset ranges processed together.
 const MOST: usize = 1_000;
-/// The pause before a batch is sent again; it doubles up to the second.
+/// The initial and maximum retry backoff. It doubles after each attempt.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
-/// So long a batch is sent again, and an answer is waited for.
+/// The request timeout, and the total time for which a batch is retried.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Writes to the dead-letter queues of groups.
@@ -38,7 +39,7 @@ pub(crate) struct DeadLetterQueues {
     pub(crate) lines: Arc<LineBudget>,
 }
 
-/// The partition of a queue that takes the records of one partition.
+/// The dead-letter queue partition for the records of one source partition.
 struct Queue {
     topic_id: Uuid,
     name: String,
@@ -47,7 +48,7 @@ struct Queue {
 }
 
 impl DeadLetterQueues {
-    /// Takes what groups give up to their queues, for ever.
+    /// Writes dead letters until the node stops.
     pub(crate) async fn run(self, manager: Arc<SharePartitionManager>) {
         let Some(mut given_up) = manager.given_up() else { return };
         let queues = Arc::new(self);
@@ -58,7 +59,7 @@ impl DeadLetterQueues {
                 of_each.entry(key).or_default().push(letters);
             }
             for (key, letters) in of_each {
-                // Otherwise another node leads the partition, and does it.
+                // If this node no longer leads the partition, the new leader writes them.
                 let Some(share) = manager.led(&key).filter(|share| share.ended().is_none()) else { continue };
                 let (manager, queues) = (manager.clone(), queues.clone());
                 tokio::spawn(async move {
@@ -67,7 +68,9 @@ impl DeadLetterQueues {
                     if let Err(why) = written
                         && let Some(leave) = queues.lines.spend(wall_ms())
                     {
-                        warn!("records of {key} are given up without a dead-letter queue: {why}{leave}");
+                        warn!(
+                            "failed to write records of {key} to the dead-letter queue: {why}; archiving them anyway{leave}"
+                        );
                     }
                     manager.store(&share, share.dead_lettered(&letters));
                 });
@@ -75,7 +78,7 @@ impl DeadLetterQueues {
         }
     }
 
-    /// Writes records, in batches as large as the queue takes.
+    /// Writes the records in batches up to the topic's `max.message.bytes`.
     async fn write(
         &self,
         share: Arc<LedSharePartition>,
@@ -91,40 +94,42 @@ impl DeadLetterQueues {
         Ok(())
     }
 
-    /// Sees to it that the queue is there, and may be one.
+    /// Checks that the topic may be used as a dead-letter queue, and creates it if needed and allowed.
     async fn prepare(&self, topic: &str) -> Result<(), String> {
         if topic.is_empty() {
-            return Err("the group has no errors.deadletterqueue.topic.name any more".to_owned());
+            return Err("errors.deadletterqueue.topic.name is no longer set for the group".to_owned());
         }
         let node = self.replicas.config();
         let prefix = node.settings().text("errors.deadletterqueue.topic.name.prefix").unwrap_or_default();
         if !topic.starts_with(&prefix) {
             return Err(format!(
-                "its name {topic} does not begin with errors.deadletterqueue.topic.name.prefix ({prefix})"
+                "topic name {topic} does not start with errors.deadletterqueue.topic.name.prefix ({prefix})"
             ));
         }
         let image = self.replicas.image();
         if image.topics.by_name(topic).is_some() {
             let takes = self.replicas.topic_config(&image, topic).takes_dead_letters;
-            let why = "does not take dead letters: set errors.deadletterqueue.group.enable=true on it";
+            let why =
+                "is not enabled as a dead-letter queue: set errors.deadletterqueue.group.enable=true on it";
             return if takes { Ok(()) } else { Err(format!("topic {topic} {why}")) };
         }
         if !node.settings().boolean("errors.deadletterqueue.auto.create.topics.enable") {
             let why =
-                "create it, or have brokers do it with errors.deadletterqueue.auto.create.topics.enable=true";
-            return Err(format!("there is no topic {topic}: {why}"));
+                "create it, or set errors.deadletterqueue.auto.create.topics.enable=true on the brokers";
+            return Err(format!("topic {topic} does not exist: {why}"));
         }
-        self.create(topic).await.map_err(|why| format!("topic {topic} cannot be created: {why}"))
+        self.create(topic).await.map_err(|why| format!("failed to create topic {topic}: {why}"))
     }
 
-    /// Has this node create a queue, as a client would.
+    /// Creates the topic by sending CreateTopics to this node, as a client would.
     async fn create(&self, topic: &str) -> Result<(), String> {
         let node = self.replicas.node_id();
         let answer = self.inter_broker.call(node, request_for(topic)).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let told = answer.topics.into_iter().next().unwrap_or_default();
         if ![0, ErrorCode::TopicAlreadyExists.code()].contains(&told.error_code) {
-            return Err(told.error_message.unwrap_or_else(|| format!("error {}", told.error_code)));
+            let error = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            return Err(told.error_message.unwrap_or_else(|| error.to_string()));
         }
         let since = Instant::now();
         while self.replicas.image().topics.by_name(topic).is_none() && since.elapsed() < PATIENCE {
@@ -135,7 +140,7 @@ impl DeadLetterQueues {
 
     fn queue(&self, topic: &str, partition: i32) -> Result<Queue, String> {
         let image = self.replicas.image();
-        let found = image.topics.by_name(topic).ok_or_else(|| format!("there is no topic {topic}"))?;
+        let found = image.topics.by_name(topic).ok_or_else(|| format!("topic {topic} does not exist"))?;
         let count = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX).max(1);
         let max_bytes = self.replicas.topic_config(&image, topic).max_message_bytes;
         Ok(Queue {
@@ -146,7 +151,7 @@ impl DeadLetterQueues {
         })
     }
 
-    /// Has a batch written by the queue's leader, whoever that is by then.
+    /// Produces a batch to the queue's current leader, with retries.
     async fn send(&self, queue: &Queue, batch: Vec<u8>) -> Result<(), String> {
         let data = PartitionProduceData {
             index: queue.partition,
@@ -191,13 +196,13 @@ impl DeadLetterQueues {
     }
 }
 
-/// A new queue: for the rest it is as the cluster's topics are.
+/// Builds the request that creates a dead-letter queue, with the cluster's defaults for everything else.
 fn request_for(topic: &str) -> CreateTopicsRequest {
     let set = |name: &str, value: &str| CreatableTopicConfig {
         name: name.to_owned(),
         value: Some(value.to_owned()),
     };
-    // The time of a record is when it was given up, whatever the cluster's topics have.
+    // A record's timestamp is the time it was dead-lettered, whatever the cluster's default.
     let configs =
         vec![set("errors.deadletterqueue.group.enable", "true"), set("message.timestamp.type", "CreateTime")];
     let topic = CreatableTopic {
@@ -211,7 +216,7 @@ fn request_for(topic: &str) -> CreateTopicsRequest {
     CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() }
 }
 
-/// Whether the same batch may be taken later. The leader of a queue that was just created may not know it yet.
+/// Returns whether the error is retriable. The leader of a newly created queue may not know the topic yet.
 fn may_pass(error: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(

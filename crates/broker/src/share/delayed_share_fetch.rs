@@ -1,5 +1,5 @@
-//! One share fetch, from what its member says of the records it had to its answer: at once where there is something, else when
-//! there is.
+//! A ShareFetch from its acknowledgements to its response (Kafka's `DelayedShareFetch`). It completes
+//! immediately if records are available and waits otherwise.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::share_partition_manager::{Said, heard};
 use crate::partition::wait::Parked;
 use crate::reply::{Refusal, Reply, ReplyTo};
 
-/// What a share fetch asks for as a whole.
+/// The parameters that apply to a whole ShareFetch request.
 #[derive(Debug)]
 pub(crate) struct ShareFetchParams {
     pub(crate) to: ReplyTo,
@@ -27,36 +27,36 @@ pub(crate) struct ShareFetchParams {
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
     pub(crate) wanted: Wanted,
-    /// Whether the member leaves with it, or only holds on to records: it gets none.
+    /// Whether to acquire no records, because the request closes the session or only renews locks.
     pub(crate) takes_none: bool,
-    /// Whether the member's session ends with it.
+    /// Whether the request closes the share session.
     pub(crate) is_last: bool,
 }
 
-/// A share fetch whose request has been read.
+/// A parsed ShareFetch request.
 pub(crate) struct DelayedShareFetch {
     pub(crate) manager: Arc<SharePartitionManager>,
     pub(crate) params: ShareFetchParams,
-    /// All that the member reads.
+    /// The session's partitions that the member may read.
     pub(crate) partitions: Vec<SessionPartition>,
-    /// What else its session has, and why it may not read that now.
+    /// The session's other partitions, with the error that prevents reading them.
     pub(crate) forbidden: Vec<((Uuid, i32), ErrorCode)>,
-    /// What it says of records; or why that cannot be taken in.
+    /// The acknowledgements per partition, or their validation errors.
     pub(crate) acknowledged: Vec<Said>,
 }
 
-/// What was found for the member.
+/// The results of one attempt to acquire records.
 #[derive(Default)]
 struct Found {
     told: HashMap<(Uuid, i32), Told>,
-    /// Whether there are records or errors among it.
+    /// Whether there are records or errors to return.
     is_news: bool,
 }
 
 impl DelayedShareFetch {
-    /// Answers when there is reason to.
+    /// Applies the acknowledgements, waits for records and builds the response.
     pub(crate) async fn run(self) -> Result<Reply, Refusal> {
-        // What it gets does not wait until that is stored.
+        // Acquiring records does not wait until the acknowledgements are persisted.
         let said = self.manager.say(&self.params.owner, &self.acknowledged);
         let config = self.manager.config(&self.params.owner.group_id);
         let mut found = if self.params.takes_none { Found::default() } else { self.wait(&config).await };
@@ -79,7 +79,7 @@ impl DelayedShareFetch {
             let (error, acknowledged) = (Some(*error), acknowledged.remove(at));
             partitions.push((*at, Told { error, acknowledged, ..Told::default() }));
         }
-        // Of what the member does not read any more, too.
+        // Also report acknowledgements for partitions that have left the session.
         let others = acknowledged.into_iter();
         partitions.extend(
             others.map(|(at, outcome)| (at, Told { acknowledged: Some(outcome), ..Told::default() })),
@@ -89,7 +89,7 @@ impl DelayedShareFetch {
         response(*to, &image, listener_name, config.settings.lock_ms, partitions)
     }
 
-    /// Looks until there is something, or the time is up.
+    /// Tries to acquire records until there is a result or `max_wait_ms` expires.
     async fn wait(&self, config: &ShareGroupConfig) -> Found {
         let found = self.look(config, None, self.params.max_wait_ms == 0);
         if found.is_news || self.params.max_wait_ms == 0 {
@@ -108,7 +108,8 @@ impl DelayedShareFetch {
         }
     }
 
-    /// Takes what there is, if it is enough or must do. What comes later wakes `parked`.
+    /// Acquires the available records if they reach `min_bytes` or `must_do` is set. Later changes wake
+    /// `parked`.
     fn look(&self, config: &ShareGroupConfig, parked: Option<&Arc<Parked>>, must_do: bool) -> Found {
         let ShareFetchParams { owner, min_bytes, max_bytes, .. } = &self.params;
         let mut wanted = self.params.wanted;
@@ -136,7 +137,7 @@ impl DelayedShareFetch {
         }
         let (mut bytes_left, mut to_come) = (*max_bytes, shares.len());
         for (at, share) in shares {
-            // Each has its part, and what those before it have left.
+            // Each partition gets an equal share of the remaining bytes.
             let part = bytes_left / to_come.max(1);
             to_come -= 1;
             if wanted.max_records <= 0 {

@@ -1,4 +1,4 @@
-//! What is set for share groups, read once until it changes.
+//! Share group configurations, cached until they change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,15 +16,15 @@ use crate::config::dynamic::DynamicConfig;
 use crate::metadata::cache::MetadataCache;
 use crate::share::has_dead_letters;
 
-/// Groups whose configuration is kept at most.
+/// The maximum number of cached group configurations.
 const MOST: usize = 10_000;
 
-/// Where a partition begins of which nothing was handed out yet.
+/// `share.auto.offset.reset`: where a group starts in a partition that it has no state for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reset {
     Earliest,
     Latest,
-    /// With the records that are so many milliseconds old.
+    /// At the first record that is at most this many milliseconds old.
     ByDuration(i64),
 }
 
@@ -38,18 +38,18 @@ impl Reset {
     }
 }
 
-/// What is set for one share group.
+/// The configuration of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShareGroupConfig {
     pub(crate) settings: Settings,
     pub(crate) reset: Reset,
-    /// Whether records of open and aborted transactions are left out.
+    /// Whether records of open and aborted transactions are skipped (`read_committed`).
     pub(crate) reads_committed: bool,
-    /// Whether members may hold on to a record for longer.
+    /// Whether members may renew acquisition locks.
     pub(crate) may_renew: bool,
-    /// The topic that gets what is given up; empty for none.
+    /// The dead-letter queue topic; empty for none.
     pub(crate) dead_letter_topic: String,
-    /// Whether it gets key and value, too.
+    /// Whether dead letters include the original key and value.
     pub(crate) copies_dead_letters: bool,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct ShareGroupConfigs {
 }
 
 impl ShareGroupConfigs {
-    /// Something was set anew.
+    /// Clears the cache after a configuration change.
     pub(super) fn changed(&self) {
         self.known.lock().clear();
     }

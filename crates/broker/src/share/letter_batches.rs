@@ -1,4 +1,4 @@
-//! What is written to a dead-letter queue: a record for each one that was given up, whose headers tell where it comes from and why.
+//! Builds dead-letter batches: one record per failed record, with its origin and cause in the headers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,16 +11,16 @@ use super::originals::Originals;
 use super::share_partition::LedSharePartition;
 use crate::lifecycle::clock::wall_ms;
 
-/// Bytes of a batch that key and value leave to its header, and to the headers of a record.
+/// The bytes of a batch reserved for the batch header and a record's headers.
 const HEADERS: usize = 4 * 1024;
 
-/// The batches for records of one partition, one after the other.
+/// Builds the dead-letter batches of one partition in order.
 pub(super) struct LetterBatches {
     share: Arc<LedSharePartition>,
     config: Arc<ShareGroupConfig>,
-    /// What is in no batch yet.
+    /// The offset ranges that are not in a batch yet.
     ranges: VecDeque<DeadLetters>,
-    /// Key and value of records at the front.
+    /// The keys and values already read for the first range.
     found: Option<Originals>,
     max_bytes: usize,
 }
@@ -35,7 +35,7 @@ impl LetterBatches {
         LetterBatches { share, config, ranges: ranges.into(), found: None, max_bytes }
     }
 
-    /// The next batch, as large as may be.
+    /// Builds the next batch, up to the size limit.
     pub(super) fn next_batch(&mut self) -> Option<Vec<u8>> {
         let mut batch = BatchBuilder::new(0);
         while let Some(range) = self.ranges.front().copied() {
@@ -65,7 +65,7 @@ impl LetterBatches {
         (batch.count() > 0).then(|| batch.build())
     }
 
-    /// The first record is in a batch.
+    /// Advances past the first record.
     fn step(&mut self) {
         let Some(range) = self.ranges.front_mut() else { return };
         range.first += 1;
@@ -85,10 +85,10 @@ impl LetterBatches {
         found
     }
 
-    /// What the headers of the first record say, in Kafka's names.
+    /// Returns the headers for the range's first record, with Kafka's names.
     fn told(&self, range: &DeadLetters) -> [(&'static [u8], Vec<u8>); 6] {
         let is_often = range.delivery_count >= self.config.settings.delivery_limit;
-        // An earlier leader knew why; that is not stored.
+        // The cause is not persisted, so it is inferred after a leader change.
         let cause = range.cause.unwrap_or(match is_often {
             true => DeadLetterCause::Undelivered,
             false => DeadLetterCause::Rejected,

@@ -1,8 +1,8 @@
-//! Share groups (KIP-932) on this node: records that several members read together.
+//! Share groups (KIP-932): several members consume the same partitions cooperatively.
 //!
-//! Who leads a partition has it in memory as each group reads it ([`SharePartitionManager`]); what came of records is stored by the
-//! share coordinator, on whichever node leads the partition of `__share_group_state` ([`Persister`], [`ShareCoordinator`]). What is
-//! decided is decided in `ottla-share`.
+//! A partition's leader keeps each group's delivery state in memory ([`SharePartitionManager`]). The share
+//! coordinator, which is the leader of a `__share_group_state` partition, persists it ([`Persister`],
+//! [`ShareCoordinator`]). The state machines are in `ottla-share`.
 
 mod connection;
 mod dead_letters;
@@ -29,15 +29,15 @@ pub(crate) use share_partition_manager::{Said, SharePartitionManager};
 
 use ottla_metadata::Image;
 
-/// The feature that says whether share groups are served.
+/// The feature that enables share groups.
 const SHARE_VERSION: &str = "share.version";
 
-/// Whether the cluster serves share groups.
+/// Returns whether share groups are enabled in the cluster.
 pub(crate) fn is_served(image: &Image) -> bool {
     image.features.level(SHARE_VERSION) >= 1
 }
 
-/// Whether its share groups have dead-letter queues (KIP-1191).
+/// Returns whether share groups support dead-letter queues (KIP-1191).
 pub(crate) fn has_dead_letters(image: &Image) -> bool {
     image.features.level(SHARE_VERSION) >= 2
 }

@@ -1,4 +1,4 @@
-//! Key and value of records that were given up, read again from their log for the dead-letter queue.
+//! Reads the keys and values of failed records back from the log for the dead-letter queue.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +8,23 @@ use tracing::debug;
 use super::group_config::ShareGroupConfig;
 use super::share_partition::LedSharePartition;
 
-/// So much of a log is read at once.
+/// The maximum size of one log read.
 const READ_BYTES: usize = 1024 * 1024;
 
 /// Key and value of a record.
 pub(super) type Content = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// What was found of a range of records.
+/// The records read for an offset range.
 #[derive(Debug, Default)]
 pub(super) struct Originals {
-    /// By offset. What is missing is gone from the log, or too large to be copied.
+    /// By offset. A missing record has been deleted from the log or is too large to copy.
     pub(super) records: BTreeMap<i64, Content>,
-    /// The last offset that was looked for.
+    /// The last offset that the read covered.
     pub(super) through: i64,
 }
 
 impl LedSharePartition {
-    /// Reads the records from `first` on, at most to `last`, `most` bytes of them: the others are asked for again.
+    /// Reads up to `most` bytes of the records from `first` to `last`. The caller reads again for the rest.
     pub(super) fn originals(
         &self,
         first: i64,
@@ -41,14 +41,14 @@ impl LedSharePartition {
         match bytes {
             Ok(bytes) => pick(&bytes, first, last, most),
             Err(why) => {
-                debug!("{} cannot be read from offset {first} on for its dead-letter queue: {why}", self.key);
+                debug!("failed to read {} from offset {first} for its dead-letter queue: {why}", self.key);
                 none
             }
         }
     }
 }
 
-/// The records of a range that are in these batches, `most` bytes of them.
+/// Extracts up to `most` bytes of the records from `first` to `last` from these batches.
 fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
     let mut found = Originals { records: BTreeMap::new(), through: last };
     let (mut decompressor, mut taken, mut end) = (Decompressor::new(), 0, first);
@@ -59,7 +59,7 @@ fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
         }
         end = end.max(header.next_offset());
         let is_plain = header.compression() == Some(Compression::None);
-        // What a batch becomes is bounded: nobody knows before.
+        // Bound the decompressed size, which is not known in advance.
         let cap = if is_plain { bytes.len() } else { most };
         if header.is_control() {
             continue;
@@ -69,7 +69,7 @@ fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
         for record in records.map_while(Result::ok).filter(|record| wanted(&record.offset)) {
             let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
             if size > most {
-                // The queue would not take it.
+                // The queue would reject it.
                 continue;
             }
             if taken + size > most {
@@ -81,7 +81,7 @@ fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
             found.records.insert(record.offset, content);
         }
     }
-    // Nothing was read where the log does not have it any more.
+    // If the log no longer has the records, nothing was read and the whole range counts as covered.
     if end > first {
         found.through = last.min(end - 1);
     }

@@ -1,4 +1,5 @@
-//! The way to the share coordinator (Kafka's `DefaultStatePersister`): on this node or another one, again when it moves.
+//! The client of the share coordinator (Kafka's `DefaultStatePersister`). It calls the local or a remote
+//! coordinator and retries when the coordinator moves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,12 @@ use crate::coordinator::{InterBrokerChannel, partition_for};
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
 
-/// The pause before a coordinator is asked again that was not there; it doubles up to the second.
+/// The initial and maximum backoff while the coordinator is unavailable. It doubles after each attempt.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
-/// So long a coordinator is looked for.
+/// How long to retry while the coordinator is unavailable.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Stores and reads what groups have read.
+/// Reads and writes the persistent state of share partitions.
 pub(crate) struct Persister {
     config: Arc<DynamicConfig>,
     metadata: Arc<MetadataCache>,
@@ -47,13 +48,13 @@ impl Persister {
         !class.is_empty() && class != "org.apache.kafka.server.share.persister.NoOpStatePersister"
     }
 
-    /// The partition of `__share_group_state` that has a share partition.
+    /// Returns the `__share_group_state` partition that stores this share partition.
     pub(crate) fn partition_of(&self, key: &SharePartitionKey) -> i32 {
         let configured = self.config.file().settings().int("share.coordinator.state.topic.num.partitions");
         partition_for(&self.metadata.image(), topic_names::SHARE, &key.to_string(), configured)
     }
 
-    /// Asks until there is an answer that will not change by asking again, or nobody has the patience.
+    /// Sends a request to the coordinator, retrying until the timeout while the coordinator is unavailable.
     pub(crate) async fn ask(&self, key: &SharePartitionKey, request: Request) -> Response {
         if !self.stores_state() {
             return Ok(Stored::default());
@@ -72,7 +73,7 @@ impl Persister {
         }
     }
 
-    /// Asks about several partitions of a group, side by side; in their order.
+    /// Sends requests for several partitions of a group concurrently. The responses are in request order.
     pub(crate) async fn ask_all(
         self: &Arc<Self>,
         group_id: &str,
@@ -85,7 +86,7 @@ impl Persister {
             let persister = self.clone();
             calls.spawn(async move { (at, persister.ask(&key, request).await) });
         }
-        // Whoever does not answer is as good as not there.
+        // A task that ends without a response counts as an unavailable coordinator.
         let mut answers = vec![Err(ErrorCode::CoordinatorNotAvailable); places.len()];
         while let Some(done) = calls.join_next().await {
             if let Ok((at, answer)) = done {

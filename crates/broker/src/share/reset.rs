@@ -1,4 +1,4 @@
-//! Where a group begins to read a partition of which nothing was handed out to it yet.
+//! Resolves `share.auto.offset.reset` for a partition in which the group has no start offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +10,11 @@ use super::group_config::Reset;
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::{Asker, Moment, Partition};
 
-/// Right after an election it is not known yet what is committed: so often it is asked, with a pause.
+/// The number of attempts and the pause between them. Right after a leader election the high watermark is not
+/// known yet.
 const TRIES: (u32, Duration) = (500, Duration::from_millis(10));
 
-/// The offset that `reset` stands for now.
+/// Returns the offset that `reset` currently refers to.
 pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i64, ErrorCode> {
     let asker = Asker::Consumer { read_committed: false };
     let ask = |moment| partition.offset_of(moment, asker, -1).map(|found| found.map(|found| found.offset));
@@ -22,7 +23,7 @@ pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i
             Reset::Earliest => ask(Moment::Earliest),
             Reset::Latest => ask(Moment::Latest),
             Reset::ByDuration(ms) => match ask(Moment::At(wall_ms().saturating_sub(ms))) {
-                // Nothing is that young.
+                // No record is that recent.
                 Ok(None) => ask(Moment::Latest),
                 found => found,
             },

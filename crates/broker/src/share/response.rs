@@ -1,4 +1,4 @@
-//! What a share fetch is answered with: record data as slices of files, and which of the records the member has.
+//! Builds ShareFetch responses: record data as file slices, and the offset ranges that the member acquired.
 
 use ottla_log::Slice;
 use ottla_metadata::Image;
@@ -13,10 +13,10 @@ use uuid::Uuid;
 use super::share_partition::Taken;
 use crate::reply::{ByTopic, Refusal, Reply, ReplyTo};
 
-/// What is said of one partition.
+/// The result for one partition.
 #[derive(Debug, Default)]
 pub(super) struct Told {
-    /// What became of the acknowledgements that came with the request.
+    /// The result of the request's acknowledgements.
     pub(super) acknowledged: Option<Result<(), ErrorCode>>,
     pub(super) taken: Option<Taken>,
     pub(super) error: Option<ErrorCode>,
@@ -25,7 +25,7 @@ pub(super) struct Told {
 /// Host, port and rack.
 type Endpoint = (String, u16, Option<String>);
 
-/// Who leads a partition, for those who were sent to the wrong node: id, epoch, and its endpoint with its rack.
+/// Returns a partition's leader id, leader epoch and endpoint, for redirecting a client.
 pub(crate) fn leader_of(
     image: &Image,
     listener: &str,
@@ -40,7 +40,7 @@ pub(crate) fn leader_of(
     Some((known.leader, known.leader_epoch, endpoint))
 }
 
-/// The answer that says this of partitions.
+/// Builds the response for these partitions.
 pub(super) fn response(
     to: ReplyTo,
     image: &Image,

@@ -10,11 +10,11 @@ use crate::coordinator::{CoordinatorRuntime, ResponseFuture};
 use crate::metadata::topic_names;
 use crate::partition::ReplicaManager;
 
-/// What groups have read, as far as this node coordinates it.
+/// The share coordinator, which persists the delivery state of share partitions.
 pub(crate) type ShareCoordinator = CoordinatorRuntime<Shard>;
 
 impl ShareCoordinator {
-    /// The one of a node with this configuration.
+    /// Creates the coordinator from the node's configuration.
     pub(crate) fn of(config: &NodeConfig) -> ShareCoordinator {
         let settings = config.settings();
         let key = |name: &str| settings.long(&format!("share.coordinator.{name}"));
@@ -26,7 +26,7 @@ impl ShareCoordinator {
         })
     }
 
-    /// Hands a request to the shard of `partition`. The answer is there at once, or comes later.
+    /// Submits a request to the shard of `partition`.
     pub(crate) fn ask(
         &self,
         partition: i32,
@@ -37,14 +37,14 @@ impl ShareCoordinator {
     }
 }
 
-/// Deletes records of `__share_group_state` that nobody needs any more, for ever.
+/// Prunes redundant records from `__share_group_state` until the node stops.
 pub(crate) async fn delete_unneeded(coordinator: Arc<ShareCoordinator>, replicas: Arc<ReplicaManager>) {
     let Some(mut errands) = coordinator.errands() else { return };
     while let Some((index, Errand::Prune(offset))) = errands.recv().await {
         let Ok(partition) = replicas.by_name(topic_names::SHARE, index) else { continue };
         match partition.delete_records(offset) {
-            Ok(start) => debug!("{partition:?} begins at {start}"),
-            Err(error) => warn!("the oldest records of {partition:?} cannot be deleted: {error}"),
+            Ok(start) => debug!("pruned {partition:?} to log start offset {start}"),
+            Err(error) => warn!("failed to prune {partition:?}: {error}"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! One partition as one group reads it, on the node that leads it: what `ottla-share` makes of it behind a lock, and who is woken
-//! when there is something to hand out.
+//! A share partition on its leader (Kafka's `SharePartition`): the `ottla-share` state machine behind a lock,
+//! and the fetches that wait for its records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,23 +21,23 @@ use super::group_config::ShareGroupConfig;
 use crate::partition::wait::Waiters;
 use crate::partition::{Partition, Reader};
 
-/// What a member is given of one partition.
+/// The records that a member acquired from one partition.
 #[derive(Debug)]
 pub(super) struct Taken {
     pub(super) slice: Slice,
     pub(super) acquired: Vec<Acquired>,
 }
 
-/// How a group stands in a partition.
+/// A snapshot of a group's progress in a partition.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ShareFigures {
-    /// The first record that the group is not done with.
+    /// The share-partition start offset: the first record that the group has not finished.
     pub(crate) start_offset: i64,
-    /// What each member has, and without a name what waits to be handed out again.
+    /// The in-flight records per member. The key `None` holds those awaiting redelivery.
     pub(crate) held: BTreeMap<Option<Arc<str>>, Records>,
 }
 
-/// The answer to an acknowledgement.
+/// The immediate or pending result of an acknowledgement.
 pub(super) enum Told {
     Now(Result<(), ErrorCode>),
     Later(oneshot::Receiver<Result<(), ErrorCode>>),
@@ -47,18 +47,18 @@ impl Told {
     pub(super) async fn wait(self) -> Result<(), ErrorCode> {
         match self {
             Told::Now(outcome) => outcome,
-            // It went away, and with it who leads the partition.
+            // The share partition was dropped, so this node no longer leads it.
             Told::Later(answer) => answer.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
         }
     }
 }
 
-/// Records that are given up, and whose.
+/// Records for the dead-letter queue, with their share partition.
 pub(super) type GivenUp = (SharePartitionKey, DeadLetters);
 
 type Led = LedPartition<oneshot::Sender<Result<(), ErrorCode>>>;
 
-/// A partition as a group reads it.
+/// The delivery state of one group in a partition that this node leads.
 pub(crate) struct LedSharePartition {
     pub(super) key: SharePartitionKey,
     pub(super) partition: Arc<Partition>,
@@ -78,24 +78,25 @@ impl LedSharePartition {
         LedSharePartition { key, partition, waiters: Waiters::default(), given_up, led }
     }
 
-    /// What the share coordinator is asked first.
+    /// Returns the request that loads the state from the share coordinator.
     pub(super) fn question(&self) -> Request {
         self.led.lock().question()
     }
 
-    /// Its state is known: it is served from `start` on.
+    /// Starts serving from offset `start` with the loaded state.
     pub(super) fn begin(&self, start: i64, stored: &Stored) {
         self.act(|led| led.begin(start, stored));
         self.waiters.wake_all();
     }
 
-    /// It is served no more; everybody who waits is told why.
+    /// Stops serving and fails all waiters with `why`.
     pub(super) fn end(&self, why: ErrorCode) {
         self.act(|led| led.end(why));
         self.waiters.wake_all();
     }
 
-    /// How the group stands here; nothing while that is not known. Members have records for `lock_ms`.
+    /// Returns the group's progress, or `None` until the state is loaded. `lock_ms` is the acquisition lock
+    /// duration.
     pub(super) fn figures(&self, now_ms: i64, lock_ms: i64) -> Option<ShareFigures> {
         let led = self.led.lock();
         let machine = led.machine()?;
@@ -113,24 +114,25 @@ impl LedSharePartition {
         Some(figures)
     }
 
-    /// Why it is served no more.
+    /// Returns the error that stopped the share partition, if any.
     pub(crate) fn ended(&self) -> Option<ErrorCode> {
         self.led.lock().ended()
     }
 
-    /// No member of the group reads here any more. Whether it can go at once.
+    /// Marks the share partition as unused by the group. Returns whether it can be removed immediately.
     pub(super) fn retire(&self) -> bool {
         let mut led = self.led.lock();
         led.retire();
         led.may_go()
     }
 
-    /// Whether it goes now that everything is stored.
+    /// Returns whether the share partition is retired and all its state is persisted.
     pub(super) fn may_go(&self) -> bool {
         self.led.lock().may_go()
     }
 
-    /// Does something, and brings what follows to whom it concerns. Gives what is to be stored.
+    /// Runs `act` on the state machine and carries out its effects. Also returns the state to persist, if
+    /// any.
     fn act<R>(&self, act: impl FnOnce(&mut Led) -> R) -> (R, Option<Request>) {
         let mut led = self.led.lock();
         let done = act(&mut led);
@@ -138,13 +140,13 @@ impl LedSharePartition {
         while let Some(effect) = led.next_effect() {
             match effect {
                 LedEffect::Store(request) => store = Some(request),
-                // The member may have left: then nobody needs the answer.
+                // The member may have disconnected.
                 LedEffect::Reply { to, outcome } => {
                     let _ = to.send(outcome);
                 }
                 LedEffect::Available => self.waiters.wake_all(),
                 LedEffect::DeadLetter(letters) => {
-                    // Nobody takes them when the node stops: the next leader does.
+                    // Sending fails only during shutdown. The next leader then writes them.
                     let _ = self.given_up.send((self.key.clone(), letters));
                 }
             }
@@ -152,10 +154,11 @@ impl LedSharePartition {
         (done, store)
     }
 
-    /// Gives `member` records that are there, at most `max_bytes` of them but for the first batch; nothing while there are none.
+    /// Acquires up to `max_bytes` of available records for `member`; the first batch may be larger. Returns
+    /// `None` if there are none.
     ///
     /// # Errors
-    /// The partition is not served here (any more), or its log cannot be read.
+    /// Fails if the partition is not served here or its log cannot be read.
     pub(super) fn take(
         &self,
         now_ms: i64,
@@ -165,12 +168,12 @@ impl LedSharePartition {
         config: &ShareGroupConfig,
     ) -> Result<Option<Taken>, ErrorCode> {
         let look = |offset| self.look(offset, max_bytes, wanted.max_records, config);
-        // What members get is stored with what they say of it.
+        // Acquisitions are not persisted until the records are acknowledged.
         let (taken, _) = self.act(|led| led.take(now_ms, member, wanted, &config.settings, look));
         Ok(taken?.map(|taken| Taken { slice: taken.records.truncated(taken.size), acquired: taken.acquired }))
     }
 
-    /// What the log has from an offset on.
+    /// Reads batches from the log, starting at `offset`.
     fn look(
         &self,
         offset: i64,
@@ -193,7 +196,7 @@ impl LedSharePartition {
             parsed.map_err(|why| {
                 let key = &self.key;
                 error!(
-                    "{key}: a batch at {at} of what was read from offset {offset} on cannot be handed out: {why}"
+                    "{key}: failed to read the batch header at byte {at} of the read from offset {offset}: {why}"
                 );
                 ErrorCode::UnknownServerError
             })
@@ -213,7 +216,7 @@ impl LedSharePartition {
         self.partition.fetch(&fetch, max_bytes, true, reader)
     }
 
-    /// How many bytes a member would be given now.
+    /// Returns the number of bytes available to a member.
     pub(super) fn waiting_bytes(&self, max_bytes: usize, config: &ShareGroupConfig) -> usize {
         let led = self.led.lock();
         let offset = led.machine().and_then(|machine| machine.next_fetch_offset(&config.settings));
@@ -221,7 +224,7 @@ impl LedSharePartition {
         read.and_then(|read| read.slice).map_or(0, |slice| slice.len())
     }
 
-    /// What `member` says of its records.
+    /// Applies a member's acknowledgements. Also returns the state to persist, if any.
     pub(super) fn acknowledge(
         &self,
         now_ms: i64,
@@ -237,12 +240,12 @@ impl LedSharePartition {
         }
     }
 
-    /// `member` is gone.
+    /// Releases the records acquired by a member that has left.
     pub(super) fn release(&self, member: &str, settings: &Settings) -> Option<Request> {
         self.act(|led| led.release(member, settings)).1
     }
 
-    /// What became of what was to be stored. There may be more by now.
+    /// Reports the result of a state write. Returns the next write, if any.
     pub(super) fn stored(
         &self,
         now_ms: i64,
@@ -252,12 +255,12 @@ impl LedSharePartition {
         self.act(|led| led.stored(now_ms, outcome, settings)).1
     }
 
-    /// The group's dead-letter queue has these, or cannot have them.
+    /// Reports that the dead-letter queue write for these records has succeeded or failed permanently.
     pub(super) fn dead_lettered(&self, letters: &[DeadLetters]) -> Option<Request> {
         self.act(|led| led.dead_lettered(letters)).1
     }
 
-    /// Takes back what members have had for too long.
+    /// Releases the records whose acquisition locks have expired.
     pub(super) fn tick(&self, now_ms: i64, settings: &Settings) -> Option<Request> {
         self.act(|led| led.tick(now_ms, settings)).1
     }

@@ -1,4 +1,4 @@
-//! The partitions that this node leads, as each group reads them, and the sessions of the groups' members (Kafka's
+//! The share partitions that this node leads and the members' share sessions (Kafka's
 //! `SharePartitionManager`).
 
 use std::collections::HashMap;
@@ -25,12 +25,12 @@ use super::reset;
 use super::share_partition::{GivenUp, LedSharePartition, ShareFigures, Told};
 use crate::partition::ReplicaManager;
 
-/// What is to be stored on its way.
+/// A state write in progress.
 type Storing = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
 
-/// What a member says of a partition's records; or why that cannot be taken in.
+/// A member's acknowledgements for one partition, or their validation error.
 pub(crate) type Said = ((Uuid, i32), Result<Vec<Acknowledged>, ErrorCode>);
-/// What becomes of it.
+/// The result of the acknowledgements for one partition.
 pub(crate) type Outcome = ((Uuid, i32), Result<(), ErrorCode>);
 
 /// Share partitions and sessions of this node.
@@ -71,17 +71,17 @@ impl SharePartitionManager {
         &self.replicas
     }
 
-    /// Milliseconds on a clock that never jumps: locks go by it.
+    /// Returns the time on the monotonic clock used for acquisition locks.
     pub(super) fn now_ms(&self) -> i64 {
         self.started.elapsed().as_millis() as i64
     }
 
-    /// What is set for a group.
+    /// Returns a group's configuration.
     pub(crate) fn config(&self, group_id: &str) -> Arc<ShareGroupConfig> {
         self.configs.of(self.replicas.dynamic_config(), self.replicas.metadata(), group_id)
     }
 
-    /// Configurations of groups or brokers have changed.
+    /// Drops the cached configurations after a group or broker configuration change.
     pub(crate) fn reconfigured(&self) {
         self.configs.changed();
     }
@@ -90,7 +90,7 @@ impl SharePartitionManager {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A member asks for records: gives the partitions that it reads.
+    /// Updates the member's session for a ShareFetch and returns the session's partitions.
     pub(crate) fn fetch(
         self: &Arc<Self>,
         owner: &SessionOwner,
@@ -103,26 +103,26 @@ impl SharePartitionManager {
         self.sessions.lock().fetch(owner, epoch, number, added, left_out)
     }
 
-    /// A member acknowledges records without asking for others.
+    /// Advances the member's session for a ShareAcknowledge.
     pub(crate) fn step(&self, owner: &SessionOwner, epoch: i32) -> Result<(), SessionError> {
         self.sessions.lock().acknowledge(owner, epoch)
     }
 
-    /// The member has been told of a partition.
+    /// Records that a response to the member has included this partition.
     pub(super) fn told(&self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
         self.sessions.lock().told(owner, topic_id, partition);
     }
 
-    /// The member reads no more: what it has is for others.
+    /// Closes the member's session and releases its acquired records.
     pub(crate) fn close(self: &Arc<Self>, owner: &SessionOwner) {
         self.sessions.lock().close(owner);
         self.release(owner);
     }
 
-    /// The connection is gone on which the member had its session.
+    /// Closes the member's session and releases its records if the session was on this connection.
     pub(super) fn disconnected(self: &Arc<Self>, owner: &SessionOwner, connection: u64) {
         if self.sessions.lock().disconnected(owner, connection) {
-            debug!("the connection of member {} of share group {} is gone", owner.member_id, owner.group_id);
+            debug!("member {} of share group {} disconnected", owner.member_id, owner.group_id);
             self.release(owner);
         }
     }
@@ -139,7 +139,7 @@ impl SharePartitionManager {
         }
     }
 
-    /// How groups, or one of them, stand in the partitions that they read here.
+    /// Returns the progress of one group, or of all groups, in the partitions that this node leads.
     pub(crate) fn figures(&self, group_id: Option<&str>) -> Vec<(SharePartitionKey, ShareFigures)> {
         let all = match group_id {
             Some(group_id) => self.of_group(group_id),
@@ -157,31 +157,31 @@ impl SharePartitionManager {
         self.led.read().values().filter(|share| share.key.group_id == group_id).cloned().collect()
     }
 
-    /// The partition as the group reads it, if it is served.
+    /// Returns the share partition if it is in memory.
     pub(super) fn led(&self, key: &SharePartitionKey) -> Option<Arc<LedSharePartition>> {
         self.led.read().get(key).cloned()
     }
 
-    /// What groups give up, for whoever takes it to their dead-letter queues: there is one who does.
+    /// Takes the receiver of dead letters. Only the first call returns it.
     pub(super) fn given_up(&self) -> Option<mpsc::UnboundedReceiver<GivenUp>> {
         self.to_queues.lock().take()
     }
 
-    /// Takes a share partition out, unless another one has taken its place.
+    /// Removes a share partition unless it has been replaced.
     fn forget(&self, share: &Arc<LedSharePartition>) {
         let mut led = self.led.write();
         if led.get(&share.key).is_some_and(|now| Arc::ptr_eq(now, share)) {
             led.remove(&share.key);
         }
         drop(led);
-        // Who waits there begins anew.
+        // Waiting fetches look the partition up again.
         share.waiters.wake_all();
     }
 
-    /// The partition as the group reads it. Its state is read where it is not known yet.
+    /// Returns the share partition. On first use, creates it and starts loading its state.
     ///
     /// # Errors
-    /// This node does not lead the partition, or it could not be served.
+    /// Fails if this node does not lead the partition or the share partition has stopped with an error.
     pub(crate) fn get(
         self: &Arc<Self>,
         group_id: &str,
@@ -213,7 +213,7 @@ impl SharePartitionManager {
         Ok(share)
     }
 
-    /// Reads what is stored of a share partition, and serves it.
+    /// Loads a share partition's state and starts serving it.
     async fn begin(self: Arc<Self>, share: Arc<LedSharePartition>) {
         let stored = self.persister.ask(&share.key, share.question()).await;
         let begun = match stored {
@@ -226,17 +226,18 @@ impl SharePartitionManager {
         };
         match begun {
             Ok((start, stored)) => {
-                debug!("{} goes on at offset {start}", share.key);
+                debug!("initialized share partition {} at offset {start}", share.key);
                 share.begin(start, &stored);
             }
             Err(error) => {
-                info!("{} cannot be served: its state cannot be read: {error}", share.key);
+                info!("failed to load the state of share partition {}: {error}", share.key);
                 share.end(told_to_member(error));
             }
         }
     }
 
-    /// What a member says of records, or why that cannot be taken in. It is taken in at once; what becomes of it, [`heard`] tells.
+    /// Applies a member's acknowledgements immediately. Pass the return value to [`heard`] to wait for the
+    /// results.
     pub(super) fn say(self: &Arc<Self>, owner: &SessionOwner, said: &[Said]) -> Vec<((Uuid, i32), Told)> {
         let told = |(at, ranges): &Said| match ranges {
             Ok(ranges) => (*at, self.acknowledge(owner, *at, ranges)),
@@ -245,7 +246,7 @@ impl SharePartitionManager {
         said.iter().map(told).collect()
     }
 
-    /// As [`SharePartitionManager::say`], and waits for what becomes of it.
+    /// Like [`SharePartitionManager::say`], and waits for the results.
     pub(crate) async fn acknowledge_all(
         self: &Arc<Self>,
         owner: &SessionOwner,
@@ -254,7 +255,7 @@ impl SharePartitionManager {
         heard(self.say(owner, said)).await
     }
 
-    /// What a member says of records of one partition.
+    /// Applies a member's acknowledgements for one partition.
     fn acknowledge(
         self: &Arc<Self>,
         owner: &SessionOwner,
@@ -274,8 +275,8 @@ impl SharePartitionManager {
         told
     }
 
-    /// Has something stored, and what comes up meanwhile. Where the coordinator is on this node and has no replicas to wait for,
-    /// all is done when this returns.
+    /// Persists the state, and then any changes made in the meantime. If the coordinator is local and has no
+    /// followers to wait for, this completes before returning; otherwise it continues in a task.
     pub(super) fn store(self: &Arc<Self>, share: &Arc<LedSharePartition>, store: Option<Request>) {
         let Some(mut store) = store else { return };
         loop {
@@ -305,7 +306,7 @@ impl SharePartitionManager {
         Box::pin(async move { persister.ask(&key, store).await.map(drop) })
     }
 
-    /// What became of it; gives what is to be stored next.
+    /// Handles the result of a state write and returns the next write, if any.
     fn stored(
         self: &Arc<Self>,
         share: &Arc<LedSharePartition>,
@@ -313,14 +314,17 @@ impl SharePartitionManager {
     ) -> Option<Request> {
         let settings = self.config(&share.key.group_id).settings;
         let next = share.stored(self.now_ms(), outcome, &settings);
-        // Records that are given back may be locked anew or run out of time by then.
+        // Released records may have been acquired again, or their locks may have expired.
         self.schedule(share.next_deadline());
         let has_ended = share.ended().is_some();
         match outcome {
             Err(error) if has_ended => {
-                info!("{} is served anew: its state cannot be stored: {error}", share.key);
+                info!(
+                    "failed to persist the state of share partition {}: {error}; it will be reloaded",
+                    share.key
+                );
             }
-            Err(error) => info!("the state of {} could not be stored: {error}", share.key),
+            Err(error) => info!("failed to persist the state of share partition {}: {error}", share.key),
             Ok(()) => {}
         }
         if has_ended || next.is_none() && share.may_go() {
@@ -329,7 +333,7 @@ impl SharePartitionManager {
         next
     }
 
-    /// This node does not lead the partition any more, or it is gone.
+    /// Stops the share partitions of a partition that was deleted or that this node no longer leads.
     pub(crate) fn partition_left(&self, topic_id: Uuid, partition: i32) {
         if self.led.read().is_empty() {
             return;
@@ -342,7 +346,7 @@ impl SharePartitionManager {
         }
     }
 
-    /// Share groups are not served any more.
+    /// Drops all sessions and share partitions when share groups are disabled.
     pub(crate) fn clear(&self) {
         self.sessions.lock().clear();
         let gone: Vec<_> = self.led.write().drain().map(|(_, share)| share).collect();
@@ -359,7 +363,7 @@ impl SharePartitionManager {
         }
     }
 
-    /// Takes records back that members have had for too long, for ever.
+    /// Expires acquisition locks until the node stops.
     pub(crate) async fn run_timers(self: Arc<Self>) {
         loop {
             let wait_ms = self.next_tick_ms.load(Ordering::SeqCst).saturating_sub(self.now_ms());
@@ -379,7 +383,7 @@ impl SharePartitionManager {
     }
 }
 
-/// What has become of what a member said, for each partition.
+/// Waits for the acknowledgement result of each partition.
 pub(super) async fn heard(told: Vec<((Uuid, i32), Told)>) -> Vec<Outcome> {
     let mut outcomes = Vec::with_capacity(told.len());
     for (at, told) in told {

@@ -1,4 +1,4 @@
-//! Requests to the share coordinator of another node: each about one share partition.
+//! Requests to a remote share coordinator, each for one share partition.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::*;
@@ -6,10 +6,10 @@ use ottla_share::{Request, Response, SharePartitionKey, Stored};
 
 use crate::coordinator::InterBrokerChannel;
 
-/// Nobody has said how many records are done with.
+/// The value of a field that is not known.
 const UNKNOWN: i32 = -1;
 
-/// The outcome of the one partition that was asked about.
+/// Extracts the single partition's result from a response.
 macro_rules! outcome {
     ($answer:expr) => {{
         let partition = $answer.results.into_iter().flat_map(|topic| topic.partitions).next();
@@ -21,7 +21,7 @@ macro_rules! outcome {
     }};
 }
 
-/// Asks the share coordinator on `broker`.
+/// Sends a request to the share coordinator on `broker`.
 pub(super) async fn ask(
     channel: &InterBrokerChannel,
     broker: i32,

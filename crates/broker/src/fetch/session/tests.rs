@@ -1,4 +1,4 @@
-//! What a session looks at, tells, and forgets.
+//! Tests which partitions a fetch session reads, returns and removes.
 
 use std::cell::RefCell;
 
@@ -18,7 +18,6 @@ fn want(partition: i32, offset: i64) -> FetchPartition {
     }
 }
 
-/// What a test has a look bring.
 type Said = Result<(FetchRead, Option<i32>), ErrorCode>;
 
 fn quiet() -> Said {
@@ -43,7 +42,7 @@ fn edited(edit: impl FnOnce(&mut FetchRead)) -> Said {
     Ok((read, preferred))
 }
 
-/// A session over partitions of its own, all of which say the same.
+/// A session over test partitions that all return the same result.
 struct Bench {
     session: FetchSession,
     partitions: Vec<Arc<Partition>>,
@@ -58,7 +57,7 @@ impl Bench {
         Bench { session, partitions, _dir }
     }
 
-    /// Looks, and says at whom.
+    /// Reads the due partitions and returns the results and the indexes read.
     fn look(&mut self, says: impl Fn(&FetchPartition) -> Said) -> (Reads, Vec<i32>) {
         let looked = RefCell::new(Vec::new());
         let look = self.session.read(
@@ -73,7 +72,7 @@ impl Bench {
         (look, looked.into_inner())
     }
 
-    /// One request with its answer: whom it looked at, whom it told of.
+    /// Runs one request and returns the partitions that were read and those in the response.
     fn turn(
         &mut self,
         named: Vec<FetchPartition>,
@@ -98,14 +97,14 @@ fn only_what_moved_is_looked_at() {
     assert_eq!(bench.turn(vec![], |_| quiet()), (vec![], vec![]));
     bench.partitions[2].waiters().wake_all();
     bench.partitions[2].waiters().wake_all();
-    assert_eq!(bench.turn(vec![], |_| quiet()), (vec![2], vec![]), "moved, but there is nothing new");
+    assert_eq!(bench.turn(vec![], |_| quiet()), (vec![2], vec![]), "notified, but nothing changed");
     bench.partitions[1].waiters().wake_all();
     let higher = |_: &FetchPartition| edited(|read| read.high_watermark = 6);
     assert_eq!(bench.turn(vec![want(3, 6)], higher), (vec![1, 3], vec![1, 3]));
     assert_eq!(bench.turn(vec![], higher), (vec![], vec![]));
     bench.partitions[0].waiters().wake_all();
     let begun_later = |_: &FetchPartition| edited(|read| read.log_start_offset = 4);
-    assert_eq!(bench.turn(vec![], begun_later), (vec![0], vec![0]), "a log's start is news, too");
+    assert_eq!(bench.turn(vec![], begun_later), (vec![0], vec![0]), "a new log start offset is sent too");
 }
 
 #[test]
@@ -146,8 +145,8 @@ fn what_is_not_settled_is_looked_at_again() {
     assert!(look.is_urgent);
     bench.session.answer(look, true);
     let again = bench.turn(vec![], says);
-    assert_eq!(again, (vec![0, 1, 2, 3], vec![0, 3]), "errors and cuts are told each time");
-    // Unserved ones go before those that the request names.
+    assert_eq!(again, (vec![0, 1, 2, 3], vec![0, 3]), "errors and diverging epochs are always sent");
+    // Left-over partitions are read before those that the request names.
     assert_eq!(bench.turn(vec![want(4, 5)], says).0, [0, 1, 2, 3, 4]);
     assert_eq!(bench.turn(vec![], |_| quiet()).0, [0, 1, 2, 3]);
     assert_eq!(bench.turn(vec![], |_| quiet()).0, [0; 0]);
@@ -170,7 +169,7 @@ fn a_look_that_is_not_worth_an_answer_is_forgotten_but_for_who_is_to_join() {
     bench.session.wait_on(&look, false);
     let (look, _) = bench.look(says);
     assert_eq!(told(bench.session.answer(look, false)), [0; 0]);
-    assert_eq!(bench.turn(vec![], says).0, [1], "the next fetch may bring it in");
+    assert_eq!(bench.turn(vec![], says).0, [1], "the next fetch may add the follower to the ISR");
 }
 
 #[test]
@@ -184,7 +183,7 @@ fn what_is_forgotten_is_watched_no_more_and_its_place_is_used_again() {
     assert_eq!(bench.turn(vec![], |_| quiet()), (vec![], vec![]));
     assert_eq!(bench.turn(vec![want(1, 9)], |_| quiet()), (vec![1], vec![1]), "it is new again");
     assert_eq!(bench.session.partitions.len(), 3);
-    // A partition that was made anew is another one.
+    // A recreated partition is watched again.
     let (_dir, fresh) = testing::partitions(3);
     bench.partitions[2].waiters().wake_all();
     bench.partitions = fresh;
@@ -211,7 +210,8 @@ impl Consumer {
         Consumer { session, partitions, _dir }
     }
 
-    /// Looks at what the session holds for worth it, of which the first `there` exist; says at whom.
+    /// Reads the due partitions, of which the first `there` exist, and returns the results and the indexes
+    /// read.
     fn look(&mut self, max_bytes: usize, there: usize) -> (Reads, Vec<i32>) {
         let looked = RefCell::new(Vec::new());
         let look = self.session.read(
@@ -230,7 +230,7 @@ impl Consumer {
         (look, looked.into_inner())
     }
 
-    /// One request with its answer: whom it looked at, and whose records it got.
+    /// Runs one request and returns the partitions that were read and those that returned records.
     fn turn(&mut self, named: Vec<FetchPartition>, max_bytes: usize) -> (Vec<i32>, Vec<i32>) {
         self.session.update(named, &[]);
         let (look, looked) = self.look(max_bytes, self.partitions.len());
@@ -243,15 +243,15 @@ impl Consumer {
 #[test]
 fn a_consumer_is_served_by_turns_and_at_the_cost_of_what_moved() {
     let mut consumer = Consumer::new(3);
-    // Room for one batch of each answer.
+    // Each response has space for one batch.
     let (first, second) = (consumer.turn(vec![], 100), consumer.turn(vec![want(0, 1)], 100));
     assert_eq!(first, (vec![0, 1, 2], vec![0]));
-    assert_eq!(second, (vec![1, 2, 0], vec![1]), "who had nothing goes first");
+    assert_eq!(second, (vec![1, 2, 0], vec![1]), "unserved partitions are read first");
     assert_eq!(consumer.turn(vec![want(1, 1)], 100), (vec![2, 1], vec![2]));
-    // Not named: the consumer has not taken these records yet.
+    // The request omits the partition: the consumer has not consumed these records yet.
     assert_eq!(consumer.turn(vec![], 100), (vec![2], vec![2]));
     assert_eq!(consumer.turn(vec![want(2, 1)], 100), (vec![2], vec![]));
-    assert_eq!(consumer.turn(vec![], 100), (vec![], vec![]), "all is read and nothing moves");
+    assert_eq!(consumer.turn(vec![], 100), (vec![], vec![]), "everything is read and nothing changed");
     testing::append(&consumer.partitions[1], 1, "news");
     assert_eq!(consumer.turn(vec![], 100), (vec![1], vec![1]));
 }
@@ -260,10 +260,10 @@ fn a_consumer_is_served_by_turns_and_at_the_cost_of_what_moved() {
 fn what_is_missing_stays_in_sight_and_what_is_deleted_comes_into_it() {
     let mut consumer = Consumer::new(3);
     let (look, _) = consumer.look(1000, 2);
-    assert_eq!((look.missing, look.is_urgent), (1, false), "no reason to answer at once");
+    assert_eq!((look.missing, look.is_urgent), (1, false), "a missing partition does not complete the fetch");
     consumer.session.wait_on(&look, false);
     let (look, looked) = consumer.look(1000, 2);
-    assert_eq!((look.missing, looked), (1, vec![0, 1, 2]), "what is unread, and what is missing");
+    assert_eq!((look.missing, looked), (1, vec![0, 1, 2]), "unread and missing partitions stay due");
     assert_eq!(told(consumer.session.answer(look, false)), [0, 1, 2]);
     consumer.turn(vec![want(0, 1), want(1, 1), want(2, 1)], 1000);
     assert_eq!(consumer.turn(vec![], 1000).0, [0; 0]);
@@ -294,6 +294,6 @@ fn a_nearer_replica_and_a_cut_are_told_each_time() {
     assert!(look.is_urgent);
     bench.session.answer(look, true);
     assert_eq!(bench.turn(vec![], says).1, [0, 1]);
-    assert_eq!(bench.turn(vec![], |_| quiet()).1, [1], "after a cut the watermark is told");
+    assert_eq!(bench.turn(vec![], |_| quiet()).1, [1], "the high watermark is resent after truncation");
     assert_eq!(bench.turn(vec![], |_| quiet()).1, [0; 0]);
 }

@@ -1,4 +1,4 @@
-//! How sessions begin, go on, give way and end.
+//! Tests the creation, continuation, eviction and closing of fetch sessions.
 
 use std::cell::RefCell;
 
@@ -22,7 +22,7 @@ fn request((id, epoch): (i32, i32), wanted: &[(i32, i64)], forgotten: &[i32]) ->
     SessionRequest { id, epoch, uses_ids: false, wanted, forgotten }
 }
 
-/// One request, which gets the first of the ids from 7 on that is free, if it begins a session.
+/// Runs one request. A new session gets the first free id from 7 up.
 fn context(
     sessions: &FetchSessionCache,
     session: (i32, i32),
@@ -35,12 +35,12 @@ fn context(
     sessions.context(request(session, wanted, forgotten), now_ms, || ALWAYS_PARTITIONS, random)
 }
 
-/// The session's id; [`NO_SESSION`] where it is not kept.
+/// Returns the session id, or [`NO_SESSION`] if the session is not cached.
 fn id(context: Result<FetchContext, SessionError>) -> i32 {
     context.expect("served").session.lock().id()
 }
 
-/// What the answer would look at, with the offsets it begins at.
+/// Returns the due partitions with their fetch offsets.
 fn looked(context: &FetchContext) -> Vec<(i32, i64)> {
     let seen = RefCell::new(Vec::new());
     let mut session = context.session.lock();
@@ -60,7 +60,7 @@ fn looked(context: &FetchContext) -> Vec<(i32, i64)> {
 fn a_session_begins_goes_on_and_ends() {
     let sessions = FetchSessionCache::of_consumers(2);
     let first = context(&sessions, (0, 0), &[(0, 5), (1, 5), (1, 6)], &[], 0).unwrap();
-    assert_eq!(looked(&first), [(0, 5), (1, 6)], "what is named twice is served once, as it was named last");
+    assert_eq!(looked(&first), [(0, 5), (1, 6)], "the last duplicate wins");
     assert!(first.is_full && first.next_epoch == 1 && first.partitions == 2);
     assert_eq!(first.session.lock().id(), 7);
     let next = context(&sessions, (7, 1), &[(2, 0), (0, 9)], &[1], 1).unwrap();
@@ -120,10 +120,18 @@ fn a_session_does_not_grow_beyond_all_reason() {
     let sessions = FetchSessionCache::of_consumers(9);
     let many: Vec<(i32, i64)> = (0..=ALWAYS_PARTITIONS as i32).map(|p| (p, 0)).collect();
     let whole = context(&sessions, (0, 0), &many, &[], 0).unwrap();
-    assert_eq!((whole.partitions, id(Ok(whole))), (many.len(), NO_SESSION), "served, not remembered");
+    assert_eq!(
+        (whole.partitions, id(Ok(whole))),
+        (many.len(), NO_SESSION),
+        "served without a cached session"
+    );
     assert_eq!(id(context(&sessions, (0, 0), &many[1..], &[], 0)), 7);
     assert_eq!(context(&sessions, (7, 1), &many[..1], &[], 0).err(), Some(SessionError::NotFound));
-    assert_eq!(context(&sessions, (7, 2), &[], &[], 0).err(), Some(SessionError::NotFound), "it is over");
+    assert_eq!(
+        context(&sessions, (7, 2), &[], &[], 0).err(),
+        Some(SessionError::NotFound),
+        "the session is closed"
+    );
 }
 
 #[test]
@@ -134,15 +142,19 @@ fn ids_are_positive_and_nobody_elses() {
         let random = || *drawn.next().expect("enough numbers");
         id(sessions.context(request((0, 0), &[(0, 0)], &[]), 0, || 0, random))
     };
-    assert_eq!(id_from(&[0, i32::MIN, -2, 5]), i32::MAX - 1, "none, and no sign");
-    assert_eq!(id_from(&[i32::MAX - 1, 5]), 5, "somebody has that one");
+    assert_eq!(id_from(&[0, i32::MIN, -2, 5]), i32::MAX - 1, "ids are neither zero nor negative");
+    assert_eq!(id_from(&[i32::MAX - 1, 5]), 5, "an id in use is skipped");
 }
 
 #[test]
 fn a_client_that_begins_anew_leaves_its_session() {
     let sessions = FetchSessionCache::of_consumers(1);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
-    assert_eq!(id(context(&sessions, (7, INITIAL_EPOCH), &[(1, 0)], &[], 0)), 7, "in its place");
+    assert_eq!(
+        id(context(&sessions, (7, INITIAL_EPOCH), &[(1, 0)], &[], 0)),
+        7,
+        "the new session takes the freed slot"
+    );
     assert_eq!(looked(&context(&sessions, (7, 1), &[], &[], 0).unwrap()), [(1, 0)]);
 }
 

@@ -1,7 +1,8 @@
 //! AlterConfigs (key 33) and IncrementalAlterConfigs (key 44).
 //!
-//! A broker answers for its own keys: changes of broker configuration are checked here, where the file is. What
-//! remains goes to the controller. On a controller's listener everything goes there, loggers excepted.
+//! A broker validates broker configuration changes itself, because it has the static configuration. Valid
+//! changes go to the controller. On a controller listener, everything except logger changes goes straight to
+//! the controller.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -28,15 +29,15 @@ use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 use crate::services::Services;
 
-/// The time the controller gets: these requests have no timeout of their own.
+/// The controller timeout. These requests have none of their own.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What came of a resource.
+/// The result for one resource.
 type Verdict = Result<(), Refused>;
-/// Verdicts by the type and name of the resource.
+/// Results by resource type and name.
 type Verdicts = HashMap<(i8, String), Verdict>;
 
-/// What shall become of one resource.
+/// The requested change to one resource.
 struct Wanted {
     kind: i8,
     name: String,
@@ -44,9 +45,9 @@ struct Wanted {
 }
 
 enum Values {
-    /// These keys and no others.
+    /// The complete new configuration (AlterConfigs).
     Replace(Vec<(String, Option<String>)>),
-    /// Operations by their numbers.
+    /// Keys with their operation codes and values (IncrementalAlterConfigs).
     Change(Vec<(String, i8, Option<String>)>),
 }
 
@@ -150,7 +151,7 @@ fn verdict(error_code: i16, message: Option<String>) -> Verdict {
     }
 }
 
-/// The answers in the order of the request: what was judged here, else what the controller said.
+/// Returns the results in request order: the local result if there is one, else the controller's.
 fn assemble<'a>(
     wanted: &'a [Wanted],
     here: Vec<Option<Verdict>>,
@@ -171,7 +172,7 @@ fn assemble<'a>(
     })
 }
 
-/// What can be said of each resource before the controller is asked; nothing for those it is to decide on.
+/// Validates the resources locally. `None` means that the resource goes on to the controller.
 fn judge(call: &Call<'_>, wanted: &[Wanted]) -> Vec<Option<Verdict>> {
     let services = call.services();
     if call.context.listener == Listener::Controller {
@@ -213,7 +214,7 @@ fn judge_as_broker(
             (Some(Resource::Broker), values) => {
                 let checked =
                     check_node_id(node_id, &one.name).and_then(|()| check_broker(&one.name, values));
-                // What is allowed still has to be written by the controller.
+                // A valid change must still be written by the controller.
                 checked.err().map(Err)
             }
             (Some(Resource::BrokerLogger), Values::Replace(_)) | (None, _) => {
@@ -224,12 +225,12 @@ fn judge_as_broker(
     wanted.iter().map(judge).collect()
 }
 
-/// No key twice, a value wherever one is needed.
+/// Rejects duplicate keys and missing values.
 fn well_formed(values: &Values) -> Verdict {
     let checked = match values {
         Values::Replace(values) => check_replacement(values).map(drop),
         Values::Change(changes) => {
-            // Operations that do not exist are told later, resource by resource: here they need a value.
+            // Unknown operations are reported later, per resource. Here they count as SET.
             let changes: Vec<Change> = changes
                 .iter()
                 .map(|(name, operation, value)| Change {
@@ -244,7 +245,7 @@ fn well_formed(values: &Values) -> Verdict {
     checked.map_err(|error| rules::refusal(&error))
 }
 
-/// A broker changes its own configuration and the cluster's, nobody else's.
+/// Checks that the resource is this broker or the cluster-wide default.
 fn check_node_id(node_id: i32, name: &str) -> Verdict {
     if name.is_empty() {
         return Ok(());
@@ -285,14 +286,14 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
     if matches!(wanted, Values::Change(changes) if !changes.iter().any(|(key, ..)| is_security(key))) {
         return Ok(());
     }
-    // A key store that cannot be read must not wait for the next start to be noticed.
+    // Reject an unreadable key store now, not at the next restart.
     let broken = services.secured.iter().find_map(|listener| listener.check(&next).err());
     broken.map_or(Ok(()), |error| {
-        // Whoever may change a configuration does not learn so what is in the node's files.
+        // The error could reveal the contents of a file that a config provider read, so it is only logged.
         let refers = after.values().any(|value| !references(value).is_empty());
         let why = if refers {
-            warn!("a change of this node's configuration is refused: {error}");
-            "what stands where it refers to is of no use; the log of this node says why".to_owned()
+            warn!("rejected a dynamic configuration change: {error}");
+            "a value resolved by a config provider is invalid; see the node's log for details".to_owned()
         } else {
             error.to_string()
         };

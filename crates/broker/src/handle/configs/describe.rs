@@ -20,7 +20,7 @@ use crate::metadata::topic_names;
 use crate::reply::{Outcome, Refusal};
 use crate::request::Call;
 
-/// What Kafka says of INVALID_REQUEST where there is no better message.
+/// Kafka's default message for INVALID_REQUEST.
 const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or \
                                the message was sent to an incompatible broker. See the broker logs for more details.";
 
@@ -46,7 +46,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     call.reply(&DescribeConfigsResponse { results, ..Default::default() })
 }
 
-/// What the answers to one request come from.
+/// The state and options used to answer one request.
 struct Shown<'a> {
     image: &'a Image,
     configs: &'a BrokerConfigs,
@@ -87,7 +87,7 @@ impl Shown<'_> {
                 let mut all = self.configs.describe_broker();
                 let keys = resource.configuration_keys.as_deref().unwrap_or_default();
                 if keys.iter().any(|key| key == OPS_LISTENER) {
-                    // Where it is, not what was written: the system may have chosen the port.
+                    // Report the bound address, not the configured one: the OS may have chosen the port.
                     all.retain(|config| config.name != OPS_LISTENER);
                     all.extend(self.configs.describe_ops_listener());
                 }

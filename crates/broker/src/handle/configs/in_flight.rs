@@ -1,4 +1,5 @@
-//! What members of share groups have, told with the group's configuration to those who ask for it by its name.
+//! An Ottla extension to DescribeConfigs: the in-flight records of a share group's members, returned only if
+//! the key is requested by name.
 
 use ottla_client::TopicPartition;
 use ottla_client::in_flight::{Held, IN_FLIGHT};
@@ -10,13 +11,14 @@ use ottla_security::authorizer::{Operation, Resource};
 
 use crate::request::Call;
 
-/// Whether it is asked for.
+/// Returns whether the resource requests the in-flight key.
 pub(super) fn is_asked(resource: &DescribeConfigsResource) -> bool {
     let mut keys = resource.configuration_keys.iter().flatten();
     resource.resource_type == GROUP && keys.any(|key| key == IN_FLIGHT)
 }
 
-/// What members of a group have of the partitions that this node leads, as far as the client may know of these.
+/// Lists the group's in-flight records in the partitions that this node leads, limited to what the client may
+/// describe.
 pub(super) fn told(call: &Call<'_>, group: &str) -> Vec<DescribeConfigsResourceResult> {
     let (services, access) = (call.services(), call.access());
     let sees = |on: Resource<'_>| access.as_ref().is_none_or(|access| access.sees(Operation::Describe, on));

@@ -1,5 +1,5 @@
-//! Changes of log levels (KIP-412). This broker's log is set up when it starts and has no loggers with names of
-//! Java classes, so every change is refused with what Kafka says of a logger that does not exist.
+//! Log level changes (KIP-412). Logging is configured at startup and has no Java class loggers, so every
+//! change fails with Kafka's error for an unknown logger.
 
 use ottla_config::alter::Operation;
 use ottla_metadata::Refusal;
@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 
 use super::invalid;
 
-/// Checks changes of the loggers of node `name`; without any change there is nothing to refuse.
+/// Validates logger changes for node `name`. Only an empty list succeeds.
 pub(super) fn check(
     node_id: i32,
     name: &str,

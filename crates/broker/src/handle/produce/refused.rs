@@ -1,4 +1,4 @@
-//! Records that were not appended, and what their client is told.
+//! Per-partition Produce errors and their responses.
 
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
@@ -15,29 +15,29 @@ use super::IDS_FROM;
 use crate::partition::{AppendRefusal, Partition};
 use crate::request::Call;
 
-/// The first version whose answer names the leader (KIP-951).
+/// The first version whose response names the current leader (KIP-951).
 const LEADER_FROM: i16 = 10;
 /// The first version whose clients know KAFKA_STORAGE_ERROR (KIP-112).
 const STORAGE_ERROR_FROM: i16 = 4;
 
-/// Why the records for one partition were not appended.
+/// The reason why one partition's records were not appended.
 pub(super) struct Refused {
     why: AppendRefusal,
     log_start_offset: i64,
 }
 
 impl Refused {
-    /// Refused before the partition saw them.
+    /// Creates an error that was detected before the append.
     pub(super) fn before(error: ErrorCode) -> Refused {
         Refused { why: AppendRefusal::Code(error), log_start_offset: -1 }
     }
 
-    /// Refused because the transaction's coordinator says so.
+    /// Creates an error for a failed transaction verification.
     pub(super) fn unverified(error: ErrorCode, why: String) -> Refused {
         Refused { why: AppendRefusal::Sequence(error, why), log_start_offset: -1 }
     }
 
-    /// Refused by the partition.
+    /// Creates an error for a failed append and updates the partition's metrics.
     pub(super) fn by(partition: &Partition, why: AppendRefusal) -> Refused {
         let mut log_start_offset = -1;
         if is_failure(&why) {
@@ -47,7 +47,7 @@ impl Refused {
         Refused { why, log_start_offset }
     }
 
-    /// The answer; `endpoints` gets the leader that the client should turn to.
+    /// Builds the partition's response. If the leader has moved, adds its endpoint to `endpoints`.
     pub(super) fn told(
         self,
         call: &Call<'_>,
@@ -80,12 +80,12 @@ impl Refused {
                         })
                         .collect();
                 }
-                // The owner of the topic is to learn of it, not only the client.
+                // Log oversized batches at INFO, so that the topic's owner sees them and not only the client.
                 let leave =
                     (error == ErrorCode::MessageTooLarge).then(|| call.services().lines.spend(call.now_ms()));
                 match leave.flatten() {
-                    Some(leave) => info!("refused a batch for {at}: {message}{leave}"),
-                    None => debug!("refused a batch for {at}: {message}"),
+                    Some(leave) => info!("rejected a batch for {at}: {message}{leave}"),
+                    None => debug!("rejected a batch for {at}: {message}"),
                 }
                 response.error_message = Some(message);
             }
@@ -94,13 +94,13 @@ impl Refused {
                 response.error_message = Some(message);
             }
             AppendRefusal::Storage(message) => {
-                // Producers try again and again: a full disk must not be filled with lines about it.
+                // Rate-limited: producers keep retrying, and the log lines must not fill the disk.
                 if let Some(leave) = call.services().lines.spend(call.now_ms()) {
-                    error!("cannot append to {}: {message}{leave}", shown());
+                    error!("failed to append to {}: {message}{leave}", shown());
                 }
                 response.error_code = storage_error(call.version()).code();
             }
-            // Said once by who watches the disk.
+            // The disk space monitor logs this once.
             AppendRefusal::Full(message) => {
                 response.error_code = storage_error(call.version()).code();
                 response.error_message = Some(message);
@@ -110,13 +110,15 @@ impl Refused {
     }
 }
 
-/// Old clients do not know the error, and would give up.
+/// Returns the storage error for this version. Old clients do not know KAFKA_STORAGE_ERROR and would not
+/// retry.
 fn storage_error(version: i16) -> ErrorCode {
     if version < STORAGE_ERROR_FROM { ErrorCode::NotLeaderOrFollower } else { ErrorCode::KafkaStorageError }
 }
 
-/// Whether a refusal counts as failed (Kafka's `failedProduceRequestRate`), and its answer says where the log begins: not
-/// what a client learns of leaders, sizes, damaged batches and disks, and not what is no batch at all.
+/// Returns whether the error counts as a failed produce (Kafka's `failedProduceRequestRate`) and its response
+/// carries the log start offset. Leadership, size, corruption and disk errors do not, nor does data that is
+/// not a batch.
 fn is_failure(refusal: &AppendRefusal) -> bool {
     match refusal {
         AppendRefusal::Code(error) => *error == ErrorCode::NotEnoughReplicas,
@@ -134,7 +136,7 @@ fn is_failure(refusal: &AppendRefusal) -> bool {
     }
 }
 
-/// Tells the client who leads, so that it need not ask (KIP-951).
+/// Adds the current leader to the response, which saves the client a Metadata request (KIP-951).
 fn current_leader(
     call: &Call<'_>,
     topic: &TopicProduceDataView<'_>,
@@ -162,7 +164,7 @@ fn current_leader(
     }
 }
 
-/// `topic-0` for a log line, also where the client gave the topic's id alone.
+/// Formats a partition as `topic-0` for a log line, even if the client sent only the topic id.
 fn shown(image: &Image, name: &str, id: Uuid, index: i32) -> String {
     match image.topics.by_id(id).filter(|_| name.is_empty()) {
         Some(topic) => format!("{}-{index}", topic.name),

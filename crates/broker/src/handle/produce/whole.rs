@@ -1,4 +1,4 @@
-//! What a produce request is as a whole, seen before anything of it is written.
+//! Checks on a Produce request as a whole, made before anything is appended.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,11 +12,11 @@ use super::partition;
 use crate::handle::marks::Marks;
 use crate::request::Call;
 
-/// Where the attributes of a batch have the bit of transactions.
+/// The byte offset and mask of the transactional flag in a batch header.
 const TRANSACTIONAL_AT: (usize, u8) = (22, 0x10);
 
-/// Why nothing of a request may be written, with Kafka's text where it has one of its own: a part of it belongs to a
-/// transaction without an id, or parts of it to the transactions of several producers.
+/// Returns the error that fails the whole request, with Kafka's message if it has one: transactional records
+/// without a transactional id, or from more than one producer.
 pub(super) fn refusal(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
@@ -32,7 +32,7 @@ pub(super) fn refusal(
             if !header.has_producer_id() || first == Some(producer) {
                 continue;
             }
-            // Partitions that do not exist are refused one by one, whoever writes to them.
+            // Unknown partitions fail individually, regardless of their producer.
             let found = partition(call, &topic, data.index);
             if matches!(found, Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)) {
                 continue;
@@ -46,14 +46,14 @@ pub(super) fn refusal(
     None
 }
 
-/// The header of a batch that belongs to a transaction.
+/// Returns the batch header if the batch is transactional.
 fn transactional(records: &[u8]) -> Option<BatchHeader> {
     let (at, bit) = TRANSACTIONAL_AT;
     records.get(at).filter(|bits| **bits & bit != 0)?;
     BatchHeader::parse(records).ok().filter(BatchHeader::is_transactional)
 }
 
-/// The answer to a request of which nothing is written.
+/// Builds the response that fails every partition with `error`.
 pub(super) fn refused(
     request: &ProduceRequestView<'_>,
     error: ErrorCode,
@@ -78,13 +78,13 @@ pub(super) fn refused(
     responses
 }
 
-/// Where the answer for a topic stands, which it gets if it has none yet.
+/// Returns the index of the topic's response, adding one if needed.
 pub(super) fn place_of(responses: &mut Vec<TopicProduceResponse>, topic: &TopicProduceDataView<'_>) -> usize {
     let known = responses.iter().position(|r| r.topic_id == topic.topic_id && r.name == topic.name);
     known.unwrap_or_else(|| new_place(responses, topic))
 }
 
-/// As [`place_of`], for a topic that is named once.
+/// Like [`place_of`], for a topic that is known to appear only once.
 pub(super) fn new_place(
     responses: &mut Vec<TopicProduceResponse>,
     topic: &TopicProduceDataView<'_>,
@@ -97,8 +97,8 @@ pub(super) fn new_place(
     responses.len() - 1
 }
 
-/// `None` unless a topic or a partition is named twice. Of a partition the last records count, as in Kafka: these are the
-/// places of those before them.
+/// Returns the positions of entries that a later entry for the same partition overrides; as in Kafka, the
+/// last one wins. Returns `None` if no topic or partition is repeated.
 pub(super) fn replaced(request: &ProduceRequestView<'_>) -> Option<HashSet<(usize, usize)>> {
     if !may_repeat(request) {
         return None;
@@ -115,7 +115,7 @@ pub(super) fn replaced(request: &ProduceRequestView<'_>) -> Option<HashSet<(usiz
     (repeats || !replaced.is_empty()).then_some(replaced)
 }
 
-/// A quick look that sees every repetition, and now and then one where there is none.
+/// Checks quickly for duplicates, with false positives but no false negatives.
 fn may_repeat(request: &ProduceRequestView<'_>) -> bool {
     let mut topics = Marks::default();
     request.topic_data.iter().any(|topic| {

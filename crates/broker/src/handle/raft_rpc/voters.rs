@@ -40,7 +40,7 @@ pub(crate) fn remove_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })
 }
 
-/// The error of a change, and the words for whoever asked for it.
+/// Returns the error code and message of a voter change.
 fn changed(answer: Option<Response>) -> (i16, Option<String>) {
     match answer {
         Some(Response::AddVoter(change) | Response::RemoveVoter(change)) => {

@@ -1,4 +1,4 @@
-//! Raft's messages as they stand on the wire: one partition unwrapped from requests and wrapped into responses.
+//! Converts between Raft messages and the wire format, which wraps them in topic and partition lists.
 
 mod fetch;
 mod snapshot;
@@ -19,16 +19,16 @@ pub(crate) use snapshot::{fetch_snapshot, fetched_snapshot};
 
 use crate::metadata::topic_names::METADATA;
 
-/// What a request that does not name the metadata partition gets.
+/// The response to a request for anything but the metadata partition.
 pub(super) const INVALID: Response = Response::Refused(Fault::InvalidRequest);
 
-/// The one element there may be, if it is as it must be.
+/// Returns the list's element if there is exactly one and it satisfies `is_metadata`.
 fn only<T>(list: Vec<T>, is_metadata: impl FnOnce(&T) -> bool) -> Option<T> {
     let [one] = <[T; 1]>::try_from(list).ok()?;
     is_metadata(&one).then_some(one)
 }
 
-/// The top-level error of an answer without partitions.
+/// Returns the top-level error code for a response without partitions.
 fn top_level(answer: &Option<Response>) -> i16 {
     match answer {
         Some(Response::Refused(fault)) => fault.code(),
@@ -36,7 +36,7 @@ fn top_level(answer: &Option<Response>) -> i16 {
     }
 }
 
-/// Who leads and where, if both are known and the version can say it.
+/// Returns the leader's id and endpoint if both are known and the version has fields for them.
 fn reachable(leader: &Leader, told: bool) -> Option<(i32, HostPort)> {
     if !told {
         return None;

@@ -1,4 +1,4 @@
-//! Our end against the library's own.
+//! Tests the TLS transport against a tokio-rustls client.
 
 use std::future::poll_fn;
 

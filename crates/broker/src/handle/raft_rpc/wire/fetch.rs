@@ -9,7 +9,7 @@ use ottla_raft::{ReplicaKey, Response};
 use super::{id, only, reachable, top_level};
 use crate::metadata::topic_names::METADATA;
 
-/// First versions of Fetch by topic id, with a replica state, and that tell where the leader is.
+/// The first Fetch versions with topic ids, with the replica state, and with the leader's endpoint.
 const FETCH_BY_ID_FROM: i16 = 13;
 const FETCH_STATE_FROM: i16 = 15;
 const FETCH_ENDPOINTS_FROM: i16 = 17;
@@ -17,7 +17,7 @@ const FETCH_ENDPOINTS_FROM: i16 = 17;
 pub(crate) fn fetch(request: FetchRequest, version: i16) -> Option<message::FetchRequest> {
     let replica_id =
         if version >= FETCH_STATE_FROM { request.replica_state.replica_id } else { request.replica_id };
-    // Kafka knows the topic by its id alone: versions that only have the name are refused with what they name.
+    // Kafka identifies the metadata topic only by id, so versions that carry only the name are rejected.
     let topic =
         only(request.topics, |topic| version >= FETCH_BY_ID_FROM && topic.topic_id == METADATA_TOPIC_ID)?;
     let asked = only(topic.partitions, |partition| partition.partition == 0)?;

@@ -11,7 +11,7 @@ use ottla_raft::{ReplicaKey, Response, SnapshotId};
 use super::{id, reachable, top_level};
 use crate::metadata::topic_names::METADATA;
 
-/// What is asked for; or the answer, if it is another partition's snapshot.
+/// Converts the request, or returns the error response if it is not for the metadata partition.
 pub(crate) fn fetch_snapshot(
     request: FetchSnapshotRequest,
 ) -> Result<message::FetchSnapshotRequest, FetchSnapshotResponse> {

@@ -1,4 +1,4 @@
-//! Every version carries the answers; only the metadata partition is meant.
+//! Tests that responses encode in every version and that only the metadata partition is accepted.
 
 use ottla_protocol::messages::{FetchRequest, FetchSnapshotRequest, VoteRequest};
 use ottla_quorum::METADATA_TOPIC_ID;
@@ -15,7 +15,7 @@ fn leader() -> Leader {
     Leader { id: Some(2), epoch: 5, at: Some(HostPort::new("two", 9093)) }
 }
 
-/// Every version can carry the answer.
+/// Asserts that the response encodes in every version.
 fn fits<M: Message>(answer: impl Fn(i16) -> M, from: i16) {
     for version in from.max(M::MIN_VERSION)..=M::MAX_VERSION {
         answer(version).to_vec(version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME));
