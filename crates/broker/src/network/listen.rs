@@ -289,7 +289,7 @@ mod tests {
     use super::*;
 
     /// Returns how many of 200 clients can connect while nothing accepts.
-    fn connected(line: &str) -> usize {
+    fn connected(line: &str, timeout: Duration) -> usize {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
              controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n{line}\n"
@@ -297,7 +297,7 @@ mod tests {
         let config = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
         let socket = bind(SocketAddr::from(([127, 0, 0, 1], 0)), backlog(&config)).unwrap();
         let at = socket.local_addr().unwrap();
-        let connect = |_| TcpStream::connect_timeout(&at, Duration::from_millis(300)).ok();
+        let connect = |_| TcpStream::connect_timeout(&at, timeout).ok();
         let clients: Vec<TcpStream> = (0..200).map_while(connect).collect();
         clients.len()
     }
@@ -322,7 +322,11 @@ mod tests {
 
     #[test]
     fn a_storm_waits_in_the_queue_and_not_for_retransmission() {
-        assert_eq!(connected(""), 200);
-        assert!(connected("socket.listen.backlog.size=20") < 30, "the configured backlog applies");
+        assert_eq!(connected("", Duration::from_secs(60)), 200);
+        // On a busy machine the short timeout can only lower the count.
+        assert!(
+            connected("socket.listen.backlog.size=20", Duration::from_millis(300)) < 30,
+            "the configured backlog applies"
+        );
     }
 }

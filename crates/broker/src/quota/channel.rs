@@ -132,9 +132,9 @@ mod tests {
     fn a_connection_rests_until_the_last_of_its_answers_says() {
         let channel = Channel::default();
         assert!(!channel.is_muted() && channel.rest().is_zero());
-        channel.mute(60_000);
+        channel.mute(3_600_000);
         channel.mute(5);
-        assert!(channel.is_muted() && channel.rest() > Duration::from_secs(50));
+        assert!(channel.is_muted() && channel.rest() > Duration::from_secs(3_000));
         channel.unmute();
         assert!(!channel.is_muted());
     }
