@@ -10,16 +10,16 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_security::guard::{self, Asked, Complete, Topics, Verdict};
 use uuid::Uuid;
 
-use crate::reply::{InsertData, Outcome, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, InsertData, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 
 /// The topic metadata that the authorization checks need.
-struct Known {
+struct TopicLookup {
     image: Arc<Image>,
     are_made_on_demand: bool,
 }
 
-impl Topics for Known {
+impl Topics for TopicLookup {
     fn name(&self, id: Uuid) -> Option<String> {
         self.image.topics.by_id(id).map(|topic| topic.name.to_string())
     }
@@ -37,8 +37,8 @@ impl Topics for Known {
 /// API's authorization error.
 pub(crate) fn run(
     call: &Call<'_>,
-    handler: impl FnOnce(&Call<'_>) -> Result<Outcome, Refusal>,
-) -> Result<Outcome, Refusal> {
+    handler: impl FnOnce(&Call<'_>) -> Result<Outcome, CloseReason>,
+) -> Result<Outcome, CloseReason> {
     let services = call.services();
     let Some(authorization) = &services.authorization else { return handler(call) };
     if !authorization.is_loaded() {
@@ -63,11 +63,11 @@ pub(crate) fn run(
     let image = services.metadata.image();
     // A client that may not use delegation tokens at all gets that error from the handler, not an
     // authorization error.
-    if is_about_tokens(call.api()) && !call.context.may_ask_for_tokens() {
+    if is_delegation_token_api(call.api()) && !call.context.may_use_delegation_tokens() {
         return handler(call);
     }
     let are_made_on_demand = services.config.current().topics.auto_create;
-    let topics: Arc<dyn Topics> = Arc::new(Known { image, are_made_on_demand });
+    let topics: Arc<dyn Topics> = Arc::new(TopicLookup { image, are_made_on_demand });
     let asked = Asked {
         api: call.api(),
         version: call.version(),
@@ -80,7 +80,7 @@ pub(crate) fn run(
     if is_super {
         return handler(call);
     }
-    let verdict = verdict.map_err(|error| Refusal::Unchecked { api: call.api(), error })?;
+    let verdict = verdict.map_err(|error| CloseReason::AuthorizationCheck { api: call.api(), error })?;
     let to = call.reply_to();
     match verdict {
         Verdict::Allowed => {
@@ -89,22 +89,23 @@ pub(crate) fn run(
             }
             handler(call)
         }
-        Verdict::Changed(body) => handler(&call.again(&call.with_body(&body))?),
-        Verdict::Partly(None, complete) => Ok(completed(handler(call)?, complete, to)),
+        Verdict::Changed(body) => handler(&call.with_frame(&call.with_body(&body))?),
+        Verdict::Partly(None, complete) => Ok(with_denials(handler(call)?, complete, to)),
         Verdict::Partly(Some(body), complete) => {
-            let outcome = handler(&call.again(&call.with_body(&body))?)?;
-            Ok(completed(outcome, complete, to))
+            let outcome = handler(&call.with_frame(&call.with_body(&body))?)?;
+            Ok(with_denials(outcome, complete, to))
         }
         Verdict::Denied(body) => to.with_body(&body).map(Outcome::Reply),
         Verdict::Closed => {
-            Err(Refusal::Told("authorization failed, and the response has no field to report it"))
+            Err(CloseReason::Other("authorization failed, and the response has no field to report it"))
         }
     }
 }
 
-/// NOT_CONTROLLER for the requests whose denial would be final although their ACLs may only be waiting to be loaded: a denial
-/// would end a broker's start, or reach the client of a forwarded request. Brokers retry both.
-fn retry_later(call: &Call<'_>) -> Option<Result<Outcome, Refusal>> {
+/// NOT_CONTROLLER for the requests whose denial would be final although their ACLs may only be waiting to be
+/// loaded: a denial would end a broker's start, or reach the client of a forwarded request. Brokers retry
+/// both.
+fn retry_later(call: &Call<'_>) -> Option<Result<Outcome, CloseReason>> {
     let error_code = ErrorCode::NotController.code();
     match call.api() {
         ApiKey::BrokerRegistration => {
@@ -115,7 +116,7 @@ fn retry_later(call: &Call<'_>) -> Option<Result<Outcome, Refusal>> {
     }
 }
 
-fn is_about_tokens(api: ApiKey) -> bool {
+fn is_delegation_token_api(api: ApiKey) -> bool {
     use ApiKey::*;
     matches!(
         api,
@@ -123,21 +124,21 @@ fn is_about_tokens(api: ApiKey) -> bool {
     )
 }
 
-fn completed(outcome: Outcome, complete: Complete, to: ReplyTo) -> Outcome {
+fn with_denials(outcome: Outcome, complete: Complete, to: ReplyTo) -> Outcome {
     match outcome {
-        Outcome::Reply(reply) => Outcome::Later(Box::pin(async move { amended(reply, complete, to) })),
-        Outcome::Later(pending) => {
-            Outcome::Later(Box::pin(async move { amended(pending.await?, complete, to) }))
+        Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add_denials(reply, complete, to) })),
+        Outcome::Delayed(pending) => {
+            Outcome::Delayed(Box::pin(async move { add_denials(pending.await?, complete, to) }))
         }
-        Outcome::Alone(pending) => {
-            Outcome::Alone(Box::pin(async move { amended(pending.await?, complete, to) }))
+        Outcome::Exclusive(pending) => {
+            Outcome::Exclusive(Box::pin(async move { add_denials(pending.await?, complete, to) }))
         }
-        Outcome::Silence => Outcome::Silence,
+        Outcome::NoResponse => Outcome::NoResponse,
     }
 }
 
 /// Adds the errors for the denied resources, which the handler never saw, to its response.
-fn amended(reply: Reply, complete: Complete, to: ReplyTo) -> Result<Reply, Refusal> {
+fn add_denials(reply: Reply, complete: Complete, to: ReplyTo) -> Result<Reply, CloseReason> {
     let last = reply.last;
     let mut whole = Vec::new();
     let mut taken = 0;
@@ -151,6 +152,6 @@ fn amended(reply: Reply, complete: Complete, to: ReplyTo) -> Result<Reply, Refus
     }
     whole.extend_from_slice(&reply.bytes[taken..]);
     let body = Bytes::from(whole).slice(to.head_bytes()..);
-    let body = complete(body).map_err(|error| Refusal::Unchecked { api: to.api, error })?;
+    let body = complete(body).map_err(|error| CloseReason::AuthorizationCheck { api: to.api, error })?;
     Ok(Reply { last, ..to.with_body(&body)? })
 }

@@ -2,8 +2,8 @@
 //! listed here is neither served nor advertised in ApiVersions.
 
 mod authorization;
-pub(crate) mod early;
 pub(crate) mod forwarding;
+pub(crate) mod startup;
 pub(crate) mod throttling;
 
 use ottla_protocol::messages::{
@@ -13,11 +13,11 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ApiInfo, ApiKey, Listener};
 
 use crate::handle;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 pub(crate) use crate::request::Call;
 
 /// A function that handles one API.
-type Function = fn(&Call<'_>) -> Result<Outcome, Refusal>;
+type Function = fn(&Call<'_>) -> Result<Outcome, CloseReason>;
 
 /// A request handler that can only be called through [`Handler::run`], so authorization cannot be skipped.
 #[derive(Clone, Copy)]
@@ -26,7 +26,7 @@ pub(crate) struct Handler(Function);
 impl Handler {
     /// Authorizes the request and runs its handler. Every request passes through here, on every listener and
     /// also inside an Envelope.
-    pub(crate) fn run(self, call: &Call<'_>) -> Result<Outcome, Refusal> {
+    pub(crate) fn run(self, call: &Call<'_>) -> Result<Outcome, CloseReason> {
         authorization::run(call, self.0)
     }
 }
@@ -35,17 +35,17 @@ impl Handler {
 ///
 /// # Errors
 /// Fails if the listener does not serve the API or this version of it.
-pub(crate) fn handler_of(call: &Call<'_>) -> Result<Handler, Refusal> {
+pub(crate) fn handler_of(call: &Call<'_>) -> Result<Handler, CloseReason> {
     let (api, version, listener) = (call.api(), call.version(), call.context.listener);
     let info = api.info();
     // A forwarded request may use an API that the controller listener does not serve directly.
     let is_on = call.context.forwarded || info.on(listener);
     let Some(function) = function(api, listener).filter(|_| is_on) else {
-        return Err(Refusal::NotServed { api });
+        return Err(CloseReason::NotServed { api });
     };
     // ApiVersions answers an unsupported version itself, with the versions that it supports.
     if !info.serves(version, call.services().config.unstable_api_versions()) && api != ApiKey::ApiVersions {
-        return Err(Refusal::Version { api, version });
+        return Err(CloseReason::Version { api, version });
     }
     Ok(Handler(function))
 }

@@ -11,7 +11,7 @@ use ottla_protocol::{ApiKey, Listener};
 
 use super::forwarding;
 use crate::quota::channel::Quotas;
-use crate::reply::{Outcome, Pending, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Outcome, Pending, Reply, ReplyTo};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 
@@ -20,106 +20,107 @@ pub(crate) fn serve(
     thread: &Rc<NetThread>,
     context: &Rc<RequestContext>,
     frame: &[u8],
-) -> Result<Outcome, Refusal> {
+) -> Result<Outcome, CloseReason> {
     let call = Call::read(thread, context, frame)?;
     if thread.services.quotas.generation() == 0 {
         return forwarding::serve(&call);
     }
     let began = Instant::now();
     let outcome = forwarding::serve(&call)?;
-    let taken = began.elapsed();
-    let of_client = match context.listener {
+    let thread_time = began.elapsed();
+    let client_quotas = match context.listener {
         Listener::Broker => {
             let (user, client_id) = (&context.principal.name, call.head.client_id.unwrap_or_default());
             context.channel.quotas(&thread.services.quotas, user, client_id)
         }
         Listener::Controller => None,
     };
-    if of_client.is_none() && !is_settled_by_controller(call.api()) {
+    if client_quotas.is_none() && !has_mutation_quota(call.api()) {
         return Ok(outcome);
     }
     let (thread, context, to) = (thread.clone(), context.clone(), call.reply_to());
-    let mut bill = Bill { thread, context, to, of_client, request_bytes: frame.len(), taken };
+    let mut usage =
+        RequestUsage { thread, context, to, client_quotas, request_bytes: frame.len(), thread_time };
     Ok(match outcome {
-        Outcome::Reply(reply) => Outcome::Reply(bill.told(reply)?),
-        Outcome::Later(pending) => Outcome::Later(bill.later(pending)),
-        Outcome::Alone(pending) => Outcome::Alone(bill.later(pending)),
-        Outcome::Silence => {
+        Outcome::Reply(reply) => Outcome::Reply(usage.throttle(reply)?),
+        Outcome::Delayed(pending) => Outcome::Delayed(usage.throttle_when_ready(pending)),
+        Outcome::Exclusive(pending) => Outcome::Exclusive(usage.throttle_when_ready(pending)),
+        Outcome::NoResponse => {
             // As in Kafka, a request without a response (acks=0) is exempt from the request time quota.
-            bill.taken = Duration::ZERO;
-            let throttle_ms = bill.settle(0);
-            bill.mute(throttle_ms);
-            Outcome::Silence
+            usage.thread_time = Duration::ZERO;
+            let throttle_ms = usage.record(0);
+            usage.mute(throttle_ms);
+            Outcome::NoResponse
         }
     })
 }
 
 /// Returns whether the API is subject to the controller mutation quota, for which the controller sets the
 /// throttle time.
-fn is_settled_by_controller(api: ApiKey) -> bool {
+fn has_mutation_quota(api: ApiKey) -> bool {
     matches!(api, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions)
 }
 
 /// The quota usage of one request.
-struct Bill {
+struct RequestUsage {
     thread: Rc<NetThread>,
     context: Rc<RequestContext>,
     to: ReplyTo,
-    of_client: Option<Rc<Quotas>>,
+    client_quotas: Option<Rc<Quotas>>,
     request_bytes: usize,
     /// Network thread time spent on the request.
-    taken: Duration,
+    thread_time: Duration,
 }
 
-impl Bill {
-    fn later(mut self, mut pending: Pending) -> Pending {
+impl RequestUsage {
+    fn throttle_when_ready(mut self, mut pending: Pending) -> Pending {
         Box::pin(async move {
             let reply = poll_fn(|cx| -> Poll<_> {
                 let began = Instant::now();
                 let polled = pending.as_mut().poll(cx);
-                self.taken += began.elapsed();
+                self.thread_time += began.elapsed();
                 polled
             });
             let reply = reply.await?;
-            self.told(reply)
+            self.throttle(reply)
         })
     }
 
     /// Records the usage, sets `throttle_time_ms` in the response and mutes the connection.
-    fn told(&self, reply: Reply) -> Result<Reply, Refusal> {
-        let own_ms = self.settle(reply.size());
-        let (own_ms, told_ms) = match self.to.api {
+    fn throttle(&self, reply: Reply) -> Result<Reply, CloseReason> {
+        let own_ms = self.record(reply.size());
+        let (own_ms, response_ms) = match self.to.api {
             // Fetch decides on throttling before it builds the response, which is empty if throttled.
             ApiKey::Fetch => (0, reply.throttle_time_ms(self.to)),
-            api if is_settled_by_controller(api) => (own_ms, reply.throttle_time_ms(self.to)),
+            api if has_mutation_quota(api) => (own_ms, reply.throttle_time_ms(self.to)),
             _ => (own_ms, 0),
         };
-        self.mute(own_ms.max(told_ms));
-        if own_ms > told_ms { reply.with_throttle_time(self.to, own_ms) } else { Ok(reply) }
+        self.mute(own_ms.max(response_ms));
+        if own_ms > response_ms { reply.with_throttle_time(self.to, own_ms) } else { Ok(reply) }
     }
 
     /// Records the usage, given the size of the response, and returns the throttle time in milliseconds.
-    fn settle(&self, answer_bytes: usize) -> i32 {
-        let Some(of_client) = &self.of_client else { return 0 };
+    fn record(&self, response_bytes: usize) -> i32 {
+        let Some(client_quotas) = &self.client_quotas else { return 0 };
         let now_ms = self.thread.services.quotas.now_ms();
         let (bytes, count) = match self.to.api {
-            ApiKey::Produce => (of_client.produce.as_ref(), self.request_bytes),
+            ApiKey::Produce => (client_quotas.produce.as_ref(), self.request_bytes),
             // The member has already acquired the records, so they are returned and the throttling follows.
-            ApiKey::ShareFetch => (of_client.fetch.as_ref(), answer_bytes),
+            ApiKey::ShareFetch => (client_quotas.fetch.as_ref(), response_bytes),
             _ => (None, 0),
         };
         let by_bytes = bytes.map_or(0.0, |quota| quota.spend(count as f64, now_ms));
         // Inter-broker requests are exempt from the request time quota.
-        let is_exempt = self.taken.is_zero() || self.to.api == ApiKey::WriteTxnMarkers;
-        let time = of_client.request.as_ref().filter(|_| !is_exempt);
-        let percent = self.taken.as_secs_f64() * 100.0;
+        let is_exempt = self.thread_time.is_zero() || self.to.api == ApiKey::WriteTxnMarkers;
+        let time = client_quotas.request.as_ref().filter(|_| !is_exempt);
+        let percent = self.thread_time.as_secs_f64() * 100.0;
         let by_time = time.map_or(0.0, |quota| quota.spend(percent, now_ms).min(quota.window_ms()));
         let throttle_ms = by_bytes.max(by_time);
         if throttle_ms > 0.0
             && self.to.api != ApiKey::Fetch
             && let Some(quota) = if by_bytes > by_time { bytes } else { time }
         {
-            quota.note_rest(throttle_ms, now_ms);
+            quota.record_throttle_time(throttle_ms, now_ms);
         }
         throttle_ms as i32
     }

@@ -16,7 +16,7 @@ use super::session_cache::FetchContext;
 use super::watermark_delay::WatermarkDelay;
 use crate::partition::{Partition, ReplicaManager};
 use crate::quota::channel::FetchQuotas;
-use crate::reply::{Outcome, Refusal, Reply};
+use crate::reply::{CloseReason, Outcome, Reply};
 
 /// A parsed Fetch request with its session: everything needed to complete it, immediately or after a wait.
 pub(crate) struct DelayedFetch {
@@ -31,7 +31,7 @@ pub(crate) struct DelayedFetch {
 impl DelayedFetch {
     /// Reads the logs and responds immediately if the fetch can complete. Otherwise returns a delayed
     /// response.
-    pub(crate) fn start(self) -> Result<Outcome, Refusal> {
+    pub(crate) fn start(self) -> Result<Outcome, CloseReason> {
         if let Some(replica) = self.params.replica() {
             self.replicas.brokers().heard(replica);
         }
@@ -40,14 +40,14 @@ impl DelayedFetch {
             session.read_as(self.params.reader);
             if !self.params.rack.is_empty() {
                 // The preferred read replica can change without any change to the partition's log.
-                session.all_due();
+                session.mark_all_due();
             }
         }
-        let Some(reads) = self.read(true) else { return self.too_late().map(Outcome::Reply) };
-        if self.params.max_wait_ms == 0 || self.is_enough(&reads, None) {
-            return self.answer(reads).map(Outcome::Reply);
+        let Some(reads) = self.read(true) else { return self.respond_superseded().map(Outcome::Reply) };
+        if self.params.max_wait_ms == 0 || self.can_complete(&reads, None) {
+            return self.respond(reads).map(Outcome::Reply);
         }
-        Ok(Outcome::Later(Box::pin(self.wait(reads))))
+        Ok(Outcome::Delayed(Box::pin(self.wait(reads))))
     }
 
     /// Reads the partitions that may have changed. Returns `None` if a newer request has taken over the
@@ -59,12 +59,12 @@ impl DelayedFetch {
         }
         Some(session.read(
             self.params.max_bytes,
-            |wanted| match &wanted.topic {
-                TopicRef::Name(name) => self.replicas.by_name(name, wanted.partition),
-                TopicRef::Id(id) => self.replicas.by_id(*id, wanted.partition),
+            |requested| match &requested.topic {
+                TopicRef::Name(name) => self.replicas.by_name(name, requested.partition),
+                TopicRef::Id(id) => self.replicas.by_id(*id, requested.partition),
             },
-            |wanted, partition, left, at_least_one| {
-                self.read_partition(wanted, partition, left, at_least_one, first)
+            |requested, partition, left, at_least_one| {
+                self.read_partition(requested, partition, left, at_least_one, first)
             },
         ))
     }
@@ -73,14 +73,14 @@ impl DelayedFetch {
     /// the metrics as a consumer's fetch.
     fn read_partition(
         &self,
-        wanted: &FetchPartition,
+        requested: &FetchPartition,
         partition: Arc<Partition>,
         left: usize,
         at_least_one: bool,
         first: bool,
     ) -> ReadResult {
-        let max_bytes = left.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
-        let read = partition.fetch(&wanted.fetch, max_bytes, at_least_one, self.params.reader_at(first));
+        let max_bytes = left.min(usize::try_from(requested.max_bytes).unwrap_or(0));
+        let read = partition.fetch(&requested.fetch, max_bytes, at_least_one, self.params.reader_at(first));
         if self.params.replica().is_none() {
             let traffic = partition.traffic();
             if first {
@@ -94,7 +94,7 @@ impl DelayedFetch {
         let mut read = read?;
         let preferred_read_replica = match self.params.rack.as_str() {
             "" => None,
-            rack => partition.preferred_read_replica(wanted.fetch.offset, rack),
+            rack => partition.preferred_read_replica(requested.fetch.offset, rack),
         };
         if preferred_read_replica.is_some() {
             // The consumer is redirected to that replica and gets no records here.
@@ -109,7 +109,7 @@ impl DelayedFetch {
     /// Unless all of its partitions are missing, they do not complete a consumer's fetch, because a consumer
     /// of a deleted topic would then fetch in a tight loop. They do complete a follower's fetch: a follower
     /// retries partitions that this leader does not know yet.
-    fn is_enough(&self, reads: &Reads, missing: Option<usize>) -> bool {
+    fn can_complete(&self, reads: &Reads, missing: Option<usize>) -> bool {
         let is_gone = match missing {
             None if reads.missing == self.context.partitions => true,
             _ if self.params.replica().is_some() => reads.missing > 0,
@@ -120,7 +120,7 @@ impl DelayedFetch {
     }
 
     /// Waits until the fetch can complete or `max_wait_ms` expires.
-    async fn wait(self, mut reads: Reads) -> Result<Reply, Refusal> {
+    async fn wait(self, mut reads: Reads) -> Result<Reply, CloseReason> {
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         let signal = self.context.session.lock().signal();
         let missing = Some(reads.missing);
@@ -138,29 +138,29 @@ impl DelayedFetch {
                 None => {
                     // The wake-up was meant for the newer request that owns the session.
                     signal.pass_on();
-                    return self.too_late();
+                    return self.respond_superseded();
                 }
             };
-            if is_over || self.is_enough(&reads, missing) {
-                return self.answer(reads);
+            if is_over || self.can_complete(&reads, missing) {
+                return self.respond(reads);
             }
         }
     }
 
     /// Builds the response for a request that a newer one has superseded. The client did not wait for it, so
     /// the session no longer reflects what the client has seen.
-    fn too_late(&self) -> Result<Reply, Refusal> {
+    fn respond_superseded(&self) -> Result<Reply, CloseReason> {
         let error_code = ErrorCode::InvalidFetchSessionEpoch.code();
         let session_id = self.context.session.lock().id();
         self.params.to.with(&FetchResponse { error_code, session_id, ..Default::default() })
     }
 
-    fn answer(&self, reads: Reads) -> Result<Reply, Refusal> {
+    fn respond(&self, reads: Reads) -> Result<Reply, CloseReason> {
         let (partitions, session_id) = {
             let mut session = self.context.session.lock();
             if session.next_epoch() != self.context.next_epoch {
                 drop(session);
-                return self.too_late();
+                return self.respond_superseded();
             }
             let throttle_time_ms = self.quotas.as_ref().map_or(0, |quotas| quotas.throttle_ms(reads.bytes));
             if throttle_time_ms > 0 {
@@ -171,7 +171,7 @@ impl DelayedFetch {
                 return self.params.to.with(&empty);
             }
             session.signal().set_lacks_watermark(0);
-            (session.answer(reads, self.context.is_full), session.id())
+            (session.response_partitions(reads, self.context.is_full), session.id())
         };
         response(&self.params, &self.replicas, partitions, session_id)
     }

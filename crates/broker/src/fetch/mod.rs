@@ -6,8 +6,8 @@
 //! completes one that only lacks a new high watermark, and [`response`] builds the response.
 //! [`delayed_fetch`] combines them in one loop, used for consumers and followers, with or without a session.
 
-mod absent;
 mod delayed_fetch;
+mod omitted_partitions;
 mod params;
 mod response;
 mod session;
@@ -15,8 +15,8 @@ mod session_cache;
 mod session_signal;
 mod watermark_delay;
 
-pub(crate) use absent::watch_for_return;
 pub(crate) use delayed_fetch::DelayedFetch;
+pub(crate) use omitted_partitions::watch_omitted_partitions;
 pub(crate) use params::{FetchParams, FetchPartition, TopicRef};
 pub(crate) use session::FetchSession;
 pub(crate) use session_cache::{FetchSessionCache, SessionError, SessionRequest};

@@ -11,9 +11,9 @@ use ottla_replica::Reader;
 use uuid::Uuid;
 
 use super::params::{FetchParams, FetchPartition, TopicRef};
-use super::session::{AnsweredPartition, ReadResult};
+use super::session::{ReadResult, ResponsePartition};
 use crate::partition::ReplicaManager;
-use crate::reply::{ByTopic, Refusal, Reply};
+use crate::reply::{ByTopic, CloseReason, Reply};
 
 /// The first version whose error responses name the current leader (KIP-951).
 const LEADER_FROM: i16 = 16;
@@ -24,14 +24,14 @@ const STORAGE_ERROR_FROM: i16 = 6;
 pub(super) fn response(
     params: &FetchParams,
     replicas: &ReplicaManager,
-    partitions: Vec<AnsweredPartition>,
+    partitions: Vec<ResponsePartition>,
     session_id: i32,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, CloseReason> {
     let mut response = Response { params, replicas, slices: Vec::new(), node_endpoints: Vec::new() };
     let mut topics = ByTopic::default();
-    for AnsweredPartition { wanted, result } in partitions {
-        let data = response.partition_data(&wanted, result);
-        topics.topic(wanted.topic, answered_topic).partitions.push(data);
+    for ResponsePartition { requested, result } in partitions {
+        let data = response.partition_data(&requested, result);
+        topics.topic(requested.topic, topic_response).partitions.push(data);
     }
     let Response { slices, node_endpoints, .. } = response;
     let body =
@@ -39,7 +39,7 @@ pub(super) fn response(
     params.to.with_slices(&body, slices)
 }
 
-fn answered_topic(topic: &TopicRef) -> FetchableTopicResponse {
+fn topic_response(topic: &TopicRef) -> FetchableTopicResponse {
     let (topic, topic_id) = match topic {
         TopicRef::Name(name) => (name.to_string(), Uuid::nil()),
         TopicRef::Id(id) => (String::new(), *id),
@@ -56,9 +56,9 @@ struct Response<'a> {
 }
 
 impl Response<'_> {
-    fn partition_data(&mut self, wanted: &FetchPartition, result: ReadResult) -> PartitionData {
+    fn partition_data(&mut self, requested: &FetchPartition, result: ReadResult) -> PartitionData {
         let mut data = PartitionData {
-            partition_index: wanted.partition,
+            partition_index: requested.partition,
             high_watermark: -1,
             // Clients before version 12 treat null records as an error.
             records: Some(Records::default()),
@@ -73,7 +73,7 @@ impl Response<'_> {
                 // aborted transactions.
                 data.aborted_transactions = Some(Vec::new());
                 if matches!(error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
-                    self.current_leader(wanted, &mut data);
+                    self.current_leader(requested, &mut data);
                 }
                 return data;
             }
@@ -121,16 +121,16 @@ impl Response<'_> {
         }
     }
 
-    fn current_leader(&mut self, wanted: &FetchPartition, data: &mut PartitionData) {
+    fn current_leader(&mut self, requested: &FetchPartition, data: &mut PartitionData) {
         if self.params.to.version < LEADER_FROM {
             return;
         }
         let image = self.replicas.image();
-        let topic = match &wanted.topic {
+        let topic = match &requested.topic {
             TopicRef::Id(id) => image.topics.by_id(*id),
             TopicRef::Name(name) => image.topics.by_name(name),
         };
-        let Some(partition) = topic.and_then(|t| t.partition(wanted.partition)) else { return };
+        let Some(partition) = topic.and_then(|t| t.partition(requested.partition)) else { return };
         data.current_leader =
             LeaderIdAndEpoch { leader_id: partition.leader, leader_epoch: partition.leader_epoch };
         let Some(broker) = image.broker(partition.leader) else { return };

@@ -24,9 +24,9 @@ use crate::partition::Partition;
 /// One partition of a session.
 #[derive(Debug)]
 pub(super) struct CachedPartition {
-    wanted: FetchPartition,
+    requested: FetchPartition,
     /// The offsets in the last response that included this partition.
-    told: Option<Told>,
+    last_sent: Option<LastSent>,
     watch: Arc<PartitionWatch>,
     /// The watched partition. A recreated partition is a different object and needs a new subscription.
     watched: Weak<Partition>,
@@ -38,7 +38,7 @@ pub(super) struct CachedPartition {
 
 /// The offsets whose change puts a partition into an incremental response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Told {
+struct LastSent {
     high_watermark: i64,
     log_start_offset: i64,
 }
@@ -95,8 +95,8 @@ pub(super) struct Reads {
 
 /// A partition to include in the response.
 #[derive(Debug)]
-pub(super) struct AnsweredPartition {
-    pub(super) wanted: FetchPartition,
+pub(super) struct ResponsePartition {
+    pub(super) requested: FetchPartition,
     pub(super) result: ReadResult,
 }
 
@@ -106,7 +106,7 @@ impl FetchSession {
         + size_of::<PartitionWatch>()
         + 2 * size_of::<((TopicRef, i32), u32)>()
         + size_of::<(u32, ReadResult)>()
-        + size_of::<AnsweredPartition>();
+        + size_of::<ResponsePartition>();
 
     pub(super) fn new(id: i32, uses_ids: bool) -> FetchSession {
         FetchSession {
@@ -156,25 +156,25 @@ impl FetchSession {
     /// partitions become due, because the earlier results do not apply to it.
     pub(super) fn read_as(&mut self, reader: Reader) {
         if self.reader.replace(reader).is_some_and(|before| before != reader) {
-            self.all_due();
+            self.mark_all_due();
         }
     }
 
     /// Marks all partitions as due, for a response that depends on more than their logs.
-    pub(super) fn all_due(&mut self) {
+    pub(super) fn mark_all_due(&mut self) {
         (0..self.partitions.len() as u32).for_each(|slot| self.set_due(slot));
     }
 
-    /// Applies a request: adds or updates the `wanted` partitions and removes the `forgotten` ones. If a
+    /// Applies a request: adds or updates the `requested` partitions and removes the `forgotten` ones. If a
     /// partition is listed twice, the last entry wins.
-    pub(super) fn update(&mut self, wanted: Vec<FetchPartition>, forgotten: &[(TopicRef, i32)]) {
+    pub(super) fn update(&mut self, requested: Vec<FetchPartition>, forgotten: &[(TopicRef, i32)]) {
         // Read order: partitions left over from the last response, then changed ones, then those that were
         // just served.
         let due_next = std::mem::take(&mut self.due_next);
         due_next.into_iter().for_each(|slot| self.set_due(slot));
-        self.gather();
+        self.mark_changed_due();
         let served = std::mem::take(&mut self.served);
-        for want in wanted {
+        for want in requested {
             let slot = self.put(want);
             if self.partitions[slot as usize].as_ref().is_some_and(|cached| !cached.was_served) {
                 self.set_due(slot);
@@ -199,8 +199,8 @@ impl FetchSession {
     }
 
     /// Updates a partition in its slot, allocating one if needed, and returns the slot.
-    fn put(&mut self, wanted: FetchPartition) -> u32 {
-        let slot = match self.slots.entry((wanted.topic.clone(), wanted.partition)) {
+    fn put(&mut self, requested: FetchPartition) -> u32 {
+        let slot = match self.slots.entry((requested.topic.clone(), requested.partition)) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => {
                 let slot = self.free.pop().unwrap_or_else(|| {
@@ -211,11 +211,11 @@ impl FetchSession {
             }
         };
         match &mut self.partitions[slot as usize] {
-            Some(cached) => cached.wanted = wanted,
+            Some(cached) => cached.requested = requested,
             vacant => {
                 *vacant = Some(CachedPartition {
-                    wanted,
-                    told: None,
+                    requested,
+                    last_sent: None,
                     watch: PartitionWatch::new(slot, &self.signal),
                     watched: Weak::new(),
                     is_due: false,
@@ -235,7 +235,7 @@ impl FetchSession {
     }
 
     /// Marks the partitions that have changed as due.
-    fn gather(&mut self) {
+    fn mark_changed_due(&mut self) {
         for slot in self.signal.take_moved() {
             if let Some(Some(cached)) = self.partitions.get(slot as usize) {
                 cached.watch.rearm();
@@ -252,12 +252,12 @@ impl FetchSession {
         find: impl Fn(&FetchPartition) -> Result<Arc<Partition>, ErrorCode>,
         read: impl Fn(&FetchPartition, Arc<Partition>, usize, bool) -> ReadResult,
     ) -> Reads {
-        self.gather();
+        self.mark_changed_due();
         let mut reads = Reads { results: Vec::with_capacity(self.due.len()), ..Reads::default() };
         for &slot in &self.due {
             let Some(cached) = &mut self.partitions[slot as usize] else { continue };
             let left = max_bytes - reads.bytes.min(max_bytes);
-            let found = find(&cached.wanted);
+            let found = find(&cached.requested);
             let is_missing =
                 matches!(found, Err(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId));
             reads.missing += usize::from(is_missing);
@@ -268,7 +268,7 @@ impl FetchSession {
                 }
                 // The first batch is returned even if it exceeds every limit, so that the consumer makes
                 // progress (KIP-74).
-                read(&cached.wanted, partition, left, reads.bytes == 0)
+                read(&cached.requested, partition, left, reads.bytes == 0)
             });
             match &result {
                 Ok(PartitionRead { read, preferred_read_replica, .. }) => {
@@ -286,13 +286,14 @@ impl FetchSession {
 
     /// Prepares to wait after reads that did not complete the fetch: partitions with nothing to report stop
     /// being due.
-    pub(super) fn wait_on(&mut self, reads: &Reads, whole: bool) {
+    pub(super) fn wait_on(&mut self, reads: &Reads, is_full: bool) {
         self.due.clear();
         for (slot, result) in &reads.results {
             let Some(cached) = &mut self.partitions[*slot as usize] else { continue };
             // A missing partition stays due, because the response must report its error.
-            let has_news = |at: &PartitionRead| at.read.behind || cached.told != Some(told(&at.read));
-            if whole || result.as_ref().map_or(true, has_news) {
+            let has_changes =
+                |at: &PartitionRead| at.read.behind || cached.last_sent != Some(last_sent(&at.read));
+            if is_full || result.as_ref().map_or(true, has_changes) {
                 self.due.push(*slot);
                 continue;
             }
@@ -303,19 +304,20 @@ impl FetchSession {
         }
     }
 
-    /// Returns the partitions for the response and records their offsets as sent. A full fetch (`whole`)
+    /// Returns the partitions for the response and records their offsets as sent. A full fetch (`is_full`)
     /// includes all partitions, an incremental one only those that changed.
-    pub(super) fn answer(&mut self, reads: Reads, whole: bool) -> Vec<AnsweredPartition> {
+    pub(super) fn response_partitions(&mut self, reads: Reads, is_full: bool) -> Vec<ResponsePartition> {
         self.due.clear();
-        let mut answered = Vec::with_capacity(if whole { reads.results.len() } else { 0 });
+        let mut included = Vec::with_capacity(if is_full { reads.results.len() } else { 0 });
         for (slot, result) in reads.results {
             let Some(cached) = &mut self.partitions[slot as usize] else { continue };
             cached.is_due = false;
             // After truncating, the fetcher must be sent the high watermark again.
-            let now = result.as_ref().ok().filter(|at| at.read.diverging.is_none()).map(|at| told(&at.read));
+            let now =
+                result.as_ref().ok().filter(|at| at.read.diverging.is_none()).map(|at| last_sent(&at.read));
             let has_data =
                 result.as_ref().is_ok_and(|at| at.read.slice.as_ref().is_some_and(|slice| !slice.is_empty()));
-            let (has_news, more) = match &result {
+            let (has_changes, more) = match &result {
                 Ok(at) => (
                     has_data || at.read.diverging.is_some() || at.preferred_read_replica.is_some(),
                     at.read.behind || at.read.joining,
@@ -325,15 +327,15 @@ impl FetchSession {
             if has_data {
                 cached.was_served = true;
                 self.served.push(slot);
-            } else if has_news || more {
+            } else if has_changes || more {
                 self.due_next.push(slot);
             }
-            if whole || has_news || cached.told != now {
-                cached.told = now;
-                answered.push(AnsweredPartition { wanted: cached.wanted.clone(), result });
+            if is_full || has_changes || cached.last_sent != now {
+                cached.last_sent = now;
+                included.push(ResponsePartition { requested: cached.requested.clone(), result });
             }
         }
-        answered
+        included
     }
 }
 
@@ -343,8 +345,8 @@ impl Drop for FetchSession {
     }
 }
 
-fn told(read: &FetchRead) -> Told {
-    Told { high_watermark: read.high_watermark, log_start_offset: read.log_start_offset }
+fn last_sent(read: &FetchRead) -> LastSent {
+    LastSent { high_watermark: read.high_watermark, log_start_offset: read.log_start_offset }
 }
 
 #[cfg(test)]

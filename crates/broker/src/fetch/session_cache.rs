@@ -23,7 +23,7 @@ const INITIAL_EPOCH: i32 = 0;
 const EVICT_AFTER_MS: i64 = 120_000;
 /// Sessions with up to this many partitions are always allowed. Larger ones are checked against the caller's
 /// limit.
-const ALWAYS_PARTITIONS: usize = 1_000;
+const UNCHECKED_PARTITIONS: usize = 1_000;
 
 /// The session fields of a Fetch request.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct SessionRequest {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
     pub(crate) uses_ids: bool,
-    pub(crate) wanted: Vec<FetchPartition>,
+    pub(crate) requested: Vec<FetchPartition>,
     pub(crate) forgotten: Vec<(TopicRef, i32)>,
 }
 
@@ -61,11 +61,11 @@ pub(crate) enum SessionError {
 pub(crate) struct FetchSessionCache {
     slots: usize,
     evict_after_ms: i64,
-    by_id: Mutex<HashMap<i32, Kept>>,
+    by_id: Mutex<HashMap<i32, CacheEntry>>,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct CacheEntry {
     session: Arc<Mutex<FetchSession>>,
     last_used_ms: i64,
     created_ms: i64,
@@ -82,24 +82,25 @@ impl FetchSessionCache {
         FetchSessionCache { slots: 1, evict_after_ms: i64::MIN, by_id: Mutex::default() }
     }
 
-    /// Finds the request's session or creates one. `most` returns the maximum number of partitions in a
-    /// session, and `random` generates session ids.
+    /// Finds the request's session or creates one. `max_partitions` returns the maximum number of partitions
+    /// in a session, and `random` generates session ids.
     pub(crate) fn context(
         &self,
         request: SessionRequest,
         now_ms: i64,
-        most: impl Fn() -> usize,
+        max_partitions: impl Fn() -> usize,
         random: impl FnMut() -> i32,
     ) -> Result<FetchContext, SessionError> {
-        let SessionRequest { id, epoch, uses_ids, wanted, forgotten } = request;
-        let is_too_large = |partitions: usize| partitions > ALWAYS_PARTITIONS && partitions > most();
+        let SessionRequest { id, epoch, uses_ids, requested, forgotten } = request;
+        let is_too_large =
+            |partitions: usize| partitions > UNCHECKED_PARTITIONS && partitions > max_partitions();
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
                 self.by_id.lock().remove(&id);
             }
-            let is_kept = epoch == INITIAL_EPOCH && !wanted.is_empty() && !is_too_large(wanted.len());
-            let kept = is_kept.then(|| self.begin(wanted.len(), uses_ids, now_ms, random)).flatten();
-            return Ok(FetchContext::full(kept, uses_ids, wanted));
+            let is_kept = epoch == INITIAL_EPOCH && !requested.is_empty() && !is_too_large(requested.len());
+            let kept = is_kept.then(|| self.begin(requested.len(), uses_ids, now_ms, random)).flatten();
+            return Ok(FetchContext::full(kept, uses_ids, requested));
         }
         let session = {
             let mut by_id = self.by_id.lock();
@@ -116,7 +117,7 @@ impl FetchSessionCache {
                 return Err(SessionError::TopicIdMismatch);
             }
             session.advance();
-            session.update(wanted, &forgotten);
+            session.update(requested, &forgotten);
             (session.next_epoch(), session.len())
         };
         if partitions == 0 || is_too_large(partitions) {
@@ -138,8 +139,8 @@ impl FetchSessionCache {
     ) -> Option<Arc<Mutex<FetchSession>>> {
         let mut by_id = self.by_id.lock();
         if by_id.len() >= self.slots {
-            let evicted = self.evicted(&by_id, partitions, now_ms)?;
-            by_id.remove(&evicted);
+            let victim = self.victim(&by_id, partitions, now_ms)?;
+            by_id.remove(&victim);
         }
         let id = loop {
             let id = random() & i32::MAX;
@@ -148,13 +149,13 @@ impl FetchSessionCache {
             }
         };
         let session = Arc::new(Mutex::new(FetchSession::new(id, uses_ids)));
-        by_id.insert(id, Kept { session: session.clone(), last_used_ms: now_ms, created_ms: now_ms });
+        by_id.insert(id, CacheEntry { session: session.clone(), last_used_ms: now_ms, created_ms: now_ms });
         Some(session)
     }
 
     /// Chooses the session to evict for a new one of `size` partitions: an idle session, or else the smallest
     /// old session if it is smaller.
-    fn evicted(&self, by_id: &HashMap<i32, Kept>, size: usize, now_ms: i64) -> Option<i32> {
+    fn victim(&self, by_id: &HashMap<i32, CacheEntry>, size: usize, now_ms: i64) -> Option<i32> {
         let (last_used_ms, stalest) = by_id.iter().map(|(id, kept)| (kept.last_used_ms, *id)).min()?;
         if now_ms - last_used_ms > self.evict_after_ms {
             return Some(stalest);
@@ -170,12 +171,12 @@ impl FetchContext {
     fn full(
         kept: Option<Arc<Mutex<FetchSession>>>,
         uses_ids: bool,
-        wanted: Vec<FetchPartition>,
+        requested: Vec<FetchPartition>,
     ) -> FetchContext {
         let session = kept.unwrap_or_else(|| Arc::new(Mutex::new(FetchSession::new(NO_SESSION, uses_ids))));
         let (next_epoch, partitions) = {
             let mut session = session.lock();
-            session.update(wanted, &[]);
+            session.update(requested, &[]);
             (session.next_epoch(), session.len())
         };
         FetchContext { session, next_epoch, partitions, is_full: true }

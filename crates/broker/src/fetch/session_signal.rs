@@ -110,7 +110,7 @@ mod tests {
     use crate::partition::wait::Waiters;
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_watch_notes_what_happens_once_until_somebody_looks() {
+    async fn watch_notifies_once_until_rearmed() {
         let (waiters, signal) = (Waiters::default(), Arc::<SessionSignal>::default());
         let (first, second) = (PartitionWatch::new(4, &signal), PartitionWatch::new(7, &signal));
         waiters.listen(first.clone());

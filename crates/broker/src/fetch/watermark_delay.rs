@@ -14,7 +14,7 @@ use super::session_signal::SessionSignal;
 
 /// The minimum time that a new high watermark waits for records; the maximum is about twice as long. Without
 /// the delay, each batch would cost every follower a second fetch under load.
-const WAIT: Duration = Duration::from_millis(4);
+const WATERMARK_DELAY: Duration = Duration::from_millis(4);
 /// Shorter than the default fetch waits (`replica.fetch.wait.max.ms`, `fetch.max.wait.ms`), and long enough
 /// to cost an idle thread almost nothing.
 const EARLY_TIMER: Duration = Duration::from_millis(400);
@@ -66,7 +66,7 @@ async fn end_waits(delay: &WatermarkDelay) {
     loop {
         delay.any.notified().await;
         loop {
-            tokio::time::sleep(WAIT).await;
+            tokio::time::sleep(WATERMARK_DELAY).await;
             if !delay.tick() {
                 break;
             }

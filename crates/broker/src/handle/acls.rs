@@ -10,7 +10,7 @@ use ottla_protocol::messages::{
 };
 
 use super::own_controller::OwnController;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 const NO_AUTHORIZER: &str = "No Authorizer is configured.";
@@ -19,16 +19,21 @@ const UNKNOWN: i8 = 0;
 /// The requests have no timeout of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
-fn known(codes: [i8; 4]) -> Result<(), Refusal> {
+fn reject_unknown(codes: [i8; 4]) -> Result<(), CloseReason> {
     if codes.contains(&UNKNOWN) {
-        return Err(Refusal::Told("the ACL request contains an UNKNOWN (0) element"));
+        return Err(CloseReason::Other("the ACL request contains an UNKNOWN (0) element"));
     }
     Ok(())
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: DescribeAclsRequest = call.owned()?;
-    known([asked.pattern_type_filter, asked.resource_type_filter, asked.permission_type, asked.operation])?;
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: DescribeAclsRequest = call.owned()?;
+    reject_unknown([
+        request.pattern_type_filter,
+        request.resource_type_filter,
+        request.permission_type,
+        request.operation,
+    ])?;
     if call.services().authorization.is_none() {
         return call.reply(&DescribeAclsResponse {
             error_code: ErrorCode::SecurityDisabled.code(),
@@ -36,16 +41,19 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
             ..Default::default()
         });
     }
-    call.reply(&describe_acls(&call.services().metadata.image(), &asked))
+    call.reply(&describe_acls(&call.services().metadata.image(), &request))
 }
 
-pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: CreateAclsRequest = call.owned()?;
-    for acl in &asked.creations {
-        known([acl.resource_pattern_type, acl.resource_type, acl.permission_type, acl.operation])?;
+pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: CreateAclsRequest = call.owned()?;
+    for acl in &request.creations {
+        reject_unknown([acl.resource_pattern_type, acl.resource_type, acl.permission_type, acl.operation])?;
     }
-    call.afford(asked.creations.len(), size_of::<AclCreationResult>() + 2 * NO_AUTHORIZER.len())?;
-    let count = asked.creations.len();
+    call.check_response_size(
+        request.creations.len(),
+        size_of::<AclCreationResult>() + 2 * NO_AUTHORIZER.len(),
+    )?;
+    let count = request.creations.len();
     let all = move |code: ErrorCode, message: String| {
         let result = AclCreationResult { error_code: code.code(), error_message: Some(message) };
         CreateAclsResponse { results: vec![result; count], ..Default::default() }
@@ -54,25 +62,28 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, Refusal> {
         return call.reply(&all(ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned()));
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer =
-            controller.ask(TIMEOUT_MS, move |turn| turn.controller.view().create_acls(&asked, turn.random));
-        to.with(&answer.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let outcome = controller
+            .submit(TIMEOUT_MS, move |turn| turn.controller.view().create_acls(&request, turn.random));
+        to.with(&outcome.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
     })))
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: DeleteAclsRequest = call.owned()?;
-    for filter in &asked.filters {
-        known([
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: DeleteAclsRequest = call.owned()?;
+    for filter in &request.filters {
+        reject_unknown([
             filter.pattern_type_filter,
             filter.resource_type_filter,
             filter.operation,
             filter.permission_type,
         ])?;
     }
-    call.afford(asked.filters.len(), size_of::<DeleteAclsFilterResult>() + 2 * NO_AUTHORIZER.len())?;
-    let count = asked.filters.len();
+    call.check_response_size(
+        request.filters.len(),
+        size_of::<DeleteAclsFilterResult>() + 2 * NO_AUTHORIZER.len(),
+    )?;
+    let count = request.filters.len();
     let all = move |code: ErrorCode, message: String| {
         let result = DeleteAclsFilterResult {
             error_code: code.code(),
@@ -85,8 +96,8 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
         return call.reply(&all(ErrorCode::SecurityDisabled, NO_AUTHORIZER.to_owned()));
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = controller.ask(TIMEOUT_MS, move |turn| turn.controller.view().delete_acls(&asked));
-        to.with(&answer.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let outcome = controller.submit(TIMEOUT_MS, move |turn| turn.controller.view().delete_acls(&request));
+        to.with(&outcome.await?.unwrap_or_else(|error| all(error.code(), error.to_string())))
     })))
 }

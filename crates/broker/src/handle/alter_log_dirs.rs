@@ -15,7 +15,7 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::partition::Relocation;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -23,13 +23,13 @@ use crate::services::Services;
 const MAX_NAME: usize = 255;
 
 /// Starts the moves. A move that is reported as successful is recorded on disk and resumes after a restart.
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterReplicaLogDirsRequest = call.owned()?;
     let (services, to) = (call.services().clone(), call.reply_to());
-    let (done, answer) = oneshot::channel();
+    let (done, result) = oneshot::channel();
     call.services().replicas.disk().run(move || drop(done.send(relocate_all(&services, &request))));
-    Ok(Outcome::Alone(Box::pin(async move {
-        to.with(&answer.await.map_err(|_| Refusal::Told("the node is shutting down"))?)
+    Ok(Outcome::Exclusive(Box::pin(async move {
+        to.with(&result.await.map_err(|_| CloseReason::Other("the node is shutting down"))?)
     })))
 }
 

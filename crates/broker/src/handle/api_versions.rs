@@ -5,16 +5,16 @@ use ottla_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatu
 use ottla_protocol::messages::{ApiVersionsRequestView, ApiVersionsResponse};
 use ottla_protocol::{APIS, ApiInfo, ApiKey, ErrorCode, Listener};
 
-use crate::reply::{Outcome, Refusal, ReplyTo};
+use crate::reply::{CloseReason, Outcome, ReplyTo};
 use crate::request::Call;
 
 /// The node id sent by a client that does not know which node it is connected to.
-const NOBODY: i32 = -1;
+const NO_NODE_ID: i32 = -1;
 
 /// Returns whether a type of listener serves an API.
 type IsServed = fn(&ApiInfo, Listener) -> bool;
 
-pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, CloseReason> {
     let info = call.head.api.info();
     let version = call.version();
     if !info.serves(version, call.services().config.unstable_api_versions()) {
@@ -31,25 +31,25 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Re
     let request: ApiVersionsRequestView<'_> = call.view()?;
     let services = call.services();
     let own = (services.life.cluster_id(), services.config.node_id());
-    if let Some(error) = refusal(&request, version, own, call.context.listener) {
+    if let Some(error) = request_error(&request, version, own, call.context.listener) {
         return call.reply(&ApiVersionsResponse { error_code: error.code(), ..Default::default() });
     }
     if version >= 3 {
         let (name, version) = (request.client_software_name, request.client_software_version);
         call.context.telemetry.software_is(name, version);
     }
-    call.reply(&answer(call, version, is_served))
+    call.reply(&build_response(call, version, is_served))
 }
 
 /// Validates the request. A client that expects another broker or cluster at this address gets
 /// REBOOTSTRAP_REQUIRED (KIP-1242).
-fn refusal(
+fn request_error(
     request: &ApiVersionsRequestView<'_>,
     version: i16,
     (cluster_id, node_id): (&str, i32),
     listener: Listener,
 ) -> Option<ErrorCode> {
-    let names_both = request.cluster_id.is_some() == (request.node_id != NOBODY);
+    let names_both = request.cluster_id.is_some() == (request.node_id != NO_NODE_ID);
     let is_named = is_software(request.client_software_name) && is_software(request.client_software_version);
     if version >= 3 && !(is_named && names_both) {
         return Some(ErrorCode::InvalidRequest);
@@ -69,7 +69,7 @@ fn is_software(text: &str) -> bool {
         && bytes.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'))
 }
 
-fn answer(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVersionsResponse {
+fn build_response(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVersionsResponse {
     let services = call.services();
     let listener = call.context.listener;
     // As in Apache Kafka, the telemetry APIs are advertised only if a subscription exists, because clients
@@ -77,10 +77,10 @@ fn answer(call: &Call<'_>, version: i16, is_served: IsServed) -> ApiVersionsResp
     let wants_metrics = services.telemetry.has_subscriptions();
     let is_wanted =
         |key| wants_metrics || !matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
-    let told = |api: &&ApiInfo| is_served(api, listener) && is_wanted(api.key);
+    let is_advertised = |api: &&ApiInfo| is_served(api, listener) && is_wanted(api.key);
     let api_keys = APIS
         .iter()
-        .filter(told)
+        .filter(is_advertised)
         .map(|api| {
             let (min_version, max_version) =
                 api.advertised(listener, services.config.unstable_api_versions());
@@ -136,7 +136,7 @@ mod tests {
 
     /// Requests of version 5 as the Java client 4.4.0 writes them: name and version, then cluster and node.
     #[test]
-    fn who_looks_for_another_broker_starts_anew() {
+    fn client_that_expects_another_broker_must_rebootstrap() {
         let refused = |cluster: Option<&str>, node: i32, listener| {
             let mut body = b"\x02j\x022".to_vec();
             body.push(cluster.map_or(0, |id| id.len() as u8 + 1));
@@ -144,7 +144,7 @@ mod tests {
             body.extend(node.to_be_bytes());
             body.push(0);
             let request = ApiVersionsRequestView::view(&body, 5).unwrap();
-            refusal(&request, 5, ("here", 1), listener)
+            request_error(&request, 5, ("here", 1), listener)
         };
         use Listener::{Broker, Controller};
         assert_eq!(refused(None, -1, Broker), None, "the client expects no particular node");

@@ -11,7 +11,7 @@ use ottla_protocol::messages::{
 use tokio::net::lookup_host;
 
 use super::own_controller::OwnController;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The request has no timeout of its own.
@@ -19,16 +19,16 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The entity type of per-IP quotas.
 const IP: &str = "ip";
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeClientQuotasRequest = call.owned()?;
     call.reply(&describe_client_quotas(&call.services().metadata.image(), &request))
 }
 
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterClientQuotasRequest = call.owned()?;
-    call.afford(request.entries.len(), 2 * size_of::<EntryData>() + 160)?;
+    call.check_response_size(request.entries.len(), 2 * size_of::<EntryData>() + 160)?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let hosts = hosts(&request).await;
         let entities: Vec<Vec<EntityData>> = request
             .entries
@@ -43,10 +43,10 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
                     .collect()
             })
             .collect();
-        let answer = controller.ask(TIMEOUT_MS, move |turn| {
+        let result = controller.submit(TIMEOUT_MS, move |turn| {
             turn.controller.view().alter_client_quotas(&request, &|host| hosts.contains(host))
         });
-        let body = answer.await?.unwrap_or_else(|error| AlterClientQuotasResponse {
+        let body = result.await?.unwrap_or_else(|error| AlterClientQuotasResponse {
             entries: entities
                 .into_iter()
                 .map(|entity| EntryData {

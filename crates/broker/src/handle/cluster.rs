@@ -13,9 +13,9 @@ use ottla_protocol::{ErrorCode, Listener};
 
 use super::own_controller::OwnController;
 use crate::controller::{Turn, Unavailable};
-use crate::handle::metadata::for_controller;
+use crate::handle::metadata::advertised_controller;
 use crate::handle::operations;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The endpoint types of DescribeCluster (KIP-919).
@@ -24,15 +24,15 @@ const CONTROLLERS: i8 = 2;
 /// The timeout for requests that have none of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeClusterRequest = call.owned()?;
     let version = call.version();
-    let asked = if version >= 1 { request.endpoint_type } else { BROKERS };
+    let requested = if version >= 1 { request.endpoint_type } else { BROKERS };
     let here = match call.context.listener {
         Listener::Broker => BROKERS,
         Listener::Controller => CONTROLLERS,
     };
-    if let Some((code, message)) = endpoint_type_error(version, asked, here) {
+    if let Some((code, message)) = endpoint_type_error(version, requested, here) {
         return call.reply(&DescribeClusterResponse {
             error_code: code.code(),
             error_message: Some(message),
@@ -45,7 +45,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let (brokers, controller_id) = if here == BROKERS {
         (
             brokers(&image, listener, version >= 2 && request.include_fenced_brokers),
-            for_controller(&image, services.config.node_id(), listener),
+            advertised_controller(&image, services.config.node_id(), listener),
         )
     } else {
         (controllers(&image, listener), services.controller().leader().unwrap_or(-1))
@@ -63,15 +63,15 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })
 }
 
-fn endpoint_type_error(version: i16, asked: i8, here: i8) -> Option<(ErrorCode, String)> {
+fn endpoint_type_error(version: i16, requested: i8, here: i8) -> Option<(ErrorCode, String)> {
     let name = |kind: i8| if kind == BROKERS { "BROKER" } else { "CONTROLLER" };
-    let (code, message) = if !matches!(asked, BROKERS | CONTROLLERS) {
-        (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {asked}"))
-    } else if asked != here {
+    let (code, message) = if !matches!(requested, BROKERS | CONTROLLERS) {
+        (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {requested}"))
+    } else if requested != here {
         let message = format!(
             "The request was sent to an endpoint of type {}, but we wanted an endpoint of type {}",
             name(here),
-            name(asked)
+            name(requested)
         );
         (ErrorCode::MismatchedEndpointType, message)
     } else {
@@ -114,30 +114,30 @@ fn controllers(image: &Image, listener: &str) -> Vec<DescribeClusterBroker> {
         .collect()
 }
 
-pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: ElectLeadersRequest = call.owned()?;
     if call.version() == 0 {
         // The first version elects preferred leaders only.
         request.election_type = 0;
     }
     let (controller, to, version) = (OwnController::of(call), call.reply_to(), call.version());
-    Ok(Outcome::Later(Box::pin(async move {
-        let asked = request.topic_partitions.clone().unwrap_or_default();
-        let answer =
-            controller.ask(request.timeout_ms, move |turn| turn.controller.view().elect_leaders(&request));
-        let mut body = answer.await?.unwrap_or_else(|error| {
-            let refused = |&partition_id: &i32| PartitionResult {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let requested = request.topic_partitions.clone().unwrap_or_default();
+        let result =
+            controller.submit(request.timeout_ms, move |turn| turn.controller.view().elect_leaders(&request));
+        let mut body = result.await?.unwrap_or_else(|error| {
+            let with_error = |&partition_id: &i32| PartitionResult {
                 partition_id,
                 error_code: error.code().code(),
                 error_message: Some(error.to_string()),
             };
             ElectLeadersResponse {
                 error_code: error.code().code(),
-                replica_election_results: asked
+                replica_election_results: requested
                     .iter()
                     .map(|topic| ReplicaElectionResult {
                         topic: topic.topic.clone(),
-                        partition_result: topic.partitions.iter().map(refused).collect(),
+                        partition_result: topic.partitions.iter().map(with_error).collect(),
                     })
                     .collect(),
                 ..Default::default()
@@ -151,15 +151,15 @@ pub(crate) fn elect_leaders(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: UpdateFeaturesRequest = call.owned()?;
     let request_version = call.version();
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = controller.ask(request.timeout_ms.max(TIMEOUT_MS), move |turn| {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result = controller.submit(request.timeout_ms.max(TIMEOUT_MS), move |turn| {
             decide_features(turn, &request, request_version)
         });
-        let body = answer.await?.unwrap_or_else(|error| features_refused(error.code(), error.to_string()));
+        let body = result.await?.unwrap_or_else(|error| features_refused(error.code(), error.to_string()));
         to.with(&body)
     })))
 }
@@ -202,13 +202,13 @@ fn features_refused(code: ErrorCode, message: String) -> UpdateFeaturesResponse 
     UpdateFeaturesResponse { error_code: code.code(), error_message: Some(message), ..Default::default() }
 }
 
-pub(crate) fn unregister_broker(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn unregister_broker(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: UnregisterBrokerRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer =
-            controller.ask(TIMEOUT_MS, move |turn| turn.controller.view().unregister_broker(&request));
-        let body = answer.await?.unwrap_or_else(|error| UnregisterBrokerResponse {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result =
+            controller.submit(TIMEOUT_MS, move |turn| turn.controller.view().unregister_broker(&request));
+        let body = result.await?.unwrap_or_else(|error| UnregisterBrokerResponse {
             error_code: error.code().code(),
             error_message: Some(error.to_string()),
             ..Default::default()
@@ -217,15 +217,15 @@ pub(crate) fn unregister_broker(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn unregister_controller(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn unregister_controller(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: UnregisterControllerRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = controller.ask(TIMEOUT_MS, move |turn| {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result = controller.submit(TIMEOUT_MS, move |turn| {
             let voters: Vec<i32> = turn.quorum.status().voters.ids().collect();
             turn.controller.view().unregister_controller(&request, &voters)
         });
-        let body = answer.await?.unwrap_or_else(|error| UnregisterControllerResponse {
+        let body = result.await?.unwrap_or_else(|error| UnregisterControllerResponse {
             error_code: error.code().code(),
             error_message: Some(error.to_string()),
             ..Default::default()
@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_must_ask_for_what_the_listener_is() {
+    fn endpoint_type_must_match_the_listener() {
         assert_eq!(endpoint_type_error(1, BROKERS, BROKERS), None);
         assert_eq!(endpoint_type_error(2, CONTROLLERS, CONTROLLERS), None);
         let (code, message) = endpoint_type_error(1, CONTROLLERS, BROKERS).unwrap();
@@ -253,22 +253,22 @@ mod tests {
     }
 
     #[test]
-    fn fenced_brokers_are_told_to_those_who_ask_for_them() {
+    fn fenced_brokers_are_listed_on_request() {
         let image = crate::handle::three_brokers::image("t");
-        let told = |listener: &str, with_fenced: bool| -> Vec<(i32, bool, i32)> {
+        let actual = |listener: &str, with_fenced: bool| -> Vec<(i32, bool, i32)> {
             let brokers = brokers(&image, listener, with_fenced).into_iter();
             brokers.map(|b| (b.broker_id, b.is_fenced, b.port)).collect()
         };
-        assert_eq!(told("PLAIN", false), [(1, false, 9000), (3, false, 9000)]);
-        assert_eq!(told("PLAIN", true), [(1, false, 9000), (2, true, 9000), (3, false, 9000)]);
-        assert_eq!(told("INSIDE", true), [(1, false, 9001), (2, true, 9001)]);
+        assert_eq!(actual("PLAIN", false), [(1, false, 9000), (3, false, 9000)]);
+        assert_eq!(actual("PLAIN", true), [(1, false, 9000), (2, true, 9000), (3, false, 9000)]);
+        assert_eq!(actual("INSIDE", true), [(1, false, 9001), (2, true, 9001)]);
     }
 
     #[test]
-    fn controllers_are_told_with_the_listener_of_the_question() {
+    fn controllers_are_listed_with_the_request_listener() {
         let image = crate::handle::three_brokers::image("t");
-        let told: Vec<_> =
+        let actual: Vec<_> =
             controllers(&image, "CONTROLLER").into_iter().map(|c| (c.broker_id, c.host, c.port)).collect();
-        assert_eq!(told, [(4, "host4".into(), 9093)]);
+        assert_eq!(actual, [(4, "host4".into(), 9093)]);
     }
 }

@@ -11,9 +11,9 @@ use ottla_protocol::messages::{
 use ottla_records::uuid_text;
 use ottla_security::authorizer::{Operation, Resource};
 
-use crate::handle::groups::{answer, are_served, client, describe_each};
+use crate::handle::groups::{are_served, client, describe_each, respond};
 use crate::handle::operations;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The feature that enables the consumer group protocol.
@@ -25,7 +25,7 @@ fn is_served(call: &Call<'_>) -> bool {
     are_served(call, GROUP_VERSION, "consumer")
 }
 
-pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: ConsumerGroupHeartbeatRequest = call.owned()?;
     if !is_served(call) {
         let error_code = ErrorCode::UnsupportedVersion.code();
@@ -42,22 +42,22 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     };
     let host = call.context.host();
     let (services, client) = (call.services(), client(call, &host));
-    let told = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
+    let pending = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
         shard.at(now).consumer_group_heartbeat(now.running_ms, client, token, &request, visible);
     });
-    call.hears(&request.group_id, &request.member_id);
-    answer(call, told)
+    call.note_member_alive(&request.group_id, &request.member_id);
+    respond(call, pending)
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ConsumerGroupDescribeRequest = call.owned()?;
     if !is_served(call) {
-        let refused = |group_id| DescribedGroup {
+        let with_error = |group_id| DescribedGroup {
             group_id,
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         };
-        let groups = request.group_ids.into_iter().map(refused).collect();
+        let groups = request.group_ids.into_iter().map(with_error).collect();
         return call.reply(&ConsumerGroupDescribeResponse { groups, ..Default::default() });
     }
     let operations = request.include_authorized_operations;
@@ -65,7 +65,9 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
         call,
         request.group_ids,
         |shard, _, token, groups| shard.consumer_group_describe(token, groups),
-        |said| if let GroupResponse::ConsumerGroupDescribe(groups) = said { Some(groups) } else { None },
+        |response| {
+            if let GroupResponse::ConsumerGroupDescribe(groups) = response { Some(groups) } else { None }
+        },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| operations && group.error_code == 0) {
                 group.authorized_operations = operations::GROUP;

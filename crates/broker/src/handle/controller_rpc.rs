@@ -4,31 +4,31 @@
 use ottla_protocol::messages::BrokerHeartbeatRequest;
 
 use crate::controller::{Asked, Origin};
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The timeout for requests that have none of their own.
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Runs the request on this node's controller and responds with the result or the error.
-pub(crate) fn handle<R: Asked>(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle<R: Asked>(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     decide::<R>(call, call.owned()?)
 }
 
 /// Like [`handle`], and records this connection as the one that shows the broker is alive.
-pub(crate) fn broker_heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn broker_heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: BrokerHeartbeatRequest = call.owned()?;
     let token = call.context.heartbeat_token.get_or_init(Default::default);
     call.services().controller().note_heartbeat_connection(request.broker_id, token);
     decide(call, request)
 }
 
-fn decide<R: Asked>(call: &Call<'_>, request: R) -> Result<Outcome, Refusal> {
+fn decide<R: Asked>(call: &Call<'_>, request: R) -> Result<Outcome, CloseReason> {
     let origin = Origin { version: call.version(), own_process: false };
     let (services, to) = (call.services().clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let decide = move |turn: &mut crate::controller::Turn<'_>| request.decide(turn, origin);
-        let answer = services.controller().committed(TIMEOUT_MS, decide).await;
-        to.with(&answer.map_or_else(R::failed, |(reply, _)| reply))
+        let result = services.controller().committed(TIMEOUT_MS, decide).await;
+        to.with(&result.map_or_else(R::failed, |(reply, _)| reply))
     })))
 }

@@ -19,7 +19,7 @@ use ottla_protocol::{ErrorCode, Listener};
 
 use super::own_controller::Decider;
 use crate::controller::Turn;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::security::tokens::DelegationTokens;
 
@@ -31,40 +31,40 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns the node's token manager, or the error code and timestamp for the response. As in Kafka, the
 /// timestamp is -1 if the client may not use these APIs, and 0 if the node has no secret key.
 fn tokens(call: &Call<'_>) -> Result<Arc<DelegationTokens>, (i16, i64)> {
-    if !call.context.may_ask_for_tokens() {
+    if !call.context.may_use_delegation_tokens() {
         return Err((ErrorCode::DelegationTokenRequestNotAllowed.code(), -1));
     }
     call.services().tokens.clone().ok_or((ErrorCode::DelegationTokenAuthDisabled.code(), 0))
 }
 
 /// Runs the request on the active controller and responds with the result.
-fn decided<R: Request<Response: Send> + Send + Sync + 'static>(
+fn run_on_controller<R: Request<Response: Send> + Send + Sync + 'static>(
     call: &Call<'_>,
     request: R,
     decide: impl Fn(&R, &mut Turn<'_>) -> Decision<R::Response> + Clone + Send + 'static,
     failed: fn(i16) -> R::Response,
-) -> Result<Outcome, Refusal> {
+) -> Result<Outcome, CloseReason> {
     let (decider, to) = (Decider::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = decider.decide(request, TIMEOUT, decide).await?;
-        to.with(&answer.unwrap_or_else(|error| failed(error.code().code())))
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result = decider.decide(request, TIMEOUT, decide).await?;
+        to.with(&result.unwrap_or_else(|error| failed(error.code().code())))
     })))
 }
 
-pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: CreateDelegationTokenRequest = call.owned()?;
-    let who = call.context.principal.clone();
-    let tells_requester = call.version() >= REQUESTER_FROM;
+pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: CreateDelegationTokenRequest = call.owned()?;
+    let principal = call.context.principal.clone();
+    let has_requester = call.version() >= REQUESTER_FROM;
     let tokens = match tokens(call) {
         Ok(tokens) => tokens,
         Err((error_code, time)) => {
-            let (owner_type, owner) = match asked.owner_principal_name {
-                Some(name) if !name.is_empty() => (asked.owner_principal_type.unwrap_or_default(), name),
-                _ => (who.r#type.clone(), who.name.clone()),
+            let (owner_type, owner) = match request.owner_principal_name {
+                Some(name) if !name.is_empty() => (request.owner_principal_type.unwrap_or_default(), name),
+                _ => (principal.r#type.clone(), principal.name.clone()),
             };
             // Before version 3, the requester was always the owner.
             let (requester_type, requester) =
-                if tells_requester { (who.r#type.as_str(), who.name.as_str()) } else { ("", "") };
+                if has_requester { (principal.r#type.as_str(), principal.name.as_str()) } else { ("", "") };
             return call.reply(&CreateDelegationTokenResponse {
                 error_code,
                 principal_type: owner_type,
@@ -80,11 +80,11 @@ pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
     };
     let now_ms = call.now_ms();
     let decide = move |request: &CreateDelegationTokenRequest, turn: &mut Turn<'_>| {
-        let (requester, times) = ((who.r#type.as_str(), who.name.as_str()), tokens.times(now_ms));
+        let (requester, times) = ((principal.r#type.as_str(), principal.name.as_str()), tokens.times(now_ms));
         let view = turn.controller.view();
         let decision = view.create_delegation_token(request, requester, tokens.fresh(), times);
         decision.map(|mut response| {
-            if !tells_requester {
+            if !has_requester {
                 response.token_requester_principal_type.clear();
                 response.token_requester_principal_name.clear();
             }
@@ -92,11 +92,11 @@ pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
         })
     };
     let failed = |error_code| CreateDelegationTokenResponse { error_code, ..Default::default() };
-    decided(call, asked, decide, failed)
+    run_on_controller(call, request, decide, failed)
 }
 
-pub(crate) fn renew_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: RenewDelegationTokenRequest = call.owned()?;
+pub(crate) fn renew_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: RenewDelegationTokenRequest = call.owned()?;
     let tokens = match tokens(call) {
         Ok(tokens) => tokens,
         Err((error_code, expiry_timestamp_ms)) => {
@@ -107,18 +107,18 @@ pub(crate) fn renew_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
             });
         }
     };
-    let (who, now_ms) = (call.context.principal_text(), call.now_ms());
+    let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
     let decide = move |request: &RenewDelegationTokenRequest, turn: &mut Turn<'_>| {
         let id = tokens.id_of(turn.controller.image(), &request.hmac);
         let (view, times) = (turn.controller.view(), tokens.times(now_ms));
-        view.renew_delegation_token(id.as_deref(), &who, request.renew_period_ms, times)
+        view.renew_delegation_token(id.as_deref(), &principal, request.renew_period_ms, times)
     };
     let failed = |error_code| RenewDelegationTokenResponse { error_code, ..Default::default() };
-    decided(call, asked, decide, failed)
+    run_on_controller(call, request, decide, failed)
 }
 
-pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: ExpireDelegationTokenRequest = call.owned()?;
+pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: ExpireDelegationTokenRequest = call.owned()?;
     let tokens = match tokens(call) {
         Ok(tokens) => tokens,
         Err((error_code, expiry_timestamp_ms)) => {
@@ -129,43 +129,45 @@ pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, Refusal> {
             });
         }
     };
-    let (who, now_ms) = (call.context.principal_text(), call.now_ms());
+    let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
     let decide = move |request: &ExpireDelegationTokenRequest, turn: &mut Turn<'_>| {
         let id = tokens.id_of(turn.controller.image(), &request.hmac);
         let (view, times) = (turn.controller.view(), tokens.times(now_ms));
-        view.expire_delegation_token(id.as_deref(), &who, request.expiry_time_period_ms, times)
+        view.expire_delegation_token(id.as_deref(), &principal, request.expiry_time_period_ms, times)
     };
     let failed = |error_code| ExpireDelegationTokenResponse { error_code, ..Default::default() };
-    decided(call, asked, decide, failed)
+    run_on_controller(call, request, decide, failed)
 }
 
 /// Describes the tokens of the given principals, or all tokens. The authorization step removes those that the
 /// client may not see. As in Kafka, a controller listener advertises the API but does not implement it.
-pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    let asked: DescribeDelegationTokenRequest = call.owned()?;
-    let refused = |error_code| DescribeDelegationTokenResponse { error_code, ..Default::default() };
+pub(crate) fn describe_tokens(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    let request: DescribeDelegationTokenRequest = call.owned()?;
+    let with_error = |error_code| DescribeDelegationTokenResponse { error_code, ..Default::default() };
     if call.context.listener == Listener::Controller {
-        return call.reply(&refused(ErrorCode::UnknownServerError.code()));
+        return call.reply(&with_error(ErrorCode::UnknownServerError.code()));
     }
     let tokens = match tokens(call) {
         Ok(tokens) => tokens,
-        Err((error_code, _)) => return call.reply(&refused(error_code)),
+        Err((error_code, _)) => return call.reply(&with_error(error_code)),
     };
-    let owners: Option<Vec<String>> = asked.owners.map(|owners| {
+    let owners: Option<Vec<String>> = request.owners.map(|owners| {
         owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name)).collect()
     });
-    let is_asked = |token: &&Arc<Token>| {
+    let is_requested = |token: &&Arc<Token>| {
         owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| concerns(token, owner)))
     };
     let image = call.services().metadata.image();
-    let found = image.tokens.values().filter(is_asked);
-    let told = found.map(|token| described(token, &tokens, call.version()));
-    call.reply(&DescribeDelegationTokenResponse { tokens: told.collect(), ..Default::default() })
+    let found = image.tokens.values().filter(is_requested);
+    let descriptions = found.map(|token| described(token, &tokens, call.version()));
+    call.reply(&DescribeDelegationTokenResponse { tokens: descriptions.collect(), ..Default::default() })
 }
 
 /// Returns whether the principal is the token's owner, its requester or a renewer.
-fn concerns(token: &Token, who: &str) -> bool {
-    token.owner == who || token.requester == who || token.renewers.iter().any(|renewer| renewer == who)
+fn concerns(token: &Token, principal: &str) -> bool {
+    token.owner == principal
+        || token.requester == principal
+        || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
 fn described(token: &Token, tokens: &DelegationTokens, version: i16) -> DescribedDelegationToken {

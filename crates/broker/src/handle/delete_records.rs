@@ -13,11 +13,11 @@ use ottla_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::metadata::topic_names;
 use crate::partition::Partition;
 use crate::partition::wait::Parked;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// A deletion that is done locally and waits for the other replicas.
-struct Waiting {
+struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     /// The log start offset that the replicas must reach.
     offset: i64,
@@ -26,7 +26,7 @@ struct Waiting {
     at: usize,
 }
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DeleteRecordsRequest = call.owned()?;
     let mut waiting = Vec::new();
     let mut topics = Vec::new();
@@ -37,7 +37,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
             match delete(call, name, partition_index, offset) {
                 Ok((partition, offset)) => {
                     let (topic, at) = (topics.len(), partitions.len());
-                    let waits = Waiting { partition, offset, topic, at };
+                    let waits = DelayedDeleteRecords { partition, offset, topic, at };
                     if !waits.is_done(&mut result) {
                         waiting.push(waits);
                     }
@@ -53,9 +53,9 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         return call.reply(&response);
     }
     let to = call.reply_to();
-    let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);
-    Ok(Outcome::Later(Box::pin(async move {
-        let deadline = tokio::time::Instant::now() + patience;
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let deadline = tokio::time::Instant::now() + timeout;
         loop {
             let parked = Parked::new();
             waiting.iter().for_each(|waits| waits.partition.waiters().park(&parked));
@@ -86,7 +86,7 @@ fn last_offsets(request: &DeleteRecordsRequest) -> BTreeMap<&str, BTreeMap<i32, 
     topics
 }
 
-impl Waiting {
+impl DelayedDeleteRecords {
     /// Updates `result` with the low watermark and returns whether the wait is over.
     fn is_done(&self, result: &mut DeleteRecordsPartitionResult) -> bool {
         match self.partition.low_watermark() {

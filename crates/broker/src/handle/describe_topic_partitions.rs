@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_metadata::Image;
 use ottla_metadata::image::Topic;
 use ottla_protocol::ErrorCode;
-use ottla_protocol::messages::describe_topic_partitions_request::Cursor as Asked;
+use ottla_protocol::messages::describe_topic_partitions_request::Cursor as RequestCursor;
 use ottla_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -16,10 +16,10 @@ use uuid::Uuid;
 
 use crate::handle::operations;
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeTopicPartitionsRequest = call.owned()?;
     let limit = call
         .services()
@@ -33,7 +33,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let is_visible = |name: &str| {
         access.as_ref().is_none_or(|access| access.sees(Operation::Describe, Resource::Topic(name)))
     };
-    call.reply(&answer(
+    call.reply(&build_response(
         &call.services().metadata.image(),
         &call.context.listener_name,
         request,
@@ -42,22 +42,23 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     ))
 }
 
-/// When all topics are requested, those that are not visible are skipped before paging, so that neither the cursor nor the size
-/// of a page reveals them. Topics that are requested by name have already been authorized.
-fn answer(
+/// When all topics are requested, those that are not visible are skipped before paging, so that neither the
+/// cursor nor the size of a page reveals them. Topics that are requested by name have already been
+/// authorized.
+fn build_response(
     image: &Image,
     listener: &str,
     request: DescribeTopicPartitionsRequest,
     limit: usize,
     is_visible: impl Fn(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
-    if !is_sound(&request) {
-        let refused = |name| DescribeTopicPartitionsResponseTopic {
+    if !has_valid_cursor(&request) {
+        let with_error = |name| DescribeTopicPartitionsResponseTopic {
             error_code: ErrorCode::InvalidRequest.code(),
             name: Some(name),
             ..Default::default()
         };
-        let topics = request.topics.into_iter().map(|topic| refused(topic.name)).collect();
+        let topics = request.topics.into_iter().map(|topic| with_error(topic.name)).collect();
         return DescribeTopicPartitionsResponse { topics, ..Default::default() };
     }
     let first = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
@@ -74,7 +75,7 @@ fn answer(
 }
 
 /// Returns whether the cursor names a requested topic and a non-negative partition.
-fn is_sound(request: &DescribeTopicPartitionsRequest) -> bool {
+fn has_valid_cursor(request: &DescribeTopicPartitionsRequest) -> bool {
     let Some(cursor) = &request.cursor else { return true };
     let listed = request.topics.is_empty() || request.topics.iter().any(|t| t.name == cursor.topic_name);
     listed && cursor.partition_index >= 0
@@ -86,7 +87,7 @@ struct Page<'a> {
     listener: &'a str,
     /// The number of partitions that still fit.
     limit: usize,
-    cursor: Option<&'a Asked>,
+    cursor: Option<&'a RequestCursor>,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
 }
 
@@ -182,17 +183,18 @@ mod tests {
         delta.after().clone()
     }
 
-    fn ask(
+    fn describe(
         names: &[&str],
         cursor: Option<(&str, i32)>,
         limit: usize,
     ) -> (Vec<String>, Option<(String, i32)>) {
         let request = DescribeTopicPartitionsRequest {
             topics: names.iter().map(|name| TopicRequest { name: (*name).to_owned() }).collect(),
-            cursor: cursor.map(|(name, index)| Asked { topic_name: name.to_owned(), partition_index: index }),
+            cursor: cursor
+                .map(|(name, index)| RequestCursor { topic_name: name.to_owned(), partition_index: index }),
             ..Default::default()
         };
-        let response = answer(&image(), "PLAINTEXT", request, limit, |_| true);
+        let response = build_response(&image(), "PLAINTEXT", request, limit, |_| true);
         let shown = response.topics.into_iter().map(|topic| {
             let indexes: Vec<String> =
                 topic.partitions.iter().map(|p| p.partition_index.to_string()).collect();
@@ -208,19 +210,20 @@ mod tests {
 
     #[test]
     fn pages_end_inside_between_and_after_topics() {
-        assert_eq!(ask(&[], None, 2), (vec!["a:0,1".into()], next("a", 2)));
-        assert_eq!(ask(&[], Some(("a", 2)), 2), (vec!["a:2".into(), "b:0".into()], next("c", 0)));
-        assert_eq!(ask(&[], Some(("c", 0)), 2), (vec!["c:0,1".into()], None));
-        assert_eq!(ask(&[], None, 100).1, None);
+        assert_eq!(describe(&[], None, 2), (vec!["a:0,1".into()], next("a", 2)));
+        assert_eq!(describe(&[], Some(("a", 2)), 2), (vec!["a:2".into(), "b:0".into()], next("c", 0)));
+        assert_eq!(describe(&[], Some(("c", 0)), 2), (vec!["c:0,1".into()], None));
+        assert_eq!(describe(&[], None, 100).1, None);
         // A cursor may name a topic that has been deleted since.
-        assert_eq!(ask(&[], Some(("bb", 5)), 9), (vec!["c:0,1".into()], None));
+        assert_eq!(describe(&[], Some(("bb", 5)), 9), (vec!["c:0,1".into()], None));
     }
 
     #[test]
     fn hidden_topics_are_neither_counted_nor_named_by_the_cursor() {
         let page = |visible: &[&str], limit| {
             let request = DescribeTopicPartitionsRequest::default();
-            let response = answer(&image(), "PLAINTEXT", request, limit, |name| visible.contains(&name));
+            let response =
+                build_response(&image(), "PLAINTEXT", request, limit, |name| visible.contains(&name));
             let names: Vec<String> = response.topics.into_iter().filter_map(|topic| topic.name).collect();
             (names.join(","), response.next_cursor.map(|c| (c.topic_name, c.partition_index)))
         };
@@ -231,22 +234,22 @@ mod tests {
 
     #[test]
     fn named_topics_come_sorted_once_each_with_their_errors() {
-        let (topics, cursor) = ask(&["c", "x", "a", "c", "no/name"], None, 9);
+        let (topics, cursor) = describe(&["c", "x", "a", "c", "no/name"], None, 9);
         assert_eq!(topics, ["a:0,1,2", "c:0,1", "no/name!17:", "x!3:"]);
         assert_eq!(cursor, None);
-        assert_eq!(ask(&["c", "a"], Some(("c", 1)), 9), (vec!["c:1".into()], None));
+        assert_eq!(describe(&["c", "a"], Some(("c", 1)), 9), (vec!["c:1".into()], None));
     }
 
     #[test]
-    fn cursors_that_make_no_sense_are_refused() {
-        assert_eq!(ask(&["a", "c"], Some(("b", 0)), 9).0, ["a!42:", "c!42:"]);
-        assert_eq!(ask(&["a"], Some(("a", -1)), 9).0, ["a!42:"]);
+    fn invalid_cursors_are_rejected() {
+        assert_eq!(describe(&["a", "c"], Some(("b", 0)), 9).0, ["a!42:", "c!42:"]);
+        assert_eq!(describe(&["a"], Some(("a", -1)), 9).0, ["a!42:"]);
     }
 
     #[test]
     fn leaders_that_cannot_be_reached_are_not_named() {
         let request = DescribeTopicPartitionsRequest::default();
-        let response = answer(&image(), "PLAINTEXT", request, 1, |_| true);
+        let response = build_response(&image(), "PLAINTEXT", request, 1, |_| true);
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, &partition.offline_replicas[..]), (-1, &[1][..]));
         assert_eq!(partition.eligible_leader_replicas.as_deref(), Some(&[][..]));
@@ -255,13 +258,14 @@ mod tests {
     #[test]
     fn partitions_of_several_brokers() {
         let request = DescribeTopicPartitionsRequest::default();
-        let response = answer(&crate::handle::three_brokers::image("t"), "INSIDE", request, 9, |_| true);
-        let told: Vec<_> = response.topics[0]
+        let response =
+            build_response(&crate::handle::three_brokers::image("t"), "INSIDE", request, 9, |_| true);
+        let actual: Vec<_> = response.topics[0]
             .partitions
             .iter()
             .map(|p| (p.error_code, p.leader_id, &p.isr_nodes[..], &p.offline_replicas[..]))
             .collect();
         let (isr, offline) = (&[1, 3][..], &[2, 3][..]);
-        assert_eq!(told, [1, 2, -1, -1].map(|leader| (0, leader, isr, offline)));
+        assert_eq!(actual, [1, 2, -1, -1].map(|leader| (0, leader, isr, offline)));
     }
 }

@@ -10,7 +10,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use tracing::info;
 
 use crate::controller::Client;
-use crate::reply::{Outcome, Refusal, Reply};
+use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
 
 /// Returns whether an Envelope may carry this API.
@@ -44,8 +44,8 @@ pub(crate) fn is_forwardable(api: ApiKey) -> bool {
 /// Handles the embedded request with `dispatch`, as the client that the Envelope names.
 pub(crate) fn handle(
     call: &Call<'_>,
-    dispatch: fn(&Call<'_>) -> Result<Outcome, Refusal>,
-) -> Result<Outcome, Refusal> {
+    dispatch: fn(&Call<'_>) -> Result<Outcome, CloseReason>,
+) -> Result<Outcome, CloseReason> {
     let envelope: EnvelopeRequest = call.owned()?;
     let (thread, to) = (call.thread.clone(), call.reply_to());
     let client = match Client::of(&envelope) {
@@ -54,46 +54,48 @@ pub(crate) fn handle(
     };
     let context = match client {
         Ok(client) => Rc::new(RequestContext::forwarded(client, &call.context.listener_name)),
-        Err(code) => return call.reply(&refused(code)),
+        Err(code) => return call.reply(&error_response(code)),
     };
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let inner = Call::read(&thread, &context, &envelope.request_data);
-        let answer = match inner {
-            Ok(inner) if !is_forwardable(inner.api()) => return to.with(&refused(ErrorCode::InvalidRequest)),
+        let response = match inner {
+            Ok(inner) if !is_forwardable(inner.api()) => {
+                return to.with(&error_response(ErrorCode::InvalidRequest));
+            }
             Ok(inner) => match dispatch(&inner) {
                 Ok(outcome) => {
-                    outcome.reply(Err(Refusal::Told("the forwarded request produced no response"))).await
+                    outcome.reply(Err(CloseReason::Other("the forwarded request produced no response"))).await
                 }
-                Err(refusal) => Err(refusal),
+                Err(reason) => Err(reason),
             },
-            Err(refusal) => Err(refusal),
+            Err(reason) => Err(reason),
         };
-        to.with(&answer.map_or_else(|refusal| refused(code(&refusal)), sealed))
+        to.with(&response.map_or_else(|reason| error_response(code(&reason)), wrap))
     })))
 }
 
 /// Wraps a response, without its length prefix, in an Envelope response.
-fn sealed(answer: Reply) -> EnvelopeResponse {
-    if !answer.inserts.is_empty() {
-        return refused(ErrorCode::UnknownServerError);
+fn wrap(response: Reply) -> EnvelopeResponse {
+    if !response.inserts.is_empty() {
+        return error_response(ErrorCode::UnknownServerError);
     }
-    let response_data = Some(Bytes::from(answer.bytes).slice(LENGTH_BYTES..));
+    let response_data = Some(Bytes::from(response.bytes).slice(LENGTH_BYTES..));
     EnvelopeResponse { response_data, error_code: 0 }
 }
 
-fn refused(code: ErrorCode) -> EnvelopeResponse {
+fn error_response(code: ErrorCode) -> EnvelopeResponse {
     EnvelopeResponse { response_data: None, error_code: code.code() }
 }
 
-fn code(refusal: &Refusal) -> ErrorCode {
-    if let Refusal::Undecided(_) = refusal {
+fn code(reason: &CloseReason) -> ErrorCode {
+    if let CloseReason::ControllerUnavailable(_) = reason {
         // The forwarding broker then looks for the new controller.
         return ErrorCode::NotController;
     }
-    info!("rejected a forwarded request: {refusal}");
-    match refusal {
-        Refusal::Body { .. } | Refusal::Head(_) => ErrorCode::InvalidRequest,
-        Refusal::NotServed { .. } | Refusal::Version { .. } => ErrorCode::UnsupportedVersion,
+    info!("rejected a forwarded request: {reason}");
+    match reason {
+        CloseReason::Body { .. } | CloseReason::Head(_) => ErrorCode::InvalidRequest,
+        CloseReason::NotServed { .. } | CloseReason::Version { .. } => ErrorCode::UnsupportedVersion,
         _ => ErrorCode::UnknownServerError,
     }
 }
@@ -103,18 +105,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_controllers_decide_travels_in_envelopes() {
+    fn only_controller_apis_are_forwardable() {
         assert!(is_forwardable(ApiKey::IncrementalAlterConfigs) && is_forwardable(ApiKey::CreateTopics));
         assert!(!is_forwardable(ApiKey::Envelope) && !is_forwardable(ApiKey::Produce));
     }
 
     #[test]
-    fn whoever_passed_a_request_on_learns_what_to_do() {
+    fn close_reasons_map_to_envelope_errors() {
         use crate::controller::Unavailable;
-        let lost = Refusal::Undecided(Unavailable::Stopped);
+        let lost = CloseReason::ControllerUnavailable(Unavailable::Stopped);
         assert_eq!(code(&lost), ErrorCode::NotController);
-        assert_eq!(code(&Refusal::NotServed { api: ApiKey::CreateTopics }), ErrorCode::UnsupportedVersion);
-        let answer = Reply { bytes: b"\0\0\0\x02ab".to_vec(), ..Reply::default() };
-        assert_eq!(sealed(answer).response_data, Some(Bytes::from_static(b"ab")));
+        assert_eq!(
+            code(&CloseReason::NotServed { api: ApiKey::CreateTopics }),
+            ErrorCode::UnsupportedVersion
+        );
+        let response = Reply { bytes: b"\0\0\0\x02ab".to_vec(), ..Reply::default() };
+        assert_eq!(wrap(response).response_data, Some(Bytes::from_static(b"ab")));
     }
 }

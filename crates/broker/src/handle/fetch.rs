@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use crate::fetch::{
     DelayedFetch, FetchParams, FetchPartition, FetchSession, SessionError, SessionRequest, TopicRef,
-    watch_for_return,
+    watch_omitted_partitions,
 };
 use crate::partition::Reader;
 use crate::quota::channel::FetchQuotas;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -28,13 +28,13 @@ const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 const PARTITION_BYTES: usize =
     size_of::<FetchPartition>() + FetchSession::PARTITION_BYTES + size_of::<PartitionData>();
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: FetchRequestView<'_> = call.view()?;
     let (version, services) = (call.version(), call.services());
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, PARTITION_BYTES)?;
+    call.check_response_size(count, PARTITION_BYTES)?;
     let count = request.forgotten_topics_data.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, 2 * size_of::<(TopicRef, i32)>())?;
+    call.check_response_size(count, 2 * size_of::<(TopicRef, i32)>())?;
     let forgotten: Vec<(TopicRef, i32)> = request
         .forgotten_topics_data
         .iter()
@@ -44,16 +44,16 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         })
         .collect();
     let mut params = params(call, &request);
-    call.context.channel.is_replicas.set(params.replica().is_some());
+    call.context.channel.is_follower.set(params.replica().is_some());
     let quotas = quotas(call);
     if let Some(quotas) = &quotas {
-        params.max_bytes = params.max_bytes.min(quotas.most_bytes());
+        params.max_bytes = params.max_bytes.min(quotas.max_bytes());
         params.min_bytes = params.min_bytes.min(params.max_bytes);
     }
     let sessions = match params.replica() {
         Some(replica) => {
             if !forgotten.is_empty() {
-                watch_for_return(&services.replicas, replica, forgotten.clone());
+                watch_omitted_partitions(&services.replicas, replica, forgotten.clone());
             }
             &call.context.replica_session
         }
@@ -63,7 +63,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         id: request.session_id,
         epoch: request.session_epoch,
         uses_ids: version >= IDS_FROM,
-        wanted: wanted(&request, version, services),
+        requested: requested(&request, version, services),
         forgotten,
     };
     // Allow for partitions that have been deleted, but not for far more than exist.
@@ -80,11 +80,11 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
 /// Returns the client's quotas, if it has any.
 fn quotas(call: &Call<'_>) -> Option<FetchQuotas> {
     let (all, user) = (&call.services().quotas, &call.context.principal.name);
-    let of_client = call.context.channel.quotas(all, user, call.head.client_id.unwrap_or_default())?;
-    Some(FetchQuotas { all: all.clone(), of_client })
+    let client_quotas = call.context.channel.quotas(all, user, call.head.client_id.unwrap_or_default())?;
+    Some(FetchQuotas { all: all.clone(), client_quotas })
 }
 
-fn refuse(call: &Call<'_>, error: SessionError) -> Result<Outcome, Refusal> {
+fn refuse(call: &Call<'_>, error: SessionError) -> Result<Outcome, CloseReason> {
     let error = match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
         SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
@@ -127,12 +127,12 @@ fn topic_ref(version: i16, name: &str, id: Uuid, services: &Services) -> TopicRe
     TopicRef::Name(services.replicas.partitions().name(name).unwrap_or_else(|| name.into()))
 }
 
-fn wanted(request: &FetchRequestView<'_>, version: i16, services: &Services) -> Vec<FetchPartition> {
-    let mut wanted = Vec::new();
+fn requested(request: &FetchRequestView<'_>, version: i16, services: &Services) -> Vec<FetchPartition> {
+    let mut requested = Vec::new();
     for topic in request.topics {
         let topic_ref = topic_ref(version, topic.topic, topic.topic_id, services);
-        wanted.reserve(topic.partitions.len());
-        wanted.extend(topic.partitions.iter().map(|p| FetchPartition {
+        requested.reserve(topic.partitions.len());
+        requested.extend(topic.partitions.iter().map(|p| FetchPartition {
             topic: topic_ref.clone(),
             partition: p.partition,
             fetch: follower::Fetch {
@@ -145,5 +145,5 @@ fn wanted(request: &FetchRequestView<'_>, version: i16, services: &Services) -> 
             max_bytes: p.partition_max_bytes,
         }));
     }
-    wanted
+    requested
 }

@@ -13,7 +13,7 @@ use ottla_share::SharePartitionKey;
 use tracing::warn;
 
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -27,7 +27,7 @@ const BATCHED_FROM: i16 = 4;
 
 /// A coordinator type and its internal topic.
 #[derive(Debug, Clone, Copy)]
-struct Kind {
+struct CoordinatorType {
     topic: &'static str,
     /// The topic's description in log messages.
     name: &'static str,
@@ -35,29 +35,29 @@ struct Kind {
     replication_key: &'static str,
 }
 
-const GROUPS: Kind = Kind {
+const GROUPS: CoordinatorType = CoordinatorType {
     topic: topic_names::OFFSETS,
     name: "offsets topic",
     clients: "groups",
     replication_key: "offsets.topic.replication.factor",
 };
 
-const TRANSACTIONS: Kind = Kind {
+const TRANSACTIONS: CoordinatorType = CoordinatorType {
     topic: topic_names::TRANSACTIONS,
     name: "transaction state topic",
     clients: "transactions",
     replication_key: "transaction.state.log.replication.factor",
 };
 
-const SHARES: Kind = Kind {
+const SHARES: CoordinatorType = CoordinatorType {
     topic: topic_names::SHARE,
     name: "share group state topic",
     clients: "share groups",
     replication_key: "share.coordinator.state.topic.replication.factor",
 };
 
-impl Kind {
-    fn of(key_type: i8, version: i16) -> Option<Kind> {
+impl CoordinatorType {
+    fn of(key_type: i8, version: i16) -> Option<CoordinatorType> {
         match key_type {
             GROUP => Some(GROUPS),
             TRANSACTION => Some(TRANSACTIONS),
@@ -75,7 +75,7 @@ impl Kind {
     }
 
     /// Returns the internal topic's partition for `key`, or `None` if the key is malformed.
-    fn seat(self, services: &Services, key: &str) -> Option<i32> {
+    fn partition_for(self, services: &Services, key: &str) -> Option<i32> {
         match self.topic {
             topic_names::TRANSACTIONS => Some(services.transaction_partition(key)),
             topic_names::SHARE => Some(services.persister.partition_of(&SharePartitionKey::parse(key)?)),
@@ -84,7 +84,7 @@ impl Kind {
     }
 
     /// Logs a warning unless it repeats the previous one, because clients retry every 100 ms.
-    fn say(self, services: &Services, line: &str) {
+    fn warn_once(self, services: &Services, line: &str) {
         let is_news = match self.topic {
             topic_names::TRANSACTIONS => services.transactions.is_news(line),
             topic_names::SHARE => services.share_coordinator.is_news(line),
@@ -96,18 +96,18 @@ impl Kind {
     }
 }
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: FindCoordinatorRequest = call.owned()?;
     let version = call.version();
     let keys = if version >= BATCHED_FROM { request.coordinator_keys } else { vec![request.key] };
-    call.afford(keys.len(), size_of::<Coordinator>())?;
+    call.check_response_size(keys.len(), size_of::<Coordinator>())?;
     let key_type = if version >= 1 { request.key_type } else { GROUP };
     let (services, to, listener) =
         (call.services().clone(), call.reply_to(), call.context.listener_name.clone());
-    let kind = Kind::of(key_type, version);
-    let answer = move |services: &Arc<Services>| {
+    let kind = CoordinatorType::of(key_type, version);
+    let respond = move |services: &Arc<Services>| {
         let image = services.metadata.image();
-        let find = |key: &String| match kind.map(|kind| (kind, kind.seat(services, key))) {
+        let find = |key: &String| match kind.map(|kind| (kind, kind.partition_for(services, key))) {
             Some((kind, Some(partition))) => find(&image, kind, key, partition, &listener),
             Some((_, None)) => failed(key, ErrorCode::InvalidRequest, "Invalid share partition key."),
             None => failed(key, ErrorCode::InvalidRequest, "Unknown coordinator key type."),
@@ -115,31 +115,33 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let found = keys.iter().map(find).collect();
         to.with(&response(version, found))
     };
-    let Some(kind) = kind else { return answer(&services).map(Outcome::Reply) };
+    let Some(kind) = kind else { return respond(&services).map(Outcome::Reply) };
     let image = services.metadata.image();
     let needed = kind.replicas(&services.config.current());
     if image.topics.by_name(kind.topic).is_some() {
-        if let Some(hint) = image.partition(kind.topic, 0).and_then(|p| thin(kind, needed, p.replicas.len()))
+        if let Some(hint) = image
+            .partition(kind.topic, 0)
+            .and_then(|p| under_replication_warning(kind, needed, p.replicas.len()))
         {
-            kind.say(&services, &hint);
+            kind.warn_once(&services, &hint);
         }
-        return answer(&services).map(Outcome::Reply);
+        return respond(&services).map(Outcome::Reply);
     }
-    if let Some(shortage) = shortage(kind, needed, &image) {
+    if let Some(broker_shortage) = broker_shortage(kind, needed, &image) {
         // The controller would reject the creation.
-        kind.say(&services, &shortage);
-        return answer(&services).map(Outcome::Reply);
+        kind.warn_once(&services, &broker_shortage);
+        return respond(&services).map(Outcome::Reply);
     }
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         services.controller().auto_create(vec![kind.topic.to_owned()]).await;
-        answer(&services)
+        respond(&services)
     })))
 }
 
 /// Returns why the topic cannot be created yet. Registered brokers count even when offline, because they can
 /// still be assigned replicas.
-fn shortage(kind: Kind, needed: i16, image: &Image) -> Option<String> {
-    let Kind { name, clients, replication_key, .. } = kind;
+fn broker_shortage(kind: CoordinatorType, needed: i16, image: &Image) -> Option<String> {
+    let CoordinatorType { name, clients, replication_key, .. } = kind;
     let registered = image.brokers.values().filter(|broker| broker.has_uncordoned_dirs());
     let too_few = usize::try_from(needed).is_ok_and(|needed| registered.count() < needed);
     too_few.then(|| {
@@ -153,8 +155,8 @@ fn shortage(kind: Kind, needed: i16, image: &Image) -> Option<String> {
 
 /// Returns a warning if the topic has fewer replicas than configured. The setting applies only at creation,
 /// so an operator who raised it later may wrongly expect the topic to survive a broker failure.
-fn thin(kind: Kind, needed: i16, replicas: usize) -> Option<String> {
-    let Kind { topic, replication_key, .. } = kind;
+fn under_replication_warning(kind: CoordinatorType, needed: i16, replicas: usize) -> Option<String> {
+    let CoordinatorType { topic, replication_key, .. } = kind;
     (usize::try_from(needed).is_ok_and(|needed| replicas < needed)).then(|| {
         format!(
             "{replication_key}={needed} but {topic} has {replicas}: the setting applies only when \
@@ -195,7 +197,7 @@ fn failed(key: &str, error: ErrorCode, message: &str) -> Coordinator {
 }
 
 /// Returns the coordinator of `key`: the leader of `partition`, with its endpoint on `listener`.
-fn find(image: &Image, kind: Kind, key: &str, partition: i32, listener: &str) -> Coordinator {
+fn find(image: &Image, kind: CoordinatorType, key: &str, partition: i32, listener: &str) -> Coordinator {
     let leader = image.partition(kind.topic, partition).map(|p| p.leader);
     let endpoint = leader
         .filter(|&id| image.is_alive(id, listener))
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_stands_where_kafka_has_one() {
+    fn error_messages_match_kafka() {
         let found = |partition| find(&image(topic_names::OFFSETS), GROUPS, "g", partition, "PLAIN");
         let old = |partition| response(3, vec![found(partition)]).error_message;
         assert_eq!(old(0).as_deref(), Some("NONE"));
@@ -246,12 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_made_as_soon_as_there_are_brokers_for_it_be_they_alive_or_not() {
+    fn registered_brokers_count_for_topic_creation_even_if_offline() {
         let image = image("t");
         assert!(image.brokers.len() == 3 && image.brokers.values().any(|broker| broker.fenced));
-        assert_eq!((shortage(GROUPS, 3, &image), shortage(GROUPS, -1, &image)), (None, None));
-        assert!(shortage(GROUPS, 4, &image).unwrap().starts_with("offsets topic needs 4 brokers, 2 alive"));
-        let of_transactions = shortage(TRANSACTIONS, 4, &image).unwrap();
+        assert_eq!((broker_shortage(GROUPS, 3, &image), broker_shortage(GROUPS, -1, &image)), (None, None));
+        assert!(
+            broker_shortage(GROUPS, 4, &image).unwrap().starts_with("offsets topic needs 4 brokers, 2 alive")
+        );
+        let of_transactions = broker_shortage(TRANSACTIONS, 4, &image).unwrap();
         assert!(
             of_transactions.starts_with("transaction state topic needs 4 brokers, 2 alive: transactions")
         );
@@ -259,9 +263,16 @@ mod tests {
 
     #[test]
     fn an_offsets_topic_with_too_few_replicas_is_pointed_out() {
-        assert_eq!((thin(GROUPS, 3, 3), thin(GROUPS, 1, 1), thin(GROUPS, 1, 3)), (None, None, None));
+        assert_eq!(
+            (
+                under_replication_warning(GROUPS, 3, 3),
+                under_replication_warning(GROUPS, 1, 1),
+                under_replication_warning(GROUPS, 1, 3)
+            ),
+            (None, None, None)
+        );
         assert!(
-            thin(GROUPS, 2, 1)
+            under_replication_warning(GROUPS, 2, 1)
                 .unwrap()
                 .starts_with("offsets.topic.replication.factor=2 but __consumer_offsets has 1")
         );

@@ -15,26 +15,27 @@ use uuid::Uuid;
 
 use crate::coordinator::GroupFuture;
 use crate::handle::{operations, share_groups};
-use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 
-pub(super) const GONE: Refusal = Refusal::Told("the group coordinator stopped before it responded");
+pub(super) const COORDINATOR_STOPPED: CloseReason =
+    CloseReason::Other("the group coordinator stopped before it responded");
 
-const PUT_TOGETHER: &str = "these responses are assembled by their own handlers";
+const ASSEMBLED_ELSEWHERE: &str = "these responses are assembled by their own handlers";
 
 /// Submits `request` to the coordinator shard of `group_id`.
-pub(super) fn ask(call: &Call<'_>, group_id: &str, request: Request) -> GroupFuture {
-    ask_partition(call, call.services().group_partition(group_id), request)
+pub(super) fn submit(call: &Call<'_>, group_id: &str, request: Request) -> GroupFuture {
+    submit_to_partition(call, call.services().group_partition(group_id), request)
 }
 
-/// Like [`ask`], and records that the member is alive on this connection.
-fn ask_for(call: &Call<'_>, group_id: &str, member_id: &str, request: Request) -> GroupFuture {
-    let answer = ask(call, group_id, request);
-    call.hears(group_id, member_id);
-    answer
+/// Like [`submit`], and records that the member is alive on this connection.
+fn submit_for_member(call: &Call<'_>, group_id: &str, member_id: &str, request: Request) -> GroupFuture {
+    let pending = submit(call, group_id, request);
+    call.note_member_alive(group_id, member_id);
+    pending
 }
 
-pub(super) fn ask_partition(call: &Call<'_>, partition: i32, request: Request) -> GroupFuture {
+pub(super) fn submit_to_partition(call: &Call<'_>, partition: i32, request: Request) -> GroupFuture {
     let host = call.context.host();
     call.services().groups.ask(partition, client(call, &host), request)
 }
@@ -44,22 +45,24 @@ pub(super) fn client<'a>(call: &Call<'a>, host: &'a str) -> Client<'a> {
 }
 
 /// Responds with the shard's response, immediately or when it is ready.
-pub(super) fn answer(call: &Call<'_>, answer: GroupFuture) -> Result<Outcome, Refusal> {
+pub(super) fn respond(call: &Call<'_>, pending: GroupFuture) -> Result<Outcome, CloseReason> {
     let to = call.reply_to();
-    match answer {
+    match pending {
         GroupFuture::Ready(response) => encode(to, response).map(Outcome::Reply),
-        later => Ok(Outcome::Later(Box::pin(async move { encode(to, later.wait().await.ok_or(GONE)?) }))),
+        later => Ok(Outcome::Delayed(Box::pin(async move {
+            encode(to, later.wait().await.ok_or(COORDINATOR_STOPPED)?)
+        }))),
     }
 }
 
-fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, Refusal> {
+fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, CloseReason> {
     let response = match response {
         GroupResponse::Classic(response) => response,
         GroupResponse::ConsumerGroupHeartbeat(body) => return to.with(&body),
         GroupResponse::ConsumerGroupDescribe(_)
         | GroupResponse::Share(_)
         | GroupResponse::StreamsGroupHeartbeat(..)
-        | GroupResponse::StreamsGroupDescribe(_) => unreachable!("{PUT_TOGETHER}"),
+        | GroupResponse::StreamsGroupDescribe(_) => unreachable!("{ASSEMBLED_ELSEWHERE}"),
     };
     match response {
         Response::JoinGroup(body) => to.with(&body),
@@ -73,32 +76,35 @@ fn encode(to: ReplyTo, response: GroupResponse) -> Result<Reply, Refusal> {
         | Response::TxnOffsetCommit(_)
         | Response::EndTransaction(_)
         | Response::DescribeGroups(_)
-        | Response::DeleteGroups(_) => unreachable!("{PUT_TOGETHER}"),
+        | Response::DeleteGroups(_) => unreachable!("{ASSEMBLED_ELSEWHERE}"),
     }
 }
 
-pub(crate) fn join(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn join(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: JoinGroupRequest = call.owned()?;
     let (group, member) = (request.group_id.clone(), request.member_id.clone());
-    answer(call, ask_for(call, &group, &member, Request::JoinGroup { request, fresh: Uuid::new_v4() }))
+    respond(
+        call,
+        submit_for_member(call, &group, &member, Request::JoinGroup { request, fresh: Uuid::new_v4() }),
+    )
 }
 
-pub(crate) fn sync(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn sync(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: SyncGroupRequest = call.owned()?;
     let (group, member) = (request.group_id.clone(), request.member_id.clone());
-    answer(call, ask_for(call, &group, &member, Request::SyncGroup(request)))
+    respond(call, submit_for_member(call, &group, &member, Request::SyncGroup(request)))
 }
 
-pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: HeartbeatRequest = call.owned()?;
     let (group, member) = (request.group_id.clone(), request.member_id.clone());
-    answer(call, ask_for(call, &group, &member, Request::Heartbeat(request)))
+    respond(call, submit_for_member(call, &group, &member, Request::Heartbeat(request)))
 }
 
-pub(crate) fn leave(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn leave(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: LeaveGroupRequest = call.owned()?;
     let group_id = request.group_id.clone();
-    answer(call, ask(call, &group_id, Request::LeaveGroup(request)))
+    respond(call, submit(call, &group_id, Request::LeaveGroup(request)))
 }
 
 /// Groups the group ids by their `__consumer_offsets` partition.
@@ -125,65 +131,67 @@ pub(super) fn are_served(call: &Call<'_>, feature: &str, protocol: &str) -> bool
 pub(super) fn describe_each<G: 'static, M: Message>(
     call: &Call<'_>,
     group_ids: Vec<String>,
-    ask: impl Fn(&mut Shard, Moment, Token, Vec<String>),
-    said: fn(GroupResponse) -> Option<Vec<G>>,
+    submit: impl Fn(&mut Shard, Moment, Token, Vec<String>),
+    extract: fn(GroupResponse) -> Option<Vec<G>>,
     body: impl FnOnce(Vec<G>) -> M + 'static,
-) -> Result<Outcome, Refusal> {
-    call.afford(group_ids.len(), size_of::<G>())?;
+) -> Result<Outcome, CloseReason> {
+    call.check_response_size(group_ids.len(), size_of::<G>())?;
     let shards = by_partition(call, group_ids).into_iter();
-    let answers: Vec<GroupFuture> = shards
+    let futures: Vec<GroupFuture> = shards
         .map(|(partition, groups)| {
-            call.services().groups.put(partition, |shard, now, token| ask(shard, now, token, groups))
+            call.services().groups.put(partition, |shard, now, token| submit(shard, now, token, groups))
         })
         .collect();
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups = Vec::new();
-        for answer in answers {
-            groups.extend(said(answer.wait().await.ok_or(GONE)?).ok_or(GONE)?);
+        for pending in futures {
+            groups.extend(
+                extract(pending.wait().await.ok_or(COORDINATOR_STOPPED)?).ok_or(COORDINATOR_STOPPED)?,
+            );
         }
         to.with(&body(groups))
     })))
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeGroupsRequest = call.owned()?;
-    call.afford(request.groups.len(), size_of::<DescribedGroup>())?;
+    call.check_response_size(request.groups.len(), size_of::<DescribedGroup>())?;
     let operations = call.version() >= 3 && request.include_authorized_operations;
-    let answers: Vec<GroupFuture> = by_partition(call, request.groups)
+    let futures: Vec<GroupFuture> = by_partition(call, request.groups)
         .into_iter()
-        .map(|(partition, groups)| ask_partition(call, partition, Request::DescribeGroups(groups)))
+        .map(|(partition, groups)| submit_to_partition(call, partition, Request::DescribeGroups(groups)))
         .collect();
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups = Vec::new();
-        for answer in answers {
-            if let Response::DescribeGroups(described) = answer.classic().await.ok_or(GONE)? {
+        for pending in futures {
+            if let Response::DescribeGroups(described) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
                 groups.extend(described);
             }
         }
         for group in &mut groups {
-            let is_told = operations && group.error_code == 0;
-            group.authorized_operations = if is_told { operations::GROUP } else { i32::MIN };
+            let is_included = operations && group.error_code == 0;
+            group.authorized_operations = if is_included { operations::GROUP } else { i32::MIN };
         }
         to.with(&DescribeGroupsResponse { groups, ..Default::default() })
     })))
 }
 
-pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListGroupsRequest = call.owned()?;
-    let answers: Vec<GroupFuture> = call
+    let futures: Vec<GroupFuture> = call
         .services()
         .groups
         .led()
         .into_iter()
-        .map(|partition| ask_partition(call, partition, Request::ListGroups(request.clone())))
+        .map(|partition| submit_to_partition(call, partition, Request::ListGroups(request.clone())))
         .collect();
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut all = ListGroupsResponse::default();
-        for answer in answers {
-            if let Response::ListGroups(listed) = answer.classic().await.ok_or(GONE)? {
+        for pending in futures {
+            if let Response::ListGroups(listed) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
                 if listed.error_code != 0 && all.error_code == 0 {
                     all.error_code = listed.error_code;
                 }
@@ -194,24 +202,24 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DeleteGroupsRequest = call.owned()?;
     // As in Kafka, a group that is named twice is deleted once.
     let names: BTreeSet<String> = request.groups_names.into_iter().collect();
     let (services, to) = (call.services().clone(), call.reply_to());
     let shared = share_groups::begin_deletes(&services, &names);
     let groups = by_partition(call, names);
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         // Delete the share groups' state in the share coordinator first.
         share_groups::forget(&services, shared).await;
         let client = Client { id: "", host: "", api_version: to.version };
-        let answers: Vec<GroupFuture> = groups
+        let futures: Vec<GroupFuture> = groups
             .into_iter()
             .map(|(partition, groups)| services.groups.ask(partition, client, Request::DeleteGroups(groups)))
             .collect();
         let mut results = Vec::new();
-        for answer in answers {
-            if let Response::DeleteGroups(deleted) = answer.classic().await.ok_or(GONE)? {
+        for pending in futures {
+            if let Response::DeleteGroups(deleted) = pending.classic().await.ok_or(COORDINATOR_STOPPED)? {
                 results.extend(deleted);
             }
         }

@@ -6,7 +6,7 @@ use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdRequestView,
 use ottla_transactions::{Request, Response};
 
 use crate::handle::transactions;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The first version that knows PRODUCER_FENCED.
@@ -14,18 +14,18 @@ const FENCED_FROM: i16 = 4;
 const NO_PRODUCER_ID: i64 = -1;
 const NO_PRODUCER_EPOCH: i16 = -1;
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: InitProducerIdRequestView<'_> = call.view()?;
-    let former = if call.version() >= 3 {
+    let previous = if call.version() >= 3 {
         (request.producer_id, request.producer_epoch)
     } else {
         (NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
     };
-    if let Some(error) = refusal(former) {
-        return call.reply(&refused(error));
+    if let Some(error) = request_error(previous) {
+        return call.reply(&error_response(error));
     }
     if request.transactional_id.is_some() {
-        return for_transactional_id(call, former);
+        return for_transactional_id(call, previous);
     }
     // Without a transactional id, the producer always gets a new id, whatever it had before.
     let services = call.services();
@@ -39,34 +39,34 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         return call.reply(&granted(id));
     }
     let (services, to) = (services.clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let id = services.producer_ids.next(services.controller()).await;
-        to.with(&id.map_or_else(refused, granted))
+        to.with(&id.map_or_else(error_response, granted))
     })))
 }
 
 /// Gets the producer id and epoch from the transaction coordinator.
-fn for_transactional_id(call: &Call<'_>, former: (i64, i16)) -> Result<Outcome, Refusal> {
+fn for_transactional_id(call: &Call<'_>, previous: (i64, i16)) -> Result<Outcome, CloseReason> {
     let mut request: InitProducerIdRequest = call.owned()?;
-    (request.producer_id, request.producer_epoch) = former;
+    (request.producer_id, request.producer_epoch) = previous;
     let (version, services, to) = (call.version(), call.services().clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let id = request.transactional_id.as_deref().unwrap_or_default();
         let partition = services.transaction_partition(id);
         if let Err(error) = transactions::stock(&services, partition).await {
-            return to.with(&refused(error));
+            return to.with(&error_response(error));
         }
-        let answer = services.transactions.ask(partition, Request::InitProducerId(request));
-        let Some(Response::InitProducerId(mut body)) = answer.wait().await else {
-            return to.with(&refused(ErrorCode::NotCoordinator));
+        let response = services.transactions.ask(partition, Request::InitProducerId(request));
+        let Some(Response::InitProducerId(mut body)) = response.wait().await else {
+            return to.with(&error_response(ErrorCode::NotCoordinator));
         };
-        body.error_code = transactions::fenced_as_known(body.error_code, version, FENCED_FROM);
+        body.error_code = transactions::fenced_for_version(body.error_code, version, FENCED_FROM);
         to.with(&body)
     })))
 }
 
 /// Returns an error unless the producer id and epoch are both set or both unset.
-fn refusal((id, epoch): (i64, i16)) -> Option<ErrorCode> {
+fn request_error((id, epoch): (i64, i16)) -> Option<ErrorCode> {
     let half_known = (id == NO_PRODUCER_ID) != (epoch == NO_PRODUCER_EPOCH);
     half_known.then_some(ErrorCode::InvalidRequest)
 }
@@ -75,7 +75,7 @@ fn granted(producer_id: i64) -> InitProducerIdResponse {
     InitProducerIdResponse { producer_id, producer_epoch: 0, ..Default::default() }
 }
 
-fn refused(error: ErrorCode) -> InitProducerIdResponse {
+fn error_response(error: ErrorCode) -> InitProducerIdResponse {
     InitProducerIdResponse {
         error_code: error.code(),
         producer_id: NO_PRODUCER_ID,
@@ -90,9 +90,9 @@ mod tests {
 
     #[test]
     fn ids_and_epochs_come_together() {
-        assert_eq!(refusal((-1, -1)), None);
-        assert_eq!(refusal((7, 2)), None);
-        for bad in [refusal((7, -1)), refusal((-1, 0))] {
+        assert_eq!(request_error((-1, -1)), None);
+        assert_eq!(request_error((7, 2)), None);
+        for bad in [request_error((7, -1)), request_error((-1, 0))] {
             assert_eq!(bad, Some(ErrorCode::InvalidRequest));
         }
     }

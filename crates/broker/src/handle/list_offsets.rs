@@ -11,7 +11,7 @@ use ottla_protocol::messages::list_offsets_response::{
 use ottla_protocol::messages::{ListOffsetsRequestView, ListOffsetsResponse};
 
 use crate::partition::{Asker, Moment};
-use crate::reply::{ByTopic, Outcome, Refusal};
+use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
 
 /// The first version that returns the record's leader epoch (KIP-320).
@@ -27,11 +27,11 @@ const DEBUGGER: i32 = -2;
 /// The memory per partition for duplicate detection.
 const SEEN_BYTES: usize = 2 * size_of::<(&str, i32)>();
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListOffsetsRequestView<'_> = call.view()?;
     let read_committed = call.version() >= 2 && request.isolation_level == 1;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, size_of::<ListOffsetsPartitionResponse>() + SEEN_BYTES)?;
+    call.check_response_size(count, size_of::<ListOffsetsPartitionResponse>() + SEEN_BYTES)?;
     let (mut seen, mut twice) = (HashSet::with_capacity(count.min(1024)), HashSet::new());
     for topic in request.topics {
         for p in topic.partitions {
@@ -49,11 +49,11 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
             if is_twice && !seen.remove(&(topic.name, p.partition_index)) {
                 continue;
             }
-            let answered = topics.topic(topic.name, |name: &&str| ListOffsetsTopicResponse {
+            let entry = topics.topic(topic.name, |name: &&str| ListOffsetsTopicResponse {
                 name: (*name).to_owned(),
                 partitions: Vec::with_capacity(topic.partitions.len().min(1024)),
             });
-            answered.partitions.push(answer(call, topic.name, &p, asker, is_twice));
+            entry.partitions.push(partition_response(call, topic.name, &p, asker, is_twice));
         }
     }
     let topics = topics.into_topics();
@@ -68,15 +68,15 @@ fn asker(replica_id: i32, read_committed: bool) -> Asker {
     }
 }
 
-fn answer(
+fn partition_response(
     call: &Call<'_>,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     asker: Asker,
     is_twice: bool,
 ) -> ListOffsetsPartitionResponse {
     let mut response = ListOffsetsPartitionResponse {
-        partition_index: asked.partition_index,
+        partition_index: requested.partition_index,
         timestamp: -1,
         offset: -1,
         leader_epoch: -1,
@@ -84,7 +84,7 @@ fn answer(
     };
     let found = match is_twice {
         true => Err(ErrorCode::InvalidRequest),
-        false => look_up(call, topic, asked, asker),
+        false => look_up(call, topic, requested, asker),
     };
     match found {
         Ok(Some(found)) => {
@@ -108,11 +108,11 @@ fn answer(
 fn look_up(
     call: &Call<'_>,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     asker: Asker,
 ) -> Result<Option<crate::partition::FoundOffset>, ErrorCode> {
     // Each special timestamp requires the version that introduced it.
-    let needs_version = match asked.timestamp {
+    let needs_version = match requested.timestamp {
         -1 | -2 => 1,
         -3 => 7,
         -4 => 8,
@@ -124,8 +124,8 @@ fn look_up(
     if call.version() < needs_version {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partition = call.services().replicas.by_name(topic, asked.partition_index)?;
-    let moment = match asked.timestamp {
+    let partition = call.services().replicas.by_name(topic, requested.partition_index)?;
+    let moment = match requested.timestamp {
         -1 => Moment::Latest,
         // Without tiered storage the earliest local offset is the earliest of all.
         -2 | -4 => Moment::Earliest,
@@ -133,5 +133,5 @@ fn look_up(
         -5 | -6 => Moment::Tiered,
         timestamp_ms => Moment::At(timestamp_ms),
     };
-    partition.offset_of(moment, asker, asked.current_leader_epoch)
+    partition.offset_of(moment, asker, requested.current_leader_epoch)
 }

@@ -8,20 +8,20 @@ use ottla_protocol::messages::describe_log_dirs_response::{
 };
 use ottla_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeLogDirsRequest = call.owned()?;
-    let asked: Option<HashMap<String, HashSet<i32>>> = request
+    let requested: Option<HashMap<String, HashSet<i32>>> = request
         .topics
         .map(|topics| topics.into_iter().map(|t| (t.topic, t.partitions.into_iter().collect())).collect());
     let services = call.services();
     let mut by_dir: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
         services.replicas.dirs().iter().map(|_| BTreeMap::new()).collect();
     for partition in services.replicas.partitions().all() {
-        let wanted = asked.as_ref().is_none_or(|asked| {
-            asked.get(partition.topic()).is_some_and(|indexes| indexes.contains(&partition.index()))
+        let wanted = requested.as_ref().is_none_or(|requested| {
+            requested.get(partition.topic()).is_some_and(|indexes| indexes.contains(&partition.index()))
         });
         if wanted {
             by_dir[partition.dir()].entry(partition.topic().to_owned()).or_default().push(

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::handle::operations;
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -28,23 +28,23 @@ const SEEN_BYTES: usize = 2 * size_of::<&str>();
 
 /// The options of a request, apart from its topics.
 #[derive(Clone)]
-struct Ask {
+struct Options {
     version: i16,
     listener_name: Arc<str>,
     cluster_operations: bool,
     topic_operations: bool,
 }
 
-impl Ask {
+impl Options {
     fn topic_operations(&self) -> i32 {
         if self.topic_operations { operations::TOPIC } else { i32::MIN }
     }
 }
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: MetadataRequestView<'_> = call.view()?;
     let version = call.version();
-    let ask = Ask {
+    let options = Options {
         version,
         listener_name: call.context.listener_name.clone(),
         cluster_operations: (8..=10).contains(&version) && request.include_cluster_authorized_operations,
@@ -54,18 +54,18 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let image = services.metadata.image();
     // Version 0 requests all topics with an empty array, later versions with null.
     let Some(topics) = request.topics.filter(|t| version > 0 || !t.is_empty()) else {
-        let topics = image.topics.iter_by_name().map(|t| describe(&image, t, &ask)).collect();
-        return call.reply(&answer(services, &image, &ask, topics));
+        let topics = image.topics.iter_by_name().map(|t| describe(&image, t, &options)).collect();
+        return call.reply(&build_response(services, &image, &options, topics));
     };
     if version < IDS_FROM && topics.iter().any(|t| t.name.is_none() || !t.topic_id.is_nil()) {
         // Versions 10 and 11 have a topic id field, but no broker ever supported it.
         let name = |name: Option<&str>| {
-            absent(ErrorCode::InvalidRequest, Some(name.unwrap_or_default()), Uuid::nil())
+            error_topic(ErrorCode::InvalidRequest, Some(name.unwrap_or_default()), Uuid::nil())
         };
         let topics = topics.iter().map(|t| name(t.name)).collect();
         return call.reply(&MetadataResponse { topics, ..Default::default() });
     }
-    call.afford(topics.len(), size_of::<MetadataResponseTopic>() + SEEN_BYTES)?;
+    call.check_response_size(topics.len(), size_of::<MetadataResponseTopic>() + SEEN_BYTES)?;
     let mut found = Vec::with_capacity(topics.len().min(4096));
     let mut missing: Vec<String> = Vec::new();
     // A duplicated topic appears once in the response.
@@ -81,16 +81,16 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
         }
         if by_id {
             found.push(match image.topics.by_id(wanted.topic_id) {
-                Some(topic) => describe(&image, topic, &ask),
-                None => absent(ErrorCode::UnknownTopicId, None, wanted.topic_id),
+                Some(topic) => describe(&image, topic, &options),
+                None => error_topic(ErrorCode::UnknownTopicId, None, wanted.topic_id),
             });
             continue;
         }
         let name = wanted.name.unwrap_or_default();
         match image.topics.by_name(name) {
-            Some(topic) => found.push(describe(&image, topic, &ask)),
+            Some(topic) => found.push(describe(&image, topic, &options)),
             None if topic_names::check(name).is_err() => {
-                found.push(missing_topic(ErrorCode::InvalidTopicException, name, &ask));
+                found.push(missing_topic(ErrorCode::InvalidTopicException, name, &options));
             }
             None => missing.push(name.to_owned()),
         }
@@ -98,33 +98,33 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let create =
         services.config.current().topics.auto_create && (version < 4 || request.allow_auto_topic_creation);
     if missing.is_empty() || !create {
-        found.extend(missing.iter().map(|n| missing_topic(ErrorCode::UnknownTopicOrPartition, n, &ask)));
-        return call.reply(&answer(services, &image, &ask, found));
+        found.extend(missing.iter().map(|n| missing_topic(ErrorCode::UnknownTopicOrPartition, n, &options)));
+        return call.reply(&build_response(services, &image, &options, found));
     }
     let (services, to) = (services.clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let created = services.controller().auto_create(missing).await;
         let image = services.metadata.image();
         for (name, error) in created {
             found.push(match (image.topics.by_name(&name), error) {
-                (Some(topic), _) => describe(&image, topic, &ask),
-                (None, Some(error)) => missing_topic(error, &name, &ask),
-                (None, None) => missing_topic(ErrorCode::LeaderNotAvailable, &name, &ask),
+                (Some(topic), _) => describe(&image, topic, &options),
+                (None, Some(error)) => missing_topic(error, &name, &options),
+                (None, None) => missing_topic(ErrorCode::LeaderNotAvailable, &name, &options),
             });
         }
-        to.with(&answer(&services, &image, &ask, found))
+        to.with(&build_response(&services, &image, &options, found))
     })))
 }
 
 /// Builds the entry for a topic name that does not exist. It still includes the authorized operations.
-fn missing_topic(error: ErrorCode, name: &str, ask: &Ask) -> MetadataResponseTopic {
+fn missing_topic(error: ErrorCode, name: &str, options: &Options) -> MetadataResponseTopic {
     MetadataResponseTopic {
-        topic_authorized_operations: ask.topic_operations(),
-        ..absent(error, Some(name), Uuid::nil())
+        topic_authorized_operations: options.topic_operations(),
+        ..error_topic(error, Some(name), Uuid::nil())
     }
 }
 
-fn absent(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> MetadataResponseTopic {
+fn error_topic(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: error.code(),
         name: name.map(str::to_owned),
@@ -134,14 +134,14 @@ fn absent(error: ErrorCode, name: Option<&str>, topic_id: Uuid) -> MetadataRespo
     }
 }
 
-fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
+fn describe(image: &Image, topic: &Topic, options: &Options) -> MetadataResponseTopic {
     let partitions = topic
         .partitions
         .iter()
         .map(|(&partition_index, partition)| {
-            let view = image.describe(partition, &ask.listener_name);
+            let view = image.describe(partition, &options.listener_name);
             // Version 0 omits unavailable replicas and reports REPLICA_NOT_AVAILABLE.
-            let is_there = |id: &i32| ask.version > 0 || image.is_alive(*id, &ask.listener_name);
+            let is_there = |id: &i32| options.version > 0 || image.is_alive(*id, &options.listener_name);
             let replica_nodes: Vec<i32> = partition.replicas.iter().copied().filter(is_there).collect();
             let isr_nodes: Vec<i32> = partition.isr.iter().copied().filter(is_there).collect();
             let all_there =
@@ -149,7 +149,7 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
             let error = match view.leader {
                 Leader::Reachable(_) if !all_there => ErrorCode::ReplicaNotAvailable,
                 Leader::Reachable(_) => ErrorCode::None,
-                Leader::ListenerMissing(_) if ask.version >= LISTENER_ERROR_FROM => {
+                Leader::ListenerMissing(_) if options.version >= LISTENER_ERROR_FROM => {
                     ErrorCode::ListenerNotFound
                 }
                 Leader::ListenerMissing(_) | Leader::None => ErrorCode::LeaderNotAvailable,
@@ -171,13 +171,13 @@ fn describe(image: &Image, topic: &Topic, ask: &Ask) -> MetadataResponseTopic {
         topic_id: topic.id,
         is_internal: topic_names::is_internal(&topic.name),
         partitions,
-        topic_authorized_operations: ask.topic_operations(),
+        topic_authorized_operations: options.topic_operations(),
     }
 }
 
 /// Returns the broker to advertise as the controller: this node if it is usable, else any usable broker, else
 /// -1. Every broker forwards controller requests (KIP-590).
-pub(super) fn for_controller(image: &Image, node_id: i32, listener: &str) -> i32 {
+pub(super) fn advertised_controller(image: &Image, node_id: i32, listener: &str) -> i32 {
     if image.is_alive(node_id, listener) {
         return node_id;
     }
@@ -197,18 +197,22 @@ fn brokers(image: &Image, listener: &str) -> Vec<MetadataResponseBroker> {
         .collect()
 }
 
-fn answer(
+fn build_response(
     services: &Services,
     image: &Image,
-    ask: &Ask,
+    options: &Options,
     topics: Vec<MetadataResponseTopic>,
 ) -> MetadataResponse {
     MetadataResponse {
-        brokers: brokers(image, &ask.listener_name),
+        brokers: brokers(image, &options.listener_name),
         cluster_id: Some(services.life.cluster_id().to_owned()),
-        controller_id: for_controller(image, services.config.node_id(), &ask.listener_name),
+        controller_id: advertised_controller(image, services.config.node_id(), &options.listener_name),
         topics,
-        cluster_authorized_operations: if ask.cluster_operations { operations::CLUSTER } else { i32::MIN },
+        cluster_authorized_operations: if options.cluster_operations {
+            operations::CLUSTER
+        } else {
+            i32::MIN
+        },
         ..Default::default()
     }
 }
@@ -219,18 +223,18 @@ mod tests {
     use crate::handle::three_brokers::image;
 
     /// Error, leader, replicas, ISR and offline replicas.
-    type Told = (ErrorCode, i32, Vec<i32>, Vec<i32>, Vec<i32>);
+    type PartitionSummary = (ErrorCode, i32, Vec<i32>, Vec<i32>, Vec<i32>);
 
     /// The partitions of the topic.
-    fn partitions(version: i16, listener: &str) -> Vec<Told> {
+    fn partitions(version: i16, listener: &str) -> Vec<PartitionSummary> {
         let image = image("t");
-        let ask = Ask {
+        let options = Options {
             version,
             listener_name: listener.into(),
             cluster_operations: false,
             topic_operations: false,
         };
-        let topic = describe(&image, image.topics.by_name("t").unwrap(), &ask);
+        let topic = describe(&image, image.topics.by_name("t").unwrap(), &options);
         assert!(topic.partitions.iter().all(|p| p.leader_epoch == 5));
         let shown = topic.partitions.into_iter().map(|p| {
             let error = ErrorCode::from_i16(p.error_code).unwrap();
@@ -240,19 +244,19 @@ mod tests {
     }
 
     #[test]
-    fn brokers_are_told_as_the_listener_s_clients_can_reach_them() {
-        let told = |listener: &str| -> Vec<(i32, String, i32, Option<String>)> {
+    fn brokers_are_listed_with_the_request_listener() {
+        let actual = |listener: &str| -> Vec<(i32, String, i32, Option<String>)> {
             let brokers = brokers(&image("t"), listener).into_iter();
             brokers.map(|b| (b.node_id, b.host, b.port, b.rack)).collect()
         };
         let first = |port| (1, "host1".to_owned(), port, Some("r1".to_owned()));
-        assert_eq!(told("PLAIN"), [first(9000), (3, "host3".into(), 9000, None)]);
-        assert_eq!(told("INSIDE"), [first(9001)]);
-        assert_eq!(told("NOWHERE"), []);
+        assert_eq!(actual("PLAIN"), [first(9000), (3, "host3".into(), 9000, None)]);
+        assert_eq!(actual("INSIDE"), [first(9001)]);
+        assert_eq!(actual("NOWHERE"), []);
     }
 
     #[test]
-    fn leaders_and_replicas_are_told_as_they_can_be_reached() {
+    fn leaders_and_replicas_reflect_reachability() {
         let (all, isr) = (vec![1, 2, 3], vec![1, 3]);
         let led = |leader| (ErrorCode::None, leader, all.clone(), isr.clone(), vec![2]);
         let nobody = (ErrorCode::LeaderNotAvailable, -1, all.clone(), isr.clone(), vec![2]);
@@ -269,18 +273,18 @@ mod tests {
     }
 
     #[test]
-    fn version_0_leaves_out_what_is_not_there() {
-        let told = partitions(0, "PLAIN");
-        assert_eq!(told[0], (ErrorCode::ReplicaNotAvailable, 1, vec![1, 3], vec![1, 3], vec![2]));
-        assert_eq!(told[3].0, ErrorCode::LeaderNotAvailable);
+    fn version_0_omits_unavailable_replicas() {
+        let actual = partitions(0, "PLAIN");
+        assert_eq!(actual[0], (ErrorCode::ReplicaNotAvailable, 1, vec![1, 3], vec![1, 3], vec![2]));
+        assert_eq!(actual[3].0, ErrorCode::LeaderNotAvailable);
     }
 
     #[test]
     fn the_controller_of_clients_is_a_broker_that_they_can_use() {
         let image = image("t");
-        assert_eq!(for_controller(&image, 3, "PLAIN"), 3);
-        assert_eq!(for_controller(&image, 2, "PLAIN"), 1, "a fenced broker advertises another broker");
-        assert_eq!(for_controller(&image, 3, "INSIDE"), 1);
-        assert_eq!(for_controller(&image, 1, "NOWHERE"), -1);
+        assert_eq!(advertised_controller(&image, 3, "PLAIN"), 3);
+        assert_eq!(advertised_controller(&image, 2, "PLAIN"), 1, "a fenced broker advertises another broker");
+        assert_eq!(advertised_controller(&image, 3, "INSIDE"), 1);
+        assert_eq!(advertised_controller(&image, 1, "NOWHERE"), -1);
     }
 }

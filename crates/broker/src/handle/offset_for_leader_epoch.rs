@@ -6,13 +6,13 @@ use ottla_protocol::messages::offset_for_leader_epoch_response::{
 };
 use ottla_protocol::messages::{OffsetForLeaderEpochRequestView, OffsetForLeaderEpochResponse};
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: OffsetForLeaderEpochRequestView<'_> = call.view()?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, size_of::<EpochEndOffset>() + size_of::<OffsetForLeaderTopicResult>())?;
+    call.check_response_size(count, size_of::<EpochEndOffset>() + size_of::<OffsetForLeaderTopicResult>())?;
     let topics = request
         .topics
         .iter()
@@ -21,13 +21,12 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
             partitions: topic
                 .partitions
                 .iter()
-                .map(|asked| {
-                    let found = call
-                        .services()
-                        .replicas
-                        .by_name(topic.topic, asked.partition)
-                        .and_then(|p| p.epoch_end(asked.leader_epoch, asked.current_leader_epoch));
-                    let partition = asked.partition;
+                .map(|requested| {
+                    let found =
+                        call.services().replicas.by_name(topic.topic, requested.partition).and_then(|p| {
+                            p.epoch_end(requested.leader_epoch, requested.current_leader_epoch)
+                        });
+                    let partition = requested.partition;
                     match found {
                         Ok((leader_epoch, end_offset)) => {
                             EpochEndOffset { partition, leader_epoch, end_offset, ..Default::default() }

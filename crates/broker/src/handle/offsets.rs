@@ -23,30 +23,31 @@ use ottla_protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, OffsetFetchRequest,
 };
 
-use crate::handle::groups::{ask, ask_partition};
-use crate::reply::{Outcome, Refusal};
+use crate::handle::groups::{submit, submit_to_partition};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(super) const GONE: Refusal = Refusal::Told("the group coordinator stopped before it responded");
+pub(super) const COORDINATOR_STOPPED: CloseReason =
+    CloseReason::Other("the group coordinator stopped before it responded");
 /// The first versions of OffsetCommit and OffsetFetch that name topics by id.
 const IDS_FROM: i16 = 10;
 /// The memory that one offset uses, as a record and in the group, until it is written to the log.
 pub(super) const RECORD_BYTES: usize = 400;
 
-pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: OffsetCommitRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.afford(count, RECORD_BYTES)?;
+    call.check_response_size(count, RECORD_BYTES)?;
     let image = call.services().metadata.image();
     let by_id = call.version() >= IDS_FROM;
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     let mut known = Vec::new();
     for mut topic in std::mem::take(&mut request.topics) {
         let found =
             if by_id { image.topics.by_id(topic.topic_id) } else { image.topics.by_name(&topic.name) };
         let Some(found) = found else {
             let error = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-            refused.push(all_refused(&topic, error));
+            rejected.push(fail_all_partitions(&topic, error));
             continue;
         };
         topic.name = found.name.to_string();
@@ -55,23 +56,25 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
         if !partitions.is_empty() {
             let of =
                 OffsetCommitRequestTopic { name: topic.name.clone(), topic_id: topic.topic_id, partitions };
-            refused.push(all_refused(&of, ErrorCode::UnknownTopicOrPartition));
+            rejected.push(fail_all_partitions(&of, ErrorCode::UnknownTopicOrPartition));
         }
         if !topic.partitions.is_empty() {
             known.push(topic);
         }
     }
     if known.is_empty() {
-        return call.reply(&OffsetCommitResponse { topics: refused, ..Default::default() });
+        return call.reply(&OffsetCommitResponse { topics: rejected, ..Default::default() });
     }
     request.topics = known;
     let group_id = request.group_id.clone();
-    let answer = ask(call, &group_id, Request::OffsetCommit(request));
+    let pending = submit(call, &group_id, Request::OffsetCommit(request));
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let Some(Response::OffsetCommit(mut body)) = answer.classic().await else { return Err(GONE) };
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let Some(Response::OffsetCommit(mut body)) = pending.classic().await else {
+            return Err(COORDINATOR_STOPPED);
+        };
         let name = |topic: &OffsetCommitResponseTopic| (topic.name.clone(), topic.topic_id);
-        merge(&mut body.topics, refused, name, |same, more| same.partitions.extend(more.partitions));
+        merge(&mut body.topics, rejected, name, |same, more| same.partitions.extend(more.partitions));
         to.with(&body)
     })))
 }
@@ -105,7 +108,7 @@ pub(super) fn merge<T, N: Eq + Hash>(
     }
 }
 
-fn all_refused(topic: &OffsetCommitRequestTopic, error: ErrorCode) -> OffsetCommitResponseTopic {
+fn fail_all_partitions(topic: &OffsetCommitRequestTopic, error: ErrorCode) -> OffsetCommitResponseTopic {
     let partition =
         |index: i32| OffsetCommitResponsePartition { partition_index: index, error_code: error.code() };
     OffsetCommitResponseTopic {
@@ -115,7 +118,7 @@ fn all_refused(topic: &OffsetCommitRequestTopic, error: ErrorCode) -> OffsetComm
     }
 }
 
-pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: OffsetFetchRequest = call.owned()?;
     let version = call.version();
     let require_stable = version >= 7 && request.require_stable;
@@ -123,7 +126,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let groups = offset_fetch::groups(request, version);
     let topics = groups.iter().flat_map(|group| group.topics.iter().flatten());
     let count = groups.len() + topics.map(|topic| 1 + topic.partition_indexes.len()).sum::<usize>();
-    call.afford(count, size_of::<OffsetFetchResponsePartitions>())?;
+    call.check_response_size(count, size_of::<OffsetFetchResponsePartitions>())?;
     let mut waiting = Vec::new();
     for mut group in groups {
         let mut unknown = Vec::new();
@@ -142,14 +145,18 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
             });
         }
         let partition = call.services().group_partition(&group.group_id);
-        waiting
-            .push((ask_partition(call, partition, Request::OffsetFetch { group, require_stable }), unknown));
+        waiting.push((
+            submit_to_partition(call, partition, Request::OffsetFetch { group, require_stable }),
+            unknown,
+        ));
     }
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups: Vec<OffsetFetchResponseGroup> = Vec::with_capacity(waiting.len());
-        for (answer, unknown) in waiting {
-            let Some(Response::OffsetFetch(mut group)) = answer.classic().await else { return Err(GONE) };
+        for (pending, unknown) in waiting {
+            let Some(Response::OffsetFetch(mut group)) = pending.classic().await else {
+                return Err(COORDINATOR_STOPPED);
+            };
             if version >= IDS_FROM {
                 with_ids(&image, &mut group);
                 group.topics.extend(unknown);
@@ -173,12 +180,12 @@ fn with_ids(image: &Image, group: &mut OffsetFetchResponseGroup) {
     });
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: OffsetDeleteRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-    call.afford(count, RECORD_BYTES)?;
+    call.check_response_size(count, RECORD_BYTES)?;
     let image = call.services().metadata.image();
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for topic in &mut request.topics {
         let found = image.topics.by_name(&topic.name);
         let gone = take_missing(found, &mut topic.partitions, |p| p.partition_index);
@@ -187,7 +194,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 partition_index: index,
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
             };
-            refused.push(OffsetDeleteResponseTopic {
+            rejected.push(OffsetDeleteResponseTopic {
                 name: topic.name.clone(),
                 partitions: gone.iter().map(|p| partition(p.partition_index)).collect(),
             });
@@ -195,13 +202,15 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
     let group_id = request.group_id.clone();
-    let answer = ask(call, &group_id, Request::OffsetDelete(request));
+    let pending = submit(call, &group_id, Request::OffsetDelete(request));
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let Some(Response::OffsetDelete(mut body)) = answer.classic().await else { return Err(GONE) };
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let Some(Response::OffsetDelete(mut body)) = pending.classic().await else {
+            return Err(COORDINATOR_STOPPED);
+        };
         if body.error_code == 0 {
             let name = |topic: &OffsetDeleteResponseTopic| topic.name.clone();
-            merge(&mut body.topics, refused, name, |same, more| same.partitions.extend(more.partitions));
+            merge(&mut body.topics, rejected, name, |same, more| same.partitions.extend(more.partitions));
         } else {
             body = OffsetDeleteResponse { error_code: body.error_code, ..Default::default() };
         }

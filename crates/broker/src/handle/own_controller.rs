@@ -8,37 +8,42 @@ use ottla_protocol::Listener;
 use ottla_protocol::wire::Request;
 
 use crate::controller::{Client, ControllerHost, Turn, Unavailable};
-use crate::reply::Refusal;
+use crate::reply::CloseReason;
 use crate::request::Call;
 
 /// A handle to this node's controller for one request.
 pub(super) struct OwnController {
     host: Arc<ControllerHost>,
-    undecided: Option<Unavailable>,
+    controller_error: Option<Unavailable>,
 }
 
 impl OwnController {
     pub(super) fn of(call: &Call<'_>) -> OwnController {
-        OwnController { host: call.services().controller().clone(), undecided: call.undecided().cloned() }
+        OwnController {
+            host: call.services().controller().clone(),
+            controller_error: call.controller_error().cloned(),
+        }
     }
 
     /// Runs `decide`, commits its records and waits until this node's metadata reflects them. The inner error
     /// is the reason why that failed.
     ///
     /// # Errors
-    /// Returns [`Refusal::Undecided`] if this node is not the active controller. The handler must propagate
-    /// it, so that the dispatcher can try the active controller.
-    pub(super) async fn ask<R: Send + 'static>(
+    /// Returns [`CloseReason::ControllerUnavailable`] if this node is not the active controller. The handler
+    /// must propagate it, so that the dispatcher can try the active controller.
+    pub(super) async fn submit<R: Send + 'static>(
         &self,
         timeout_ms: i32,
         decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
-    ) -> Result<Result<R, Unavailable>, Refusal> {
-        if let Some(why) = &self.undecided {
+    ) -> Result<Result<R, Unavailable>, CloseReason> {
+        if let Some(why) = &self.controller_error {
             return Ok(Err(why.clone()));
         }
         match self.host.ask(timeout_ms, decide).await {
-            Err(why @ (Unavailable::NotController | Unavailable::Stopped)) => Err(Refusal::Undecided(why)),
-            answer => Ok(answer),
+            Err(why @ (Unavailable::NotController | Unavailable::Stopped)) => {
+                Err(CloseReason::ControllerUnavailable(why))
+            }
+            result => Ok(result),
         }
     }
 }
@@ -61,13 +66,13 @@ impl Decider {
     /// Runs `decide` locally or forwards `request`.
     ///
     /// # Errors
-    /// See [`OwnController::ask`].
+    /// See [`OwnController::submit`].
     pub(super) async fn decide<R: Request<Response: Send> + Send + Sync + 'static>(
         &self,
         request: R,
         timeout: Duration,
         decide: impl Fn(&R, &mut Turn<'_>) -> Decision<R::Response> + Clone + Send + 'static,
-    ) -> Result<Result<R::Response, Unavailable>, Refusal> {
+    ) -> Result<Result<R::Response, Unavailable>, CloseReason> {
         let host = &self.own.host;
         match &self.client {
             Some(client) => {
@@ -75,7 +80,7 @@ impl Decider {
             }
             None => {
                 let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
-                self.own.ask(timeout_ms, move |turn| decide(&request, turn)).await
+                self.own.submit(timeout_ms, move |turn| decide(&request, turn)).await
             }
         }
     }

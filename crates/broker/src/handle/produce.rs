@@ -2,8 +2,8 @@
 //! member, the request completes on the network thread without waiting. A transaction's first records for a
 //! partition wait for the transaction coordinator ([`verification`]).
 
-mod refused;
-mod whole;
+mod partition_error;
+mod request_checks;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,50 +18,54 @@ use ottla_records::{BatchHeader, Compression};
 use ottla_transactions::{Producer, Support, TopicPartition};
 use tokio::time::Instant;
 
-use crate::handle::verification::{Question, Verdicts, asks};
+use crate::handle::verification::{Verification, VerificationResults, needs_verification};
 use crate::metadata::topic_names;
 use crate::partition::delayed_produce::DelayedProduce;
 use crate::partition::{AppendRefusal, Appended, Partition};
-use crate::reply::{Outcome, Refusal, Reply};
+use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::Call;
-use refused::Refused;
+use partition_error::PartitionError;
 
 /// The first version whose clients read zstd (KIP-110).
 const ZSTD_FROM: i16 = 7;
 /// The first version that names topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
 /// With acks=0 there is no response, so closing the connection is the only way to signal an error.
-const FAILED_WITHOUT_ACKS: Refusal = Refusal::Told("a produce request with acks=0 failed");
+const FAILED_WITHOUT_ACKS: CloseReason = CloseReason::Other("a produce request with acks=0 failed");
 /// The client id under which Kafka's own admin client may write internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ProduceRequestView<'_> = call.view()?;
     let count = request.topic_data.iter().map(|topic| 1 + topic.partition_data.len()).sum();
-    call.afford(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
-    if let Some((error, text)) = whole::refusal(call, &request) {
+    call.check_response_size(count, size_of::<PartitionProduceResponse>() + size_of::<DelayedProduce>())?;
+    if let Some((error, text)) = request_checks::request_error(call, &request) {
         if request.acks == 0 {
             return Err(FAILED_WITHOUT_ACKS);
         }
-        let responses = whole::refused(&request, error, text);
+        let responses = request_checks::error_responses(&request, error, text);
         return call.reply(&ProduceResponse { responses, ..Default::default() });
     }
     if let Some(transactional_id) = request.transactional_id
-        && let Some(question) = question(call, &request, transactional_id)
+        && let Some(verification) = begin_verification(call, &request, transactional_id)
     {
-        return Ok(held_back(call, question));
+        return Ok(append_after_verification(call, verification));
     }
-    appended(call, &request, &Verdicts::default())
+    append_all(call, &request, &VerificationResults::default())
 }
 
 /// Starts transaction verification (KIP-890). Returns the partitions to check with the coordinator before the
 /// append, if any.
-fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id: &str) -> Option<Question> {
+fn begin_verification(
+    call: &Call<'_>,
+    request: &ProduceRequestView<'_>,
+    transactional_id: &str,
+) -> Option<Verification> {
     let support = Support::of_produce(call.version());
-    if !asks(support, call.services()) {
+    if !needs_verification(support, call.services()) {
         return None;
     }
-    let mut question: Option<Question> = None;
+    let mut verification: Option<Verification> = None;
     for topic in request.topic_data {
         for data in topic.partition_data {
             // The append reports malformed batches.
@@ -73,7 +77,7 @@ fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id:
             let producer = (header.producer_id, header.producer_epoch);
             let begun = partition.begin_verification(producer, header.base_sequence, support.joins());
             let Ok(Some(guard)) = begun else { continue };
-            let question = question.get_or_insert_with(|| Question {
+            let verification = verification.get_or_insert_with(|| Verification {
                 producer: Producer {
                     transactional_id: transactional_id.to_owned(),
                     id: header.producer_id,
@@ -83,46 +87,46 @@ fn question(call: &Call<'_>, request: &ProduceRequestView<'_>, transactional_id:
                 partitions: Vec::new(),
             });
             // Records from a different producer are not verified, so the append rejects them.
-            if (question.producer.id, question.producer.epoch) == producer {
-                question.partitions.push((TopicPartition::new(partition.topic(), data.index), guard));
+            if (verification.producer.id, verification.producer.epoch) == producer {
+                verification.partitions.push((TopicPartition::new(partition.topic(), data.index), guard));
             }
         }
     }
-    question
+    verification
 }
 
 /// Appends the records once the transaction coordinator has responded. Later requests on the connection wait,
 /// which preserves their order.
-fn held_back(call: &Call<'_>, question: Question) -> Outcome {
-    let kept = call.keep();
-    Outcome::Alone(Box::pin(async move {
+fn append_after_verification(call: &Call<'_>, verification: Verification) -> Outcome {
+    let kept = call.to_owned_call();
+    Outcome::Exclusive(Box::pin(async move {
         let call = kept.call();
-        let verdicts = question.ask_for_produce(call.services()).await;
+        let results = verification.verify_for_produce(call.services()).await;
         // With acks=0 nothing is sent.
-        appended(&call, &call.view()?, &verdicts)?.reply(Ok(Reply::default())).await
+        append_all(&call, &call.view()?, &results)?.reply(Ok(Reply::default())).await
     }))
 }
 
-fn appended(
+fn append_all(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
-    verdicts: &Verdicts,
-) -> Result<Outcome, Refusal> {
+    results: &VerificationResults,
+) -> Result<Outcome, CloseReason> {
     let mut waits = Vec::new();
     let mut failed = false;
     let mut endpoints: Vec<NodeEndpoint> = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len().min(1024));
-    let replaced = whole::replaced(request);
+    let overridden = request_checks::overridden(request);
     for (topic_at, topic) in request.topic_data.iter().enumerate() {
-        let place = match replaced {
-            Some(_) => whole::place_of(&mut responses, &topic),
-            None => whole::new_place(&mut responses, &topic),
+        let place = match overridden {
+            Some(_) => request_checks::topic_index(&mut responses, &topic),
+            None => request_checks::push_topic(&mut responses, &topic),
         };
         for (at, data) in topic.partition_data.iter().enumerate() {
-            if replaced.as_ref().is_some_and(|replaced| replaced.contains(&(topic_at, at))) {
+            if overridden.as_ref().is_some_and(|overridden| overridden.contains(&(topic_at, at))) {
                 continue;
             }
-            let outcome = append(call, request, verdicts, &topic, data.index, data.records);
+            let outcome = append(call, request, results, &topic, data.index, data.records);
             let partitions = &mut responses[place].partition_responses;
             partitions.push(match outcome {
                 Ok(appended) => {
@@ -137,9 +141,9 @@ fn appended(
                     waits.extend(DelayedProduce::of(appended, request.acks, (place, partitions.len())));
                     response
                 }
-                Err(refused) => {
+                Err(partition_error) => {
                     failed = true;
-                    refused.told(call, data.index, &topic, &mut endpoints)
+                    partition_error.into_response(call, data.index, &topic, &mut endpoints)
                 }
             });
         }
@@ -148,7 +152,7 @@ fn appended(
         if failed {
             return Err(FAILED_WITHOUT_ACKS);
         }
-        return Ok(Outcome::Silence);
+        return Ok(Outcome::NoResponse);
     }
     let response = ProduceResponse { responses, node_endpoints: endpoints, ..Default::default() };
     if waits.is_empty() {
@@ -156,7 +160,7 @@ fn appended(
     }
     let (to, timeout_ms) = (call.reply_to(), request.timeout_ms.max(0) as u64);
     let deadline = Instant::now() + Duration::from_millis(timeout_ms);
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut response = response;
         for wait in waits {
             let (topic, partition) = wait.place;
@@ -184,23 +188,23 @@ fn partition(
 fn append(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
-    verdicts: &Verdicts,
+    results: &VerificationResults,
     topic: &TopicProduceDataView<'_>,
     index: i32,
     records: Option<&[u8]>,
-) -> Result<(Arc<Partition>, Appended), Refused> {
+) -> Result<(Arc<Partition>, Appended), PartitionError> {
     let partition = partition(call, topic, index);
     if !matches!(request.acks, -1..=1) {
         let unknown = [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
         let unknown = partition.err().filter(|error| unknown.contains(error));
-        return Err(Refused::before(unknown.unwrap_or(ErrorCode::InvalidRequiredAcks)));
+        return Err(PartitionError::before(unknown.unwrap_or(ErrorCode::InvalidRequiredAcks)));
     }
-    let partition = partition.map_err(Refused::before)?;
+    let partition = partition.map_err(PartitionError::before)?;
     if topic_names::is_internal(partition.topic()) && call.head.client_id != Some(ADMIN_CLIENT_ID) {
-        return Err(Refused::before(ErrorCode::InvalidTopicException));
+        return Err(PartitionError::before(ErrorCode::InvalidTopicException));
     }
-    let guard = verdicts.of(partition.topic(), index);
-    let guard = guard.map_err(|(error, why)| Refused::unverified(error, why))?;
+    let guard = results.of(partition.topic(), index);
+    let guard = guard.map_err(|(error, why)| PartitionError::unverified(error, why))?;
     let mut tools = call.thread.tools.borrow_mut();
     let records = records.unwrap_or_default();
     let traffic = partition.traffic();
@@ -218,6 +222,6 @@ fn append(
             traffic.bytes_in.add(records.len() as u64);
             Ok((partition, appended))
         }
-        Err(why) => Err(Refused::by(&partition, why)),
+        Err(why) => Err(PartitionError::by(&partition, why)),
     }
 }

@@ -8,13 +8,13 @@ use ottla_protocol::messages::describe_producers_response::{
 use ottla_protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeProducersRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| topic.partition_indexes.len()).sum();
-    call.afford(count, size_of::<PartitionResponse>())?;
+    call.check_response_size(count, size_of::<PartitionResponse>())?;
     let image = call.services().metadata.image();
     let topics = request
         .topics

@@ -11,18 +11,18 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::metadata::topic_names::METADATA;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The first version with directory ids and voter endpoints.
 const DIRECTORIES_AND_NODES_FROM: i16 = 2;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeQuorumRequest = call.owned()?;
-    if !asks_for_metadata(&request) {
+    if !is_metadata_partition(&request) {
         return call.reply(&unknown_partitions(request));
     }
-    if let Some(why) = call.undecided() {
+    if let Some(why) = call.controller_error() {
         let (code, message) = (why.code().code(), Some(why.to_string()));
         return call.reply(&DescribeQuorumResponse {
             error_code: code,
@@ -33,13 +33,14 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let (sender, receiver) = oneshot::channel();
     let quorum = call.services().controller().quorum();
     // The client may have disconnected.
-    quorum
-        .request(&call.context.listener_name, Request::DescribeQuorum, move |answer| _ = sender.send(answer));
+    quorum.request(&call.context.listener_name, Request::DescribeQuorum, move |response| {
+        _ = sender.send(response)
+    });
     let (to, version) = (call.reply_to(), call.version());
-    Ok(Outcome::Later(Box::pin(async move { to.with(&body(receiver.await.ok(), version)) })))
+    Ok(Outcome::Delayed(Box::pin(async move { to.with(&body(receiver.await.ok(), version)) })))
 }
 
-fn asks_for_metadata(request: &DescribeQuorumRequest) -> bool {
+fn is_metadata_partition(request: &DescribeQuorumRequest) -> bool {
     match &request.topics[..] {
         [topic] if topic.topic_name == METADATA => {
             matches!(&topic.partitions[..], [partition] if partition.partition_index == 0)
@@ -64,9 +65,9 @@ fn failed(partition_index: i32, error_code: i16) -> PartitionData {
     PartitionData { partition_index, error_code, ..Default::default() }
 }
 
-fn body(answer: Option<Response>, version: i16) -> DescribeQuorumResponse {
-    match answer {
-        Some(Response::DescribeQuorum(report)) => told(&report, version),
+fn body(response: Option<Response>, version: i16) -> DescribeQuorumResponse {
+    match response {
+        Some(Response::DescribeQuorum(report)) => to_response(&report, version),
         Some(Response::Refused(fault)) => {
             DescribeQuorumResponse { error_code: fault.code(), ..Default::default() }
         }
@@ -79,7 +80,7 @@ fn body(answer: Option<Response>, version: i16) -> DescribeQuorumResponse {
     }
 }
 
-fn told(report: &DescribeResponse, version: i16) -> DescribeQuorumResponse {
+fn to_response(report: &DescribeResponse, version: i16) -> DescribeQuorumResponse {
     let known = version >= DIRECTORIES_AND_NODES_FROM;
     let replica = |info: &ReplicaInfo| replica(info, known);
     let partition = if report.error == ottla_raft::Fault::None {
@@ -120,29 +121,33 @@ fn replica(info: &ReplicaInfo, with_directory: bool) -> ReplicaState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_protocol::messages::describe_quorum_request as asked;
+    use ottla_protocol::messages::describe_quorum_request as request_types;
     use ottla_protocol::wire::Message;
     use ottla_raft::message::Leader;
     use ottla_raft::{Endpoints, Fault, HostPort, ReplicaKey};
     fn request(topic: &str, partitions: &[i32]) -> DescribeQuorumRequest {
-        let partitions =
-            partitions.iter().map(|&partition_index| asked::PartitionData { partition_index }).collect();
-        DescribeQuorumRequest { topics: vec![asked::TopicData { topic_name: topic.to_owned(), partitions }] }
+        let partitions = partitions
+            .iter()
+            .map(|&partition_index| request_types::PartitionData { partition_index })
+            .collect();
+        DescribeQuorumRequest {
+            topics: vec![request_types::TopicData { topic_name: topic.to_owned(), partitions }],
+        }
     }
 
     #[test]
     fn only_the_metadata_partition_has_a_quorum() {
-        assert!(asks_for_metadata(&request(METADATA, &[0])));
+        assert!(is_metadata_partition(&request(METADATA, &[0])));
         for other in [request(METADATA, &[1]), request(METADATA, &[0, 0]), request("t", &[0])] {
-            assert!(!asks_for_metadata(&other), "{other:?}");
+            assert!(!is_metadata_partition(&other), "{other:?}");
         }
-        let answer = unknown_partitions(request("t", &[4]));
-        let partition = &answer.topics[0].partitions[0];
+        let response = unknown_partitions(request("t", &[4]));
+        let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.partition_index, partition.error_code), (4, 3));
     }
 
     #[test]
-    fn a_report_becomes_an_answer() {
+    fn quorum_report_is_converted() {
         let report = DescribeResponse {
             error: Fault::None,
             leader: Leader { id: Some(1), epoch: 4, at: None },
@@ -157,18 +162,18 @@ mod tests {
             observers: Vec::new(),
             now: 7,
         };
-        let answer = body(Some(Response::DescribeQuorum(report.clone())), 2);
-        let partition = &answer.topics[0].partitions[0];
+        let response = body(Some(Response::DescribeQuorum(report.clone())), 2);
+        let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.leader_id, partition.leader_epoch, partition.high_watermark), (1, 4, 99));
         let voter = &partition.current_voters[0];
         assert_eq!(
             (voter.log_end_offset, voter.last_fetch_timestamp, voter.last_caught_up_timestamp),
             (100, 7, -1)
         );
-        assert_eq!((answer.nodes[0].node_id, answer.nodes[0].listeners[0].port), (1, 9093));
+        assert_eq!((response.nodes[0].node_id, response.nodes[0].listeners[0].port), (1, 9093));
         for version in 0..=2 {
-            let answer = body(Some(Response::DescribeQuorum(report.clone())), version);
-            assert!(answer.to_vec(version).is_ok(), "version {version}");
+            let response = body(Some(Response::DescribeQuorum(report.clone())), version);
+            assert!(response.to_vec(version).is_ok(), "version {version}");
         }
         let lost = DescribeResponse { error: Fault::NotLeaderOrFollower, voters: Vec::new(), ..report };
         assert_eq!(body(Some(Response::DescribeQuorum(lost)), 2).topics[0].partitions[0].error_code, 6);

@@ -1,5 +1,5 @@
-//! Raft's own requests, handed to the quorum: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot of the
-//! metadata partition, AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter.
+//! Raft's own requests, handed to the quorum: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot
+//! of the metadata partition, AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter.
 //!
 //! The wire format allows many partitions, but only the metadata partition exists. Any other request is
 //! rejected as in Kafka. `wire` converts between the protocol and Raft types.
@@ -11,58 +11,58 @@ use ottla_protocol::wire::Message;
 use ottla_raft::{Request, Response};
 use tokio::sync::oneshot;
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 pub(crate) use voters::{add_voter, remove_voter, update_voter};
 
 /// Submits a request to the quorum and responds with the result of `encode`, which gets `None` if the quorum
 /// has stopped.
-fn ask<M: Message>(
+fn submit<M: Message>(
     call: &Call<'_>,
     request: Request,
     encode: impl FnOnce(Option<Response>, i16) -> M + 'static,
-) -> Result<Outcome, Refusal> {
+) -> Result<Outcome, CloseReason> {
     let (sender, receiver) = oneshot::channel();
     let quorum = call.services().controller().quorum();
     // The client may have disconnected by then.
-    quorum.request(&call.context.listener_name, request, move |answer| _ = sender.send(answer));
+    quorum.request(&call.context.listener_name, request, move |response| _ = sender.send(response));
     let (to, version) = (call.reply_to(), call.version());
-    Ok(Outcome::Later(Box::pin(async move { to.with(&encode(receiver.await.ok(), version)) })))
+    Ok(Outcome::Delayed(Box::pin(async move { to.with(&encode(receiver.await.ok(), version)) })))
 }
 
-pub(crate) fn vote(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn vote(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::vote(call.owned()?) {
-        Some(request) => ask(call, Request::Vote(request), wire::voted),
+        Some(request) => submit(call, Request::Vote(request), wire::voted),
         None => call.reply(&wire::voted(Some(wire::INVALID), call.version())),
     }
 }
 
-pub(crate) fn begin_epoch(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn begin_epoch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::begin_epoch(call.owned()?) {
-        Some(request) => ask(call, Request::BeginQuorumEpoch(request), wire::began),
+        Some(request) => submit(call, Request::BeginQuorumEpoch(request), wire::began),
         None => call.reply(&wire::began(Some(wire::INVALID), call.version())),
     }
 }
 
-pub(crate) fn end_epoch(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn end_epoch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::end_epoch(call.owned()?, call.version()) {
-        Some(request) => ask(call, Request::EndQuorumEpoch(request), wire::ended),
+        Some(request) => submit(call, Request::EndQuorumEpoch(request), wire::ended),
         None => call.reply(&wire::ended(Some(wire::INVALID), call.version())),
     }
 }
 
-pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let version = call.version();
     match wire::fetch(call.owned()?, version) {
-        Some(request) => ask(call, Request::Fetch(request), wire::fetched),
+        Some(request) => submit(call, Request::Fetch(request), wire::fetched),
         None => call.reply(&wire::fetched(Some(wire::INVALID), version)),
     }
 }
 
-pub(crate) fn fetch_snapshot(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn fetch_snapshot(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::fetch_snapshot(call.owned()?) {
-        Ok(request) => ask(call, Request::FetchSnapshot(request), wire::fetched_snapshot),
+        Ok(request) => submit(call, Request::FetchSnapshot(request), wire::fetched_snapshot),
         Err(refused) => call.reply(&refused),
     }
 }

@@ -7,21 +7,21 @@ use ottla_protocol::messages::{
 };
 
 use super::own_controller::OwnController;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: AlterPartitionReassignmentsRequest = call.owned()?;
     if call.version() == 0 {
         // Version 0 lacks the field and always allows changing the replication factor.
         request.allow_replication_factor_change = true;
     }
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = controller.ask(request.timeout_ms, move |turn| {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result = controller.submit(request.timeout_ms, move |turn| {
             turn.controller.view().alter_partition_reassignments(&request)
         });
-        let body = answer.await?.unwrap_or_else(|error| AlterPartitionReassignmentsResponse {
+        let body = result.await?.unwrap_or_else(|error| AlterPartitionReassignmentsResponse {
             error_code: error.code().code(),
             error_message: Some(error.to_string()),
             ..Default::default()
@@ -30,14 +30,14 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
-        let answer = controller.ask(request.timeout_ms, move |turn| {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let result = controller.submit(request.timeout_ms, move |turn| {
             Decision::read(turn.controller.view().list_partition_reassignments(&request))
         });
-        let body = answer.await?.unwrap_or_else(|error| ListPartitionReassignmentsResponse {
+        let body = result.await?.unwrap_or_else(|error| ListPartitionReassignmentsResponse {
             error_code: error.code().code(),
             error_message: Some(error.to_string()),
             ..Default::default()

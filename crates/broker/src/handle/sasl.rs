@@ -6,10 +6,10 @@ use ottla_protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn handshake(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handshake(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let _: SaslHandshakeRequest = call.owned()?;
     call.reply(&SaslHandshakeResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
@@ -17,7 +17,7 @@ pub(crate) fn handshake(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })
 }
 
-pub(crate) fn authenticate(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn authenticate(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let _: SaslAuthenticateRequest = call.owned()?;
     call.reply(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),

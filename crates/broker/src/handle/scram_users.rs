@@ -16,15 +16,15 @@ use ottla_protocol::messages::{
 use ottla_security::sasl::scram::Hash;
 
 use super::own_controller::OwnController;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The request has no timeout of its own.
 const TIMEOUT_MS: i32 = 30_000;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeUserScramCredentialsRequest = call.owned()?;
-    call.afford(
+    call.check_response_size(
         request.users.as_ref().map_or(0, Vec::len),
         size_of::<DescribeUserScramCredentialsResult>() + 160,
     )?;
@@ -75,16 +75,17 @@ fn derived(mechanism: i8, salted_password: &[u8]) -> DerivedKeys {
     DerivedKeys { stored_key: keys.stored.into(), server_key: keys.server.into() }
 }
 
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterUserScramCredentialsRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let names = request.deletions.iter().map(|deletion| &deletion.name);
         let names: Vec<String> =
             names.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).cloned().collect();
-        let answer = controller
-            .ask(TIMEOUT_MS, move |turn| turn.controller.view().alter_scram_credentials(&request, &derived));
-        let body = answer.await?.unwrap_or_else(|error| {
+        let outcome = controller.submit(TIMEOUT_MS, move |turn| {
+            turn.controller.view().alter_scram_credentials(&request, &derived)
+        });
+        let body = outcome.await?.unwrap_or_else(|error| {
             let result = |user| AlterUserScramCredentialsResult {
                 user,
                 error_code: error.code().code(),
@@ -116,17 +117,20 @@ mod tests {
             let credential = ScramCredential { salt, stored_key, server_key, iterations: 8192 };
             image.scram.insert((mechanism, user.to_owned()), Arc::new(credential));
         }
-        let ask = |names: Option<&[&str]>| {
+        let describe_users = |names: Option<&[&str]>| {
             let named =
                 |names: &[&str]| names.iter().map(|name| UserName { name: (*name).to_owned() }).collect();
             let request = DescribeUserScramCredentialsRequest { users: names.map(named) };
-            let answer = described(&request, &image).results.into_iter();
-            answer.map(|it| (it.user, it.error_code, it.credential_infos.len())).collect::<Vec<_>>()
+            let outcome = described(&request, &image).results.into_iter();
+            outcome.map(|it| (it.user, it.error_code, it.credential_infos.len())).collect::<Vec<_>>()
         };
         let all = vec![("bob".to_owned(), 0, 2), ("eve".to_owned(), 0, 1)];
-        assert_eq!(ask(None), all);
-        assert_eq!(ask(Some(&[])), all);
-        assert_eq!(ask(Some(&["eve", "eve", "x"])), [("eve".to_owned(), 92, 0), ("x".to_owned(), 91, 0)]);
+        assert_eq!(describe_users(None), all);
+        assert_eq!(describe_users(Some(&[])), all);
+        assert_eq!(
+            describe_users(Some(&["eve", "eve", "x"])),
+            [("eve".to_owned(), 92, 0), ("x".to_owned(), 91, 0)]
+        );
     }
 
     #[test]

@@ -12,20 +12,20 @@ use ottla_security::authorizer::{Operation, Resource};
 use ottla_share::{Acknowledged, AcquireMode, SessionError, SessionOwner, Wanted};
 use uuid::Uuid;
 
-use crate::reply::{ByTopic, Outcome, Refusal};
+use crate::reply::{ByTopic, CloseReason, Outcome};
 use crate::request::Call;
-use crate::share::{self, DelayedShareFetch, Said, ShareFetchParams, leader_of};
+use crate::share::{self, DelayedShareFetch, PartitionAcks, ShareFetchParams, leader_of};
 
 /// The epoch of a session's first request, and of its last.
-const OPENS: i32 = 0;
-const CLOSES: i32 = -1;
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
 /// The `ShareAcquireMode` that never returns more records than requested.
 const RECORD_LIMIT: i8 = 1;
 /// The first version that can renew acquisition locks.
 const RENEW_FROM: i16 = 2;
 const RENEW: i8 = 4;
 /// The maximum length of a member id, in UTF-16 code units.
-const LONGEST_ID: usize = 36;
+const MAX_MEMBER_ID_LEN: usize = 36;
 /// The memory that one partition uses until the response is sent.
 const PARTITION_BYTES: usize = 200 + size_of::<share_fetch_response::PartitionData>();
 
@@ -45,16 +45,21 @@ fn owner(
         return Err(ErrorCode::UnsupportedVersion);
     }
     let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
-    let is_id = |id: &String| !id.is_empty() && id.encode_utf16().count() <= LONGEST_ID;
+    let is_id = |id: &String| !id.is_empty() && id.encode_utf16().count() <= MAX_MEMBER_ID_LEN;
     let member_id = member_id.filter(is_id).ok_or(ErrorCode::InvalidRequest)?;
     Ok(SessionOwner { group_id, member_id })
 }
 
 /// Validates and converts one partition's acknowledgement batches.
-fn said(ranges: Ranges, version: i16, renews: bool, may_renew: bool) -> Result<Vec<Acknowledged>, ErrorCode> {
+fn parse_acks(
+    ranges: Ranges,
+    version: i16,
+    renews: bool,
+    may_renew: bool,
+) -> Result<Vec<Acknowledged>, ErrorCode> {
     let highest = if version >= RENEW_FROM { RENEW } else { RENEW - 1 };
     let mut next = 0;
-    let mut said = Vec::with_capacity(ranges.len());
+    let mut acks = Vec::with_capacity(ranges.len());
     for (first, last, types) in ranges {
         let count = last.checked_sub(first).and_then(|count| usize::try_from(count).ok());
         let is_whole =
@@ -71,34 +76,34 @@ fn said(ranges: Ranges, version: i16, renews: bool, may_renew: bool) -> Result<V
             }
         }
         next = last.saturating_add(1);
-        said.push(Acknowledged { first, last, types });
+        acks.push(Acknowledged { first, last, types });
     }
-    Ok(said)
+    Ok(acks)
 }
 
-pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareFetchRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, PARTITION_BYTES)?;
-    let refuse =
+    call.check_response_size(count, PARTITION_BYTES)?;
+    let fail =
         |error: ErrorCode| call.reply(&ShareFetchResponse { error_code: error.code(), ..Default::default() });
     let epoch = request.share_session_epoch;
     let owner = match owner(call, request.group_id, request.member_id) {
         Ok(owner) => owner,
-        Err(error) => return refuse(error),
+        Err(error) => return fail(error),
     };
-    let asks_for_none =
+    let has_zero_limits =
         (request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records) == (0, 0, 0, 0);
     let acknowledges = request
         .topics
         .iter()
         .any(|topic| topic.partitions.iter().any(|partition| !partition.acknowledgement_batches.is_empty()));
-    if (request.is_renew_ack && !asks_for_none) || (epoch == OPENS && acknowledges) {
-        return refuse(ErrorCode::InvalidRequest);
+    if (request.is_renew_ack && !has_zero_limits) || (epoch == INITIAL_EPOCH && acknowledges) {
+        return fail(ErrorCode::InvalidRequest);
     }
     let manager = call.services().share.clone();
     let config = manager.config(&owner.group_id);
-    let (mut added, mut acknowledged): (Vec<(Uuid, i32)>, Vec<Said>) = (Vec::new(), Vec::new());
+    let (mut added, mut acknowledged): (Vec<(Uuid, i32)>, Vec<PartitionAcks>) = (Vec::new(), Vec::new());
     for topic in request.topics {
         for partition in topic.partitions {
             let at = (topic.topic_id, partition.partition_index);
@@ -107,53 +112,53 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 let ranges = partition.acknowledgement_batches.into_iter();
                 let ranges =
                     ranges.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types)).collect();
-                let said = said(ranges, call.version(), request.is_renew_ack, config.may_renew);
-                acknowledged.push((at, said));
+                let acks = parse_acks(ranges, call.version(), request.is_renew_ack, config.may_renew);
+                acknowledged.push((at, acks));
             }
         }
     }
-    let left_out = request.forgotten_topics_data.iter();
-    let left_out: Vec<(Uuid, i32)> =
-        left_out.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect();
+    let forgotten = request.forgotten_topics_data.iter();
+    let forgotten: Vec<(Uuid, i32)> =
+        forgotten.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect();
     let max_wait_ms = request.max_wait_ms.max(0) as u64;
-    let mut partitions = match manager.fetch(&owner, epoch, &call.context.share, &added, &left_out) {
+    let mut partitions = match manager.fetch(&owner, epoch, &call.context.share, &added, &forgotten) {
         Ok(partitions) => partitions,
         Err(error @ SessionError::LimitReached) => {
             // Delay the error, or the client would retry in a tight loop.
             let (to, wait) = (call.reply_to(), std::time::Duration::from_millis(max_wait_ms));
-            return Ok(Outcome::Later(Box::pin(async move {
+            return Ok(Outcome::Delayed(Box::pin(async move {
                 tokio::time::sleep(wait).await;
                 to.with(&ShareFetchResponse { error_code: error.code().code(), ..Default::default() })
             })));
         }
-        Err(error) => return refuse(error.code()),
+        Err(error) => return fail(error.code()),
     };
     let mut forbidden = Vec::new();
     if let Some(access) = call.access().filter(|access| !access.is_super()) {
         let image = call.services().metadata.image();
         // Reject unknown topics now: one could appear while the fetch waits and would escape authorization.
-        let refusal = |topic_id| match image.topics.by_id(topic_id) {
+        let access_error = |topic_id| match image.topics.by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),
             Some(topic) if access.may(Operation::Read, Resource::Topic(&topic.name)) => None,
             Some(_) => Some(ErrorCode::TopicAuthorizationFailed),
         };
         partitions.retain(|it| {
-            let error = refusal(it.topic_id);
+            let error = access_error(it.topic_id);
             forbidden.extend(error.map(|error| ((it.topic_id, it.partition), error)));
             error.is_none()
         });
-        for (at, said) in &mut acknowledged {
-            if let Some(error) = refusal(at.0) {
-                *said = Err(error);
+        for (at, acks) in &mut acknowledged {
+            if let Some(error) = access_error(at.0) {
+                *acks = Err(error);
             }
         }
     }
-    let most = call.services().config.current().requests.fetch_max_bytes;
+    let fetch_max_bytes = call.services().config.current().requests.fetch_max_bytes;
     let mode = match request.share_acquire_mode {
         RECORD_LIMIT => AcquireMode::RecordLimit,
         _ => AcquireMode::BatchOptimized,
     };
-    let max_bytes = request.max_bytes.clamp(0, most) as usize;
+    let max_bytes = request.max_bytes.clamp(0, fetch_max_bytes) as usize;
     let params = ShareFetchParams {
         to: call.reply_to(),
         listener_name: call.context.listener_name.clone(),
@@ -167,42 +172,42 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, Refusal> {
             batch_size: request.batch_size.max(1).into(),
             mode,
         },
-        takes_none: request.is_renew_ack || epoch == CLOSES,
-        is_last: epoch == CLOSES,
+        skips_acquire: request.is_renew_ack || epoch == FINAL_EPOCH,
+        is_last: epoch == FINAL_EPOCH,
     };
     let fetch = DelayedShareFetch { manager, params, partitions, forbidden, acknowledged };
-    Ok(Outcome::Later(Box::pin(fetch.run())))
+    Ok(Outcome::Delayed(Box::pin(fetch.run())))
 }
 
-pub(crate) fn acknowledge(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn acknowledge(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareAcknowledgeRequest = call.owned()?;
     let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    call.afford(count, PARTITION_BYTES)?;
-    let refuse = |error: ErrorCode| {
+    call.check_response_size(count, PARTITION_BYTES)?;
+    let fail = |error: ErrorCode| {
         call.reply(&ShareAcknowledgeResponse { error_code: error.code(), ..Default::default() })
     };
     let owner = match owner(call, request.group_id, request.member_id) {
         Ok(owner) => owner,
-        Err(error) => return refuse(error),
+        Err(error) => return fail(error),
     };
     let manager = call.services().share.clone();
     if let Err(error) = manager.step(&owner, request.share_session_epoch) {
-        return refuse(error.code());
+        return fail(error.code());
     }
     let config = manager.config(&owner.group_id);
-    let mut acknowledged: Vec<Said> = Vec::new();
+    let mut acknowledged: Vec<PartitionAcks> = Vec::new();
     for topic in request.topics {
         for partition in topic.partitions {
             let ranges = partition.acknowledgement_batches.into_iter();
             let ranges = ranges.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types)).collect();
-            let said = said(ranges, call.version(), request.is_renew_ack, config.may_renew);
-            acknowledged.push(((topic.topic_id, partition.partition_index), said));
+            let acks = parse_acks(ranges, call.version(), request.is_renew_ack, config.may_renew);
+            acknowledged.push(((topic.topic_id, partition.partition_index), acks));
         }
     }
-    let is_last = request.share_session_epoch == CLOSES;
+    let is_last = request.share_session_epoch == FINAL_EPOCH;
     let (to, listener, services) =
         (call.reply_to(), call.context.listener_name.clone(), call.services().clone());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let outcomes = manager.acknowledge_all(&owner, &acknowledged).await;
         if is_last {
             manager.close(&owner);
@@ -246,25 +251,26 @@ mod tests {
 
     #[test]
     fn ranges_ascend_and_have_one_type_or_one_for_each_record() {
-        let said = |ranges: &[(i64, i64, &[i8])]| {
+        let count = |ranges: &[(i64, i64, &[i8])]| {
             let ranges = ranges.iter().map(|(first, last, types)| (*first, *last, types.to_vec())).collect();
-            said(ranges, 2, false, true).map(|said| said.len())
+            parse_acks(ranges, 2, false, true).map(|acks| acks.len())
         };
-        assert_eq!(said(&[(0, 4, &[1]), (5, 6, &[1, 2])]), Ok(2));
+        assert_eq!(count(&[(0, 4, &[1]), (5, 6, &[1, 2])]), Ok(2));
         let wrong = Err(ErrorCode::InvalidRequest);
-        assert_eq!(said(&[(0, 4, &[1]), (4, 6, &[1])]), wrong, "twice");
-        assert_eq!(said(&[(0, 4, &[1, 1])]), wrong, "too few");
-        assert_eq!(said(&[(0, 4, &[])]), wrong);
-        assert_eq!(said(&[(4, 0, &[1])]), wrong);
-        assert_eq!(said(&[(-1, 0, &[1])]), wrong);
-        assert_eq!(said(&[(i64::MIN, i64::MAX, &[1])]), wrong);
-        assert_eq!(said(&[(0, 0, &[5])]), wrong);
-        assert_eq!(said(&[(0, 0, &[4])]), wrong, "the request does not say that it renews");
+        assert_eq!(count(&[(0, 4, &[1]), (4, 6, &[1])]), wrong, "twice");
+        assert_eq!(count(&[(0, 4, &[1, 1])]), wrong, "too few");
+        assert_eq!(count(&[(0, 4, &[])]), wrong);
+        assert_eq!(count(&[(4, 0, &[1])]), wrong);
+        assert_eq!(count(&[(-1, 0, &[1])]), wrong);
+        assert_eq!(count(&[(i64::MIN, i64::MAX, &[1])]), wrong);
+        assert_eq!(count(&[(0, 0, &[5])]), wrong);
+        assert_eq!(count(&[(0, 0, &[4])]), wrong, "the request does not say that it renews");
     }
 
     #[test]
-    fn records_are_held_on_to_where_that_is_allowed() {
-        let renew = |version, may_renew| said(vec![(0, 0, vec![RENEW])], version, true, may_renew).map(drop);
+    fn locks_are_renewed_only_where_allowed() {
+        let renew =
+            |version, may_renew| parse_acks(vec![(0, 0, vec![RENEW])], version, true, may_renew).map(drop);
         assert_eq!(renew(2, true), Ok(()));
         assert_eq!(renew(2, false), Err(ErrorCode::InvalidRecordState));
         assert_eq!(renew(1, true), Err(ErrorCode::InvalidRequest));

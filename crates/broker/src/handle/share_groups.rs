@@ -18,42 +18,46 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::coordinator::GroupFuture;
-use crate::handle::groups::{GONE, client, describe_each};
+use crate::handle::groups::{COORDINATOR_STOPPED, client, describe_each};
 use crate::handle::operations;
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 use crate::services::Services;
 use crate::share;
 
 /// How long a heartbeat waits for `__share_group_state` to be created.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CREATE_TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
 /// The client identity of the node's own requests to a shard.
-const ITSELF: Client<'static> = Client { id: "", host: "", api_version: 0 };
+const INTERNAL_CLIENT: Client<'static> = Client { id: "", host: "", api_version: 0 };
 
 /// The share coordinator's result for one partition.
-type Told = ((Uuid, i32), Result<(), ErrorCode>);
+type InitResult = ((Uuid, i32), Result<(), ErrorCode>);
 
 /// Submits a request to the group's coordinator shard.
-pub(super) fn ask_shard(services: &Services, group: &str, request: ShareRequest) -> GroupFuture {
-    ask_as(services, services.group_partition(group), ITSELF, request)
+pub(super) fn submit_to_shard(services: &Services, group: &str, request: ShareRequest) -> GroupFuture {
+    submit_as(services, services.group_partition(group), INTERNAL_CLIENT, request)
 }
 
-fn ask_as(services: &Services, partition: i32, client: Client<'_>, request: ShareRequest) -> GroupFuture {
+fn submit_as(services: &Services, partition: i32, client: Client<'_>, request: ShareRequest) -> GroupFuture {
     services.groups.put(partition, |shard, now, token| {
         shard.at(now).share_group(now.running_ms, client, token, request);
     })
 }
 
-/// Like [`ask_shard`], and waits for the response.
-pub(super) async fn asked(services: &Services, group: &str, request: ShareRequest) -> Option<ShareResponse> {
-    match ask_shard(services, group, request).wait().await? {
+/// Like [`submit_to_shard`], and waits for the response.
+pub(super) async fn call_shard(
+    services: &Services,
+    group: &str,
+    request: ShareRequest,
+) -> Option<ShareResponse> {
+    match submit_to_shard(services, group, request).wait().await? {
         GroupResponse::Share(response) => Some(response),
         _ => None,
     }
 }
 
-pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareGroupHeartbeatRequest = call.owned()?;
     if !share::is_served(&call.services().metadata.image()) {
         let error_code = ErrorCode::UnsupportedVersion.code();
@@ -61,51 +65,54 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
     let (group, member) = (request.group_id.clone(), request.member_id.clone());
     let (host, partition) = (call.context.host(), call.services().group_partition(&group));
-    let answer = ask_as(call.services(), partition, client(call, &host), ShareRequest::Heartbeat(request));
-    call.hears(&group, &member);
+    let pending =
+        submit_as(call.services(), partition, client(call, &host), ShareRequest::Heartbeat(request));
+    call.note_member_alive(&group, &member);
     let (services, to) = (call.services().clone(), call.reply_to());
-    match answer {
+    match pending {
         GroupFuture::Ready(response) if !lacks_topic(&services, &response) => {
-            answered(&services, to, group, response).map(Outcome::Reply)
+            heartbeat_response(&services, to, group, response).map(Outcome::Reply)
         }
-        answer => Ok(Outcome::Later(Box::pin(async move {
-            let response = answer.wait().await.ok_or(GONE)?;
+        pending => Ok(Outcome::Delayed(Box::pin(async move {
+            let response = pending.wait().await.ok_or(COORDINATOR_STOPPED)?;
             if lacks_topic(&services, &response) {
-                make_topic(&services).await;
+                create_state_topic(&services).await;
             }
-            answered(&services, to, group, response)
+            heartbeat_response(&services, to, group, response)
         }))),
     }
 }
 
 /// Returns whether partitions must be initialized but `__share_group_state` does not exist.
 fn lacks_topic(services: &Services, response: &GroupResponse) -> bool {
-    let tells = match response {
+    let initializes = match response {
         GroupResponse::Share(ShareResponse::Heartbeat(_, begin)) => !begin.partitions.is_empty(),
         _ => false,
     };
-    tells
+    initializes
         && services.persister.stores_state()
         && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
 }
 
 /// Creates `__share_group_state` if it is needed and missing. Failures are ignored, because clients retry.
-pub(super) async fn make_topic(services: &Services) {
+pub(super) async fn create_state_topic(services: &Services) {
     if services.persister.stores_state()
         && services.metadata.image().topics.by_name(topic_names::SHARE).is_none()
     {
         let made = services.controller().auto_create(vec![topic_names::SHARE.to_owned()]);
-        let _ = timeout(PATIENCE, made).await;
+        let _ = timeout(CREATE_TOPIC_TIMEOUT, made).await;
     }
 }
 
-fn answered(
+fn heartbeat_response(
     services: &Arc<Services>,
     to: ReplyTo,
     group: String,
     response: GroupResponse,
-) -> Result<Reply, Refusal> {
-    let GroupResponse::Share(ShareResponse::Heartbeat(body, begin)) = response else { return Err(GONE) };
+) -> Result<Reply, CloseReason> {
+    let GroupResponse::Share(ShareResponse::Heartbeat(body, begin)) = response else {
+        return Err(COORDINATOR_STOPPED);
+    };
     if !begin.partitions.is_empty() {
         let services = services.clone();
         tokio::spawn(async move { drop(initialize(&services, &group, begin).await) });
@@ -114,29 +121,29 @@ fn answered(
 }
 
 /// Initializes partitions in the share coordinator and reports the results to the group.
-pub(super) async fn initialize(services: &Services, group: &str, begin: Begin) -> Vec<Told> {
+pub(super) async fn initialize(services: &Services, group: &str, begin: Begin) -> Vec<InitResult> {
     let Begin { state_epoch, partitions } = begin;
     let requests = partitions.into_iter().map(|(topic, partition, start_offset)| {
         ((topic, partition), state::Request::Initialize { state_epoch, start_offset })
     });
-    let told = services.persister.ask_all(group, requests.collect()).await;
-    let told: Vec<_> = told.into_iter().map(|(at, outcome)| (at, outcome.map(drop))).collect();
-    let (known, failed): (Vec<_>, Vec<_>) = told.iter().partition(|(_, outcome)| outcome.is_ok());
-    let places = |of: Vec<&Told>| of.into_iter().map(|(at, _)| *at).collect();
+    let results = services.persister.send_all(group, requests.collect()).await;
+    let results: Vec<_> = results.into_iter().map(|(at, outcome)| (at, outcome.map(drop))).collect();
+    let (known, failed): (Vec<_>, Vec<_>) = results.iter().partition(|(_, outcome)| outcome.is_ok());
+    let places = |of: Vec<&InitResult>| of.into_iter().map(|(at, _)| *at).collect();
     let (known, failed) = (places(known), places(failed));
-    asked(services, group, ShareRequest::Initialized { group: group.to_owned(), known, failed }).await;
-    told
+    call_shard(services, group, ShareRequest::Initialized { group: group.to_owned(), known, failed }).await;
+    results
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ShareGroupDescribeRequest = call.owned()?;
     if !share::is_served(&call.services().metadata.image()) {
-        let refused = |group_id| DescribedGroup {
+        let with_error = |group_id| DescribedGroup {
             group_id,
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         };
-        let groups = request.group_ids.into_iter().map(refused).collect();
+        let groups = request.group_ids.into_iter().map(with_error).collect();
         return call.reply(&ShareGroupDescribeResponse { groups, ..Default::default() });
     }
     let operations = request.include_authorized_operations;
@@ -144,10 +151,14 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
         call,
         request.group_ids,
         |shard, now, token, groups| {
-            shard.at(now).share_group(now.running_ms, ITSELF, token, ShareRequest::Describe(groups));
+            shard.at(now).share_group(now.running_ms, INTERNAL_CLIENT, token, ShareRequest::Describe(groups));
         },
-        |said| {
-            if let GroupResponse::Share(ShareResponse::Describe(groups)) = said { Some(groups) } else { None }
+        |response| {
+            if let GroupResponse::Share(ShareResponse::Describe(groups)) = response {
+                Some(groups)
+            } else {
+                None
+            }
         },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| operations && group.error_code == 0) {
@@ -163,7 +174,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
 pub(super) fn begin_deletes(services: &Services, groups: &BTreeSet<String>) -> Vec<(String, GroupFuture)> {
     let begin = |group: &String| {
         let request = ShareRequest::BeginDelete { group: group.clone(), topics: None };
-        (group.clone(), ask_shard(services, group, request))
+        (group.clone(), submit_to_shard(services, group, request))
     };
     groups.iter().map(begin).collect()
 }
@@ -171,10 +182,10 @@ pub(super) fn begin_deletes(services: &Services, groups: &BTreeSet<String>) -> V
 /// Deletes the groups' state in the share coordinator. Skips groups that have members or are not share
 /// groups.
 pub(super) async fn forget(services: &Services, groups: Vec<(String, GroupFuture)>) {
-    for (group, answer) in groups {
-        if let Some(GroupResponse::Share(ShareResponse::Gone(Ok(gone)))) = answer.wait().await {
+    for (group, pending) in groups {
+        if let Some(GroupResponse::Share(ShareResponse::Gone(Ok(gone)))) = pending.wait().await {
             let requests = gone.into_iter().map(|at| (at, state::Request::Delete)).collect();
-            services.persister.ask_all(&group, requests).await;
+            services.persister.send_all(&group, requests).await;
         }
     }
 }

@@ -26,8 +26,8 @@ use ottla_protocol::messages::{
 use ottla_share as state;
 use uuid::Uuid;
 
-use crate::handle::share_groups::{asked, initialize, make_topic};
-use crate::reply::{Outcome, Refusal};
+use crate::handle::share_groups::{call_shard, create_state_topic, initialize};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 use crate::share;
@@ -37,15 +37,15 @@ const PARTITION_BYTES: usize = 300;
 /// The ListOffsets timestamp for the latest offset.
 const LATEST: i64 = -1;
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeShareGroupOffsetsRequest = call.owned()?;
     let topics = request.groups.iter().flat_map(|group| group.topics.iter().flatten());
-    call.afford(
+    call.check_response_size(
         request.groups.len() + topics.map(|it| 1 + it.partitions.len()).sum::<usize>(),
         PARTITION_BYTES,
     )?;
     let (services, to) = (call.services().clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
             groups.push(describe_group(&services, group).await);
@@ -60,20 +60,20 @@ async fn describe_group(
 ) -> DescribeShareGroupOffsetsResponseGroup {
     let group_id = request.group_id;
     let image = services.metadata.image();
-    let refused = |error: ErrorCode| DescribeShareGroupOffsetsResponseGroup {
+    let with_error = |error: ErrorCode| DescribeShareGroupOffsetsResponseGroup {
         group_id: group_id.clone(),
         error_code: error.code(),
         ..Default::default()
     };
     if !share::is_served(&image) {
-        return refused(ErrorCode::UnsupportedVersion);
+        return with_error(ErrorCode::UnsupportedVersion);
     }
-    let known = match asked(services, &group_id, ShareRequest::Known(group_id.clone())).await {
+    let known = match call_shard(services, &group_id, ShareRequest::Known(group_id.clone())).await {
         Some(ShareResponse::Known(Ok(known))) => known,
         // As in OffsetFetch, an unknown group simply has no offsets.
         Some(ShareResponse::Known(Err(ErrorCode::GroupIdNotFound))) => Partitions::new(),
-        Some(ShareResponse::Known(Err(error))) => return refused(error),
-        _ => return refused(ErrorCode::NotCoordinator),
+        Some(ShareResponse::Known(Err(error))) => return with_error(error),
+        _ => return with_error(ErrorCode::NotCoordinator),
     };
     let mut topics: Vec<(String, Uuid, Vec<i32>)> = Vec::new();
     match request.topics {
@@ -92,15 +92,20 @@ async fn describe_group(
     let places = topics.iter().flat_map(|(_, id, all)| all.iter().map(|partition| (*id, *partition)));
     let places: Vec<(Uuid, i32)> = places.filter(is_known).collect();
     let requests = places.into_iter().map(|at| (at, state::Request::Summarize)).collect();
-    let found = services.persister.ask_all(&group_id, requests).await;
+    let found = services.persister.send_all(&group_id, requests).await;
     let found: BTreeMap<(Uuid, i32), state::Stored> =
         found.into_iter().filter_map(|(at, stored)| Some((at, stored.ok()?))).collect();
-    let ends =
-        ends(services, &image, found.iter().filter(|(_, it)| it.start_offset >= 0).map(|(at, _)| *at)).await;
+    let high_watermarks = high_watermarks(
+        services,
+        &image,
+        found.iter().filter(|(_, it)| it.start_offset >= 0).map(|(at, _)| *at),
+    )
+    .await;
     let partition = |topic: Uuid, partition_index: i32| {
         let stored = found.get(&(topic, partition_index)).cloned().unwrap_or_default();
         let done = i64::from(stored.delivery_complete_count);
-        let end = ends.get(&(topic, partition_index)).filter(|_| stored.start_offset >= 0 && done >= 0);
+        let end =
+            high_watermarks.get(&(topic, partition_index)).filter(|_| stored.start_offset >= 0 && done >= 0);
         DescribeShareGroupOffsetsResponsePartition {
             partition_index,
             start_offset: stored.start_offset,
@@ -115,23 +120,23 @@ async fn describe_group(
             topic_id,
             partitions: all.into_iter().map(|index| partition(topic_id, index)).collect(),
         });
-    DescribeShareGroupOffsetsResponseGroup { topics: topics.collect(), ..refused(ErrorCode::None) }
+    DescribeShareGroupOffsetsResponseGroup { topics: topics.collect(), ..with_error(ErrorCode::None) }
 }
 
 /// Gets the partitions' high watermarks from their leaders. Partitions that fail are omitted.
-async fn ends(
+async fn high_watermarks(
     services: &Arc<Services>,
     image: &Image,
     places: impl Iterator<Item = (Uuid, i32)>,
 ) -> BTreeMap<(Uuid, i32), i64> {
-    let mut ends = BTreeMap::new();
+    let mut high_watermarks = BTreeMap::new();
     let mut elsewhere: BTreeMap<i32, Partitions> = BTreeMap::new();
     for (topic, partition) in places {
         let leader = image.topics.by_id(topic).and_then(|it| it.partition(partition)).map(|it| it.leader);
         match leader {
             Some(leader) if leader == services.config.node_id() => {
                 if let Ok(led) = services.replicas.by_id(topic, partition) {
-                    ends.insert((topic, partition), led.high_watermark());
+                    high_watermarks.insert((topic, partition), led.high_watermark());
                 }
             }
             Some(leader) if leader >= 0 => {
@@ -151,38 +156,38 @@ async fn ends(
             Some(ListOffsetsTopic { name, partitions: all.iter().map(at_end).collect() })
         });
         let request = ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
-        let Ok(answer) = services.inter_broker.call(leader, request).await else { continue };
-        for topic in answer.topics {
+        let Ok(response) = services.inter_broker.call(leader, request).await else { continue };
+        for topic in response.topics {
             let Some(id) = image.topics.id_of(&topic.name) else { continue };
             let found = topic.partitions.iter().filter(|it| it.error_code == 0);
-            ends.extend(found.map(|it| ((id, it.partition_index), it.offset)));
+            high_watermarks.extend(found.map(|it| ((id, it.partition_index), it.offset)));
         }
     }
-    ends
+    high_watermarks
 }
 
 /// Returns ShareGroupDescribe's message for GROUP_ID_NOT_FOUND, which distinguishes a missing group from one
 /// of another type.
-async fn why(services: &Arc<Services>, group: &str, error: ErrorCode) -> Option<String> {
+async fn not_found_message(services: &Arc<Services>, group: &str, error: ErrorCode) -> Option<String> {
     if error != ErrorCode::GroupIdNotFound {
         return None;
     }
-    match asked(services, group, ShareRequest::Describe(vec![group.to_owned()])).await {
+    match call_shard(services, group, ShareRequest::Describe(vec![group.to_owned()])).await {
         Some(ShareResponse::Describe(mut groups)) => groups.pop()?.error_message,
         _ => None,
     }
 }
 
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AlterShareGroupOffsetsRequest = call.owned()?;
-    call.afford(request.topics.iter().map(|it| 1 + it.partitions.len()).sum(), PARTITION_BYTES)?;
+    call.check_response_size(request.topics.iter().map(|it| 1 + it.partitions.len()).sum(), PARTITION_BYTES)?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let image = services.metadata.image();
     if !share::is_served(&image) {
         let error_code = ErrorCode::UnsupportedVersion.code();
         return call.reply(&AlterShareGroupOffsetsResponse { error_code, ..Default::default() });
     }
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut offsets: BTreeMap<(Uuid, i32), (String, i64)> = BTreeMap::new();
         for topic in &request.topics {
             let Some(known) = image.topics.by_name(&topic.topic_name) else { continue };
@@ -196,9 +201,9 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let group = request.group_id;
         let mut outcomes: BTreeMap<(Uuid, i32), Result<(), ErrorCode>> = BTreeMap::new();
         if !offsets.is_empty() {
-            make_topic(&services).await;
+            create_state_topic(&services).await;
             let begin = ShareRequest::BeginAt { group: group.clone(), offsets };
-            let error = match asked(&services, &group, begin).await {
+            let error = match call_shard(&services, &group, begin).await {
                 Some(ShareResponse::Begin(Ok(begin))) => {
                     outcomes.extend(initialize(&services, &group, begin).await);
                     None
@@ -207,7 +212,8 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 _ => Some(ErrorCode::NotCoordinator),
             };
             if let Some(error) = error {
-                let (error_code, error_message) = (error.code(), why(&services, &group, error).await);
+                let (error_code, error_message) =
+                    (error.code(), not_found_message(&services, &group, error).await);
                 return to.with(&AlterShareGroupOffsetsResponse {
                     error_code,
                     error_message,
@@ -236,21 +242,21 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DeleteShareGroupOffsetsRequest = call.owned()?;
-    call.afford(request.topics.len(), PARTITION_BYTES)?;
+    call.check_response_size(request.topics.len(), PARTITION_BYTES)?;
     let (services, to) = (call.services().clone(), call.reply_to());
     let image = services.metadata.image();
     if !share::is_served(&image) {
         let error_code = ErrorCode::UnsupportedVersion.code();
         return call.reply(&DeleteShareGroupOffsetsResponse { error_code, ..Default::default() });
     }
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let group = request.group_id;
         let topics: BTreeSet<Uuid> =
             request.topics.iter().filter_map(|topic| image.topics.id_of(&topic.topic_name)).collect();
         let begin = ShareRequest::BeginDelete { group: group.clone(), topics: Some(topics) };
-        let error = match asked(&services, &group, begin).await {
+        let error = match call_shard(&services, &group, begin).await {
             Some(ShareResponse::Gone(Ok(gone))) => Ok(gone),
             Some(ShareResponse::Gone(Err(error))) => Err(error),
             _ => Err(ErrorCode::NotCoordinator),
@@ -258,7 +264,8 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
         let gone = match error {
             Ok(gone) => gone,
             Err(error) => {
-                let (error_code, error_message) = (error.code(), why(&services, &group, error).await);
+                let (error_code, error_message) =
+                    (error.code(), not_found_message(&services, &group, error).await);
                 return to.with(&DeleteShareGroupOffsetsResponse {
                     error_code,
                     error_message,
@@ -267,7 +274,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
             }
         };
         let requests = gone.into_iter().map(|at| (at, state::Request::Delete)).collect();
-        let forgotten = services.persister.ask_all(&group, requests).await;
+        let forgotten = services.persister.send_all(&group, requests).await;
         let mut outcomes: BTreeMap<Uuid, Result<(), ErrorCode>> = BTreeMap::new();
         for ((topic, _), outcome) in forgotten {
             let of_topic = outcomes.entry(topic).or_insert(Ok(()));
@@ -275,7 +282,7 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
         }
         let done: BTreeSet<Uuid> =
             outcomes.iter().filter(|(_, outcome)| outcome.is_ok()).map(|(topic, _)| *topic).collect();
-        asked(&services, &group, ShareRequest::Deleted { group: group.clone(), topics: done }).await;
+        call_shard(&services, &group, ShareRequest::Deleted { group: group.clone(), topics: done }).await;
         let responses = request.topics.into_iter().map(|topic| {
             let topic_id = image.topics.id_of(&topic.topic_name).unwrap_or_default();
             let outcome = outcomes.get(&topic_id).copied().unwrap_or(Err(ErrorCode::UnknownTopicOrPartition));

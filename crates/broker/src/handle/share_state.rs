@@ -8,53 +8,53 @@ use ottla_share::{Request, Response, SharePartitionKey, Stored};
 use uuid::Uuid;
 
 use crate::coordinator::ResponseFuture;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The memory that one share partition uses until the response is sent.
 const PARTITION_BYTES: usize = 200;
 
 /// A share partition and its pending response.
-type Asked = (Uuid, i32, ResponseFuture<Response>);
+type PendingPartition = (Uuid, i32, ResponseFuture<Response>);
 
 /// Submits a request for one partition to its shard.
-fn ask(call: &Call<'_>, image: &Image, key: SharePartitionKey, request: Request) -> Asked {
+fn submit(call: &Call<'_>, image: &Image, key: SharePartitionKey, request: Request) -> PendingPartition {
     let (topic_id, partition) = (key.topic_id, key.partition);
     let is_there = image.topics.by_id(topic_id).is_some_and(|topic| topic.partition(partition).is_some());
     // The state of a deleted topic must still be deletable.
-    let answer = if partition < 0 {
+    let response = if partition < 0 {
         ResponseFuture::Ready(Err(ErrorCode::InvalidRequest))
     } else if !is_there && request != Request::Delete {
         ResponseFuture::Ready(Err(ErrorCode::UnknownTopicOrPartition))
     } else {
         let index = call.services().persister.partition_of(&key);
-        call.services().share_coordinator.ask(index, &key, request)
+        call.services().share_coordinator.submit(index, &key, request)
     };
-    (topic_id, partition, answer)
+    (topic_id, partition, response)
 }
 
 /// Decodes the request, submits each partition and assembles the response.
-macro_rules! served {
-    ($call:ident, $request:ty, $response:ident, $module:ident :: { $topic:ident, $result:ident }, |$partition:ident| $ask:expr, |$stored:ident, $into:ident| $fill:expr) => {{
+macro_rules! handle_partitions {
+    ($call:ident, $request:ty, $response:ident, $module:ident :: { $topic:ident, $result:ident }, |$partition:ident| $build:expr, |$stored:ident, $into:ident| $fill:expr) => {{
         let request: $request = $call.owned()?;
         let count = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-        $call.afford(count, PARTITION_BYTES)?;
+        $call.check_response_size(count, PARTITION_BYTES)?;
         let image = $call.services().metadata.image();
-        let mut asked: Vec<Asked> = Vec::with_capacity(count);
+        let mut pending: Vec<PendingPartition> = Vec::with_capacity(count);
         for topic in request.topics {
             for $partition in topic.partitions {
                 let (topic_id, partition) = (topic.topic_id, $partition.partition);
                 let key = SharePartitionKey { group_id: request.group_id.clone(), topic_id, partition };
-                asked.push(ask($call, &image, key, $ask));
+                pending.push(submit($call, &image, key, $build));
             }
         }
         let to = $call.reply_to();
-        Ok(Outcome::Later(Box::pin(async move {
+        Ok(Outcome::Delayed(Box::pin(async move {
             let mut results: Vec<$module::$topic> = Vec::new();
-            for (topic_id, partition, answer) in asked {
-                let answer = answer.wait().await.unwrap_or(Err(ErrorCode::NotCoordinator));
+            for (topic_id, partition, response) in pending {
+                let response = response.wait().await.unwrap_or(Err(ErrorCode::NotCoordinator));
                 let mut $into = $module::$result { partition, ..Default::default() };
-                match answer {
+                match response {
                     Ok($stored) => $fill,
                     Err(error) => $into.error_code = error.code(),
                 }
@@ -68,8 +68,8 @@ macro_rules! served {
     }};
 }
 
-pub(crate) fn initialize(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    served!(
+pub(crate) fn initialize(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    handle_partitions!(
         call,
         InitializeShareGroupStateRequest,
         InitializeShareGroupStateResponse,
@@ -82,8 +82,8 @@ pub(crate) fn initialize(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-pub(crate) fn read(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    served!(
+pub(crate) fn read(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    handle_partitions!(
         call,
         ReadShareGroupStateRequest,
         ReadShareGroupStateResponse,
@@ -97,8 +97,8 @@ pub(crate) fn read(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-pub(crate) fn write(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    served!(
+pub(crate) fn write(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    handle_partitions!(
         call,
         WriteShareGroupStateRequest,
         WriteShareGroupStateResponse,
@@ -114,8 +114,8 @@ pub(crate) fn write(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    served!(
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    handle_partitions!(
         call,
         DeleteShareGroupStateRequest,
         DeleteShareGroupStateResponse,
@@ -125,8 +125,8 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
     )
 }
 
-pub(crate) fn summarize(call: &Call<'_>) -> Result<Outcome, Refusal> {
-    served!(
+pub(crate) fn summarize(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+    handle_partitions!(
         call,
         ReadShareGroupStateSummaryRequest,
         ReadShareGroupStateSummaryResponse,

@@ -18,10 +18,10 @@ use ottla_security::authorizer::{Access, Operation, Resource};
 
 use crate::controller::Client;
 use crate::coordinator::GroupFuture;
-use crate::handle::groups::{GONE, are_served, client, describe_each};
+use crate::handle::groups::{COORDINATOR_STOPPED, are_served, client, describe_each};
 use crate::handle::operations;
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -34,7 +34,7 @@ const ASSIGNOR: &str = "sticky";
 /// The status of a topology description that was requested but is not stored.
 const NOT_STORED: i8 = 1;
 /// The maximum number of topic creation failures listed in a status.
-const TOLD: usize = 3;
+const MAX_LISTED_FAILURES: usize = 3;
 
 fn is_served(call: &Call<'_>) -> bool {
     are_served(call, STREAMS_VERSION, "streams")
@@ -49,39 +49,41 @@ struct Member {
     to: ReplyTo,
 }
 
-pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: StreamsGroupHeartbeatRequest = call.owned()?;
-    let refused = |error: ErrorCode, error_message| {
+    let with_error = |error: ErrorCode, error_message| {
         let error_code = error.code();
         call.reply(&StreamsGroupHeartbeatResponse { error_code, error_message, ..Default::default() })
     };
     if !is_served(call) {
-        return refused(ErrorCode::UnsupportedVersion, None);
+        return with_error(ErrorCode::UnsupportedVersion, None);
     }
-    if let Some(message) = wrong_names(&request) {
-        return refused(ErrorCode::StreamsInvalidTopology, Some(message));
+    if let Some(message) = invalid_topic_names(&request) {
+        return with_error(ErrorCode::StreamsInvalidTopology, Some(message));
     }
     let host = call.context.host();
     let (services, sender) = (call.services(), client(call, &host));
-    let answer = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
+    let pending = services.groups.put(services.group_partition(&request.group_id), |shard, now, token| {
         shard.at(now).streams_group_heartbeat(now.running_ms, sender, token, &request);
     });
-    call.hears(&request.group_id, &request.member_id);
+    call.note_member_alive(&request.group_id, &request.member_id);
     let member = Member {
         services: services.clone(),
         client: call.context.client(),
         access: call.access(),
         to: call.reply_to(),
     };
-    match answer {
-        GroupFuture::Ready(response) => member.answer(response).map(Outcome::Reply),
-        later => Ok(Outcome::Later(Box::pin(async move { member.answer(later.wait().await.ok_or(GONE)?) }))),
+    match pending {
+        GroupFuture::Ready(response) => member.respond(response).map(Outcome::Reply),
+        later => Ok(Outcome::Delayed(Box::pin(async move {
+            member.respond(later.wait().await.ok_or(COORDINATOR_STOPPED)?)
+        }))),
     }
 }
 
 /// Returns an error message if the topology uses an invalid topic name or one of the cluster's internal
 /// topics.
-fn wrong_names(request: &StreamsGroupHeartbeatRequest) -> Option<String> {
+fn invalid_topic_names(request: &StreamsGroupHeartbeatRequest) -> Option<String> {
     let parts = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     let mut names = parts.flat_map(|part| {
         let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
@@ -97,17 +99,19 @@ fn wrong_names(request: &StreamsGroupHeartbeatRequest) -> Option<String> {
 }
 
 impl Member {
-    fn answer(&self, response: GroupResponse) -> Result<Reply, Refusal> {
-        let GroupResponse::StreamsGroupHeartbeat(mut body, missing) = response else { return Err(GONE) };
+    fn respond(&self, response: GroupResponse) -> Result<Reply, CloseReason> {
+        let GroupResponse::StreamsGroupHeartbeat(mut body, missing) = response else {
+            return Err(COORDINATOR_STOPPED);
+        };
         if !missing.is_empty() {
             // Use the configured interval: the response gives waiting members a shorter one.
             let interval_ms =
                 self.services.config.current().settings().int("group.streams.heartbeat.interval.ms");
             let pause = Duration::from_millis(2 * u64::try_from(interval_ms).unwrap_or(0));
-            let trouble = self.make(missing, pause);
-            let mut told = body.status.iter_mut().flatten();
-            if let Some(status) = told.find(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
-                status.status_detail.push_str(&trouble);
+            let detail = self.make(missing, pause);
+            let mut statuses = body.status.iter_mut().flatten();
+            if let Some(status) = statuses.find(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
+                status.status_detail.push_str(&detail);
             }
         }
         self.to.with(&body)
@@ -128,25 +132,25 @@ impl Member {
         let failures = topics.failures(&missing);
         let controller = self.services.controller().clone();
         tokio::task::spawn_local(topics.clone().make(controller, self.client.clone(), missing, pause));
-        let more = failures.len().saturating_sub(TOLD);
-        let told = failures.iter().take(TOLD).cloned().collect::<Vec<_>>().join(", ");
+        let more = failures.len().saturating_sub(MAX_LISTED_FAILURES);
+        let listed = failures.iter().take(MAX_LISTED_FAILURES).cloned().collect::<Vec<_>>().join(", ");
         match (failures.len(), more) {
             (0, _) => String::new(),
-            (_, 0) => format!("; Creation failed: {told}."),
-            _ => format!("; Creation failed: {told} and {more} more."),
+            (_, 0) => format!("; Creation failed: {listed}."),
+            _ => format!("; Creation failed: {listed} and {more} more."),
         }
     }
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: StreamsGroupDescribeRequest = call.owned()?;
     if !is_served(call) {
-        let refused = |group_id| DescribedGroup {
+        let with_error = |group_id| DescribedGroup {
             group_id,
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         };
-        let groups = request.group_ids.into_iter().map(refused).collect();
+        let groups = request.group_ids.into_iter().map(with_error).collect();
         return call.reply(&StreamsGroupDescribeResponse { groups, ..Default::default() });
     }
     let operations = request.include_authorized_operations;
@@ -155,7 +159,9 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
         call,
         request.group_ids,
         |shard, _, token, groups| shard.streams_group_describe(token, groups),
-        |said| if let GroupResponse::StreamsGroupDescribe(groups) = said { Some(groups) } else { None },
+        |response| {
+            if let GroupResponse::StreamsGroupDescribe(groups) = response { Some(groups) } else { None }
+        },
         move |mut groups: Vec<DescribedGroup>| {
             for group in groups.iter_mut().filter(|group| group.error_code == 0) {
                 group.assignor_name = Some(ASSIGNOR.to_owned());
@@ -171,7 +177,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
 
 /// Rejects a topology description. Ottla does not store them, so heartbeats never request one. Apache Kafka
 /// responds the same way when it has no plug-in for them.
-pub(crate) fn take_description(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn take_description(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let _: StreamsGroupTopologyDescriptionUpdateRequestView<'_> = call.view()?;
     let keeps_none = "The broker has no streams group topology description plugin configured.";
     call.reply(&StreamsGroupTopologyDescriptionUpdateResponse {

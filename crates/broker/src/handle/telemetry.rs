@@ -7,7 +7,7 @@ use ottla_protocol::messages::{
 };
 use ottla_records::{Compression, uuid_text};
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::security::principal::java_address;
 use crate::telemetry::{ClientMetadata, Push};
@@ -16,11 +16,11 @@ use crate::telemetry::{ClientMetadata, Push};
 const ACCEPTED: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-pub(crate) fn get_subscriptions(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn get_subscriptions(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: GetTelemetrySubscriptionsRequest = call.owned()?;
     let telemetry = &call.services().telemetry;
-    let asked = request.client_instance_id;
-    let id = if asked.is_nil() { uuid_text::random() } else { asked };
+    let requested = request.client_instance_id;
+    let id = if requested.is_nil() { uuid_text::random() } else { requested };
     let subscribed = telemetry.get(call.now_ms(), (id, &call.context.telemetry), || metadata(call));
     call.reply(&match subscribed {
         Ok(subscribed) => GetTelemetrySubscriptionsResponse {
@@ -37,7 +37,7 @@ pub(crate) fn get_subscriptions(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })
 }
 
-pub(crate) fn push(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn push(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: PushTelemetryRequestView<'_> = call.view()?;
     let push = Push {
         id: request.client_instance_id,

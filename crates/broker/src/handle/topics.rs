@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::own_controller::OwnController;
 use crate::controller::Unavailable;
 use crate::quota::MutationQuota;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The first versions whose clients understand THROTTLING_QUOTA_EXCEEDED and retry (KIP-599).
@@ -30,13 +30,13 @@ fn quota(call: &Call<'_>, strict_from: i16) -> MutationQuota {
     call.services().quotas.mutations(user, client_id, call.version() >= strict_from)
 }
 
-pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: CreateTopicsRequest = call.owned()?;
     let (controller, to) = (OwnController::of(call), call.reply_to());
     let (forwarded, mut quota) = (call.is_forwarded(), quota(call, STRICT_CREATE_FROM));
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-        let answer = controller.ask(request.timeout_ms, move |turn| {
+        let result = controller.submit(request.timeout_ms, move |turn| {
             let mut context = CreateContext { access: &|_, _| true, forwarded, random: &mut *turn.random };
             let mut spend = |count| quota.spend(count);
             let decision = turn.controller.view().create_topics_within(&request, &mut context, &mut spend);
@@ -45,12 +45,12 @@ pub(crate) fn create(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 ..response
             })
         });
-        to.with(&answer.await?.unwrap_or_else(|error| not_created(names, error)))
+        to.with(&result.await?.unwrap_or_else(|error| not_created(names, error)))
     })))
 }
 
 fn not_created(names: Vec<String>, error: Unavailable) -> CreateTopicsResponse {
-    let refused = |name| CreatableTopicResult {
+    let with_error = |name| CreatableTopicResult {
         name,
         error_code: error.code().code(),
         error_message: Some(error.to_string()),
@@ -58,10 +58,10 @@ fn not_created(names: Vec<String>, error: Unavailable) -> CreateTopicsResponse {
         replication_factor: -1,
         ..Default::default()
     };
-    CreateTopicsResponse { throttle_time_ms: 0, topics: names.into_iter().map(refused).collect() }
+    CreateTopicsResponse { throttle_time_ms: 0, topics: names.into_iter().map(with_error).collect() }
 }
 
-pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: DeleteTopicsRequest = call.owned()?;
     let version = call.version();
     if version < NAMED_OR_BY_ID_FROM {
@@ -71,11 +71,11 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
     }
     let mut quota = quota(call, STRICT_DELETE_FROM);
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let by_name = request.topic_names.iter().map(|name| (Some(name.clone()), Uuid::nil()));
         let one_by_one = request.topics.iter().map(|topic| (topic.name.clone(), topic.topic_id));
         let named: Vec<_> = by_name.chain(one_by_one).collect();
-        let answer = controller.ask(request.timeout_ms, move |turn| {
+        let result = controller.submit(request.timeout_ms, move |turn| {
             let view = turn.controller.view();
             let mut spend = |count| quota.spend(count);
             let decision = view.delete_topics_within(&request, version, &|_, _| true, &mut spend);
@@ -84,27 +84,27 @@ pub(crate) fn delete(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 ..response
             })
         });
-        to.with(&answer.await?.unwrap_or_else(|error| not_deleted(named, error)))
+        to.with(&result.await?.unwrap_or_else(|error| not_deleted(named, error)))
     })))
 }
 
 fn not_deleted(named: Vec<(Option<String>, Uuid)>, error: Unavailable) -> DeleteTopicsResponse {
-    let refused = |(name, topic_id)| DeletableTopicResult {
+    let with_error = |(name, topic_id)| DeletableTopicResult {
         name,
         topic_id,
         error_code: error.code().code(),
         error_message: Some(error.to_string()),
     };
-    DeleteTopicsResponse { throttle_time_ms: 0, responses: named.into_iter().map(refused).collect() }
+    DeleteTopicsResponse { throttle_time_ms: 0, responses: named.into_iter().map(with_error).collect() }
 }
 
-pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: CreatePartitionsRequest = call.owned()?;
     let mut quota = quota(call, STRICT_CREATE_PARTITIONS_FROM);
     let (controller, to) = (OwnController::of(call), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let names: Vec<String> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-        let answer = controller.ask(request.timeout_ms, move |turn| {
+        let result = controller.submit(request.timeout_ms, move |turn| {
             let view = turn.controller.view();
             let mut spend = |count| quota.spend(count);
             let decision =
@@ -114,15 +114,15 @@ pub(crate) fn create_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 ..response
             })
         });
-        to.with(&answer.await?.unwrap_or_else(|error| no_partitions(names, error)))
+        to.with(&result.await?.unwrap_or_else(|error| no_partitions(names, error)))
     })))
 }
 
 fn no_partitions(names: Vec<String>, error: Unavailable) -> CreatePartitionsResponse {
-    let refused = |name| CreatePartitionsTopicResult {
+    let with_error = |name| CreatePartitionsTopicResult {
         name,
         error_code: error.code().code(),
         error_message: Some(error.to_string()),
     };
-    CreatePartitionsResponse { throttle_time_ms: 0, results: names.into_iter().map(refused).collect() }
+    CreatePartitionsResponse { throttle_time_ms: 0, results: names.into_iter().map(with_error).collect() }
 }

@@ -24,11 +24,12 @@ use ottla_transactions::{Producer, Request, Response, TopicPartition, unknown_st
 
 use crate::coordinator::TransactionFuture;
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
-const GONE: Refusal = Refusal::Told("the transaction coordinator stopped before it responded");
+const COORDINATOR_STOPPED: CloseReason =
+    CloseReason::Other("the transaction coordinator stopped before it responded");
 /// The first AddPartitionsToTxn version used between brokers, which batches several transactions.
 const BATCHED_FROM: i16 = 4;
 /// The first EndTxn version whose response carries the bumped producer epoch (KIP-890).
@@ -38,12 +39,12 @@ const FENCED_FROM: i16 = 2;
 /// The memory that one partition of a transaction uses until it is written to the log.
 const PARTITION_BYTES: usize = 200;
 
-fn ask(services: &Services, transactional_id: &str, request: Request) -> TransactionFuture {
+fn submit(services: &Services, transactional_id: &str, request: Request) -> TransactionFuture {
     services.transactions.ask(services.transaction_partition(transactional_id), request)
 }
 
 /// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for versions before `since`.
-pub(super) fn fenced_as_known(code: i16, version: i16, since: i16) -> i16 {
+pub(super) fn fenced_for_version(code: i16, version: i16, since: i16) -> i16 {
     if version < since && code == ErrorCode::ProducerFenced.code() {
         ErrorCode::InvalidProducerEpoch.code()
     } else {
@@ -51,7 +52,7 @@ pub(super) fn fenced_as_known(code: i16, version: i16, since: i16) -> i16 {
     }
 }
 
-pub(crate) fn add_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn add_partitions(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AddPartitionsToTxnRequest = call.owned()?;
     let version = call.version();
     let transactions = if version < BATCHED_FROM {
@@ -67,31 +68,33 @@ pub(crate) fn add_partitions(call: &Call<'_>) -> Result<Outcome, Refusal> {
     };
     let topics = transactions.iter().flat_map(|transaction| &transaction.topics);
     let count = transactions.len() + topics.map(|topic| 1 + topic.partitions.len()).sum::<usize>();
-    call.afford(count, PARTITION_BYTES)?;
+    call.check_response_size(count, PARTITION_BYTES)?;
     let image = call.services().metadata.image();
     let client_version = if version >= BATCHED_FROM { 2 } else { 0 };
-    let asked: Vec<_> = transactions
+    let submitted: Vec<_> = transactions
         .into_iter()
         .map(|transaction| {
             let checked = missing(&image, &transaction.topics);
-            let answer = checked.is_none().then(|| put(call.services(), &transaction, client_version));
-            (transaction, checked, answer)
+            let pending = checked.is_none().then(|| put(call.services(), &transaction, client_version));
+            (transaction, checked, pending)
         })
         .collect();
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let mut results = Vec::with_capacity(asked.len());
-        for (transaction, checked, answer) in asked {
-            let mut codes = match (checked, answer) {
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let mut results = Vec::with_capacity(submitted.len());
+        for (transaction, checked, pending) in submitted {
+            let mut codes = match (checked, pending) {
                 (Some(codes), _) => codes,
-                (None, Some(answer)) => answered(&transaction, answer.wait().await.ok_or(GONE)?),
+                (None, Some(pending)) => {
+                    error_codes(&transaction, pending.wait().await.ok_or(COORDINATOR_STOPPED)?)
+                }
                 (None, None) => unreachable!("a transaction that passes validation is submitted"),
             }
             .into_iter();
             let topic_results = transaction.topics.into_iter().map(|topic| {
                 let one = |(partition_index, error): (i32, ErrorCode)| AddPartitionsToTxnPartitionResult {
                     partition_index,
-                    partition_error_code: fenced_as_known(error.code(), version, FENCED_FROM),
+                    partition_error_code: fenced_for_version(error.code(), version, FENCED_FROM),
                 };
                 AddPartitionsToTxnTopicResult {
                     name: topic.name,
@@ -146,11 +149,11 @@ fn put(
         true => Request::Verify { producer, partitions },
         false => Request::AddPartitions { producer, partitions, client_version },
     };
-    ask(services, &transaction.transactional_id, request)
+    submit(services, &transaction.transactional_id, request)
 }
 
 /// Returns one error code per partition.
-fn answered(transaction: &AddPartitionsToTxnTransaction, response: Response) -> Vec<ErrorCode> {
+fn error_codes(transaction: &AddPartitionsToTxnTransaction, response: Response) -> Vec<ErrorCode> {
     let count = transaction.topics.iter().map(|topic| topic.partitions.len()).sum();
     match response {
         Response::AddPartitions(error) => vec![error; count],
@@ -159,7 +162,7 @@ fn answered(transaction: &AddPartitionsToTxnTransaction, response: Response) -> 
     }
 }
 
-pub(crate) fn add_offsets(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn add_offsets(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AddOffsetsToTxnRequest = call.owned()?;
     let version = call.version();
     let producer = Producer {
@@ -172,26 +175,30 @@ pub(crate) fn add_offsets(call: &Call<'_>) -> Result<Outcome, Refusal> {
     let id = producer.transactional_id.clone();
     // Clients that use transaction version 2 do not send this request.
     let request = Request::AddPartitions { producer, partitions, client_version: 0 };
-    let answer = ask(call.services(), &id, request);
+    let pending = submit(call.services(), &id, request);
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let Response::AddPartitions(error) = answer.wait().await.ok_or(GONE)? else { return Err(GONE) };
-        let error_code = fenced_as_known(error.code(), version, FENCED_FROM);
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let Response::AddPartitions(error) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? else {
+            return Err(COORDINATOR_STOPPED);
+        };
+        let error_code = fenced_for_version(error.code(), version, FENCED_FROM);
         to.with(&AddOffsetsToTxnResponse { error_code, ..Default::default() })
     })))
 }
 
-pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: EndTxnRequest = call.owned()?;
     let (version, services, to) = (call.version(), call.services().clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let partition = services.transaction_partition(&request.transactional_id);
         // Ignore a failure: the shard returns an error if it needs a producer id and has none.
         let _ = stock(&services, partition).await;
         let client_version = if version >= EPOCH_BUMP_FROM { 2 } else { 0 };
-        let answer = services.transactions.ask(partition, Request::EndTxn { request, client_version });
-        let Response::EndTxn(mut body) = answer.wait().await.ok_or(GONE)? else { return Err(GONE) };
-        body.error_code = fenced_as_known(body.error_code, version, FENCED_FROM);
+        let pending = services.transactions.ask(partition, Request::EndTxn { request, client_version });
+        let Response::EndTxn(mut body) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? else {
+            return Err(COORDINATOR_STOPPED);
+        };
+        body.error_code = fenced_for_version(body.error_code, version, FENCED_FROM);
         if version < EPOCH_BUMP_FROM {
             // These versions lack the fields.
             (body.producer_id, body.producer_epoch) = (-1, -1);
@@ -209,23 +216,23 @@ pub(super) async fn stock(services: &Arc<Services>, partition: i32) -> Result<()
     Ok(())
 }
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeTransactionsRequest = call.owned()?;
-    call.afford(request.transactional_ids.len(), size_of::<TransactionState>())?;
+    call.check_response_size(request.transactional_ids.len(), size_of::<TransactionState>())?;
     let services = call.services();
     let mut shards: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for id in request.transactional_ids {
         shards.entry(services.transaction_partition(&id)).or_default().push(id);
     }
-    let answers: Vec<TransactionFuture> = shards
+    let futures: Vec<TransactionFuture> = shards
         .into_iter()
         .map(|(partition, ids)| services.transactions.ask(partition, Request::Describe(ids)))
         .collect();
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut transaction_states = Vec::new();
-        for answer in answers {
-            if let Response::Describe(described) = answer.wait().await.ok_or(GONE)? {
+        for pending in futures {
+            if let Response::Describe(described) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? {
                 transaction_states.extend(described);
             }
         }
@@ -233,7 +240,7 @@ pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
     })))
 }
 
-pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListTransactionsRequest = call.owned()?;
     let pattern = match pattern(request.transactional_id_pattern.as_deref()) {
         Ok(pattern) => pattern,
@@ -244,13 +251,13 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
     };
     let host = &call.services().transactions;
     let unknown_state_filters = unknown_states(&request.state_filters);
-    let ask = |index| host.ask(index, Request::List(request.clone()));
-    let answers: Vec<TransactionFuture> = host.led().into_iter().map(ask).collect();
+    let submit = |index| host.ask(index, Request::List(request.clone()));
+    let futures: Vec<TransactionFuture> = host.led().into_iter().map(submit).collect();
     let (to, access) = (call.reply_to(), call.access());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let mut all = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
-        for answer in answers {
-            if let Response::List(listed) = answer.wait().await.ok_or(GONE)? {
+        for pending in futures {
+            if let Response::List(listed) = pending.wait().await.ok_or(COORDINATOR_STOPPED)? {
                 if listed.error_code != 0 {
                     all = ListTransactionsResponse { error_code: listed.error_code, ..Default::default() };
                     break;
@@ -273,7 +280,8 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, Refusal> {
                         return to.with(&ListTransactionsResponse { error_code, ..Default::default() });
                     }
                 }
-                // One match is bounded, but there may be many ids: other connections of this thread run in between.
+                // One match is bounded, but there may be many ids: other connections of this thread run in
+                // between.
                 tokio::task::coop::consume_budget().await;
             }
         }
@@ -308,11 +316,11 @@ mod tests {
     }
 
     #[test]
-    fn old_clients_know_a_fenced_producer_by_another_name() {
+    fn producer_fenced_is_mapped_for_old_clients() {
         let fenced = ErrorCode::ProducerFenced.code();
-        assert_eq!(fenced_as_known(fenced, 1, FENCED_FROM), ErrorCode::InvalidProducerEpoch.code());
-        assert_eq!(fenced_as_known(fenced, 2, FENCED_FROM), fenced);
-        assert_eq!(fenced_as_known(0, 0, FENCED_FROM), 0);
+        assert_eq!(fenced_for_version(fenced, 1, FENCED_FROM), ErrorCode::InvalidProducerEpoch.code());
+        assert_eq!(fenced_for_version(fenced, 2, FENCED_FROM), fenced);
+        assert_eq!(fenced_for_version(0, 0, FENCED_FROM), 0);
     }
 
     #[test]

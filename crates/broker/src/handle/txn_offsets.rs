@@ -10,10 +10,10 @@ use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use ottla_records::ids::NO_SEQUENCE;
 use ottla_transactions::{Producer, Support, TopicPartition};
 
-use crate::handle::offsets::{GONE, RECORD_BYTES, merge, take_missing};
-use crate::handle::verification::{Question, asks};
+use crate::handle::offsets::{COORDINATOR_STOPPED, RECORD_BYTES, merge, take_missing};
+use crate::handle::verification::{Verification, needs_verification};
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The first version that names topics by id.
@@ -21,12 +21,12 @@ const IDS_FROM: i16 = 6;
 /// Clients before this version cannot handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOADING_FROM: i16 = 2;
 
-pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: TxnOffsetCommitRequest = call.owned()?;
     let version = call.version();
-    call.afford(request.topics.iter().map(|topic| topic.partitions.len()).sum(), RECORD_BYTES)?;
+    call.check_response_size(request.topics.iter().map(|topic| topic.partitions.len()).sum(), RECORD_BYTES)?;
     let image = call.services().metadata.image();
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for topic in &mut request.topics {
         let by_id = version >= IDS_FROM;
         let found =
@@ -40,26 +40,29 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
             let error =
                 if is_unknown { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
             let (name, topic_id) = (topic.name.clone(), topic.topic_id);
-            refused.push(all_refused(&TxnOffsetCommitRequestTopic { name, topic_id, partitions }, error));
+            rejected.push(fail_all_partitions(
+                &TxnOffsetCommitRequestTopic { name, topic_id, partitions },
+                error,
+            ));
         }
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
     if request.topics.is_empty() {
-        return call.reply(&TxnOffsetCommitResponse { topics: refused, ..Default::default() });
+        return call.reply(&TxnOffsetCommitResponse { topics: rejected, ..Default::default() });
     }
     let (services, to) = (call.services().clone(), call.reply_to());
     let (client_id, host) = (call.head.client_id.unwrap_or_default().to_owned(), call.context.host());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         let index = services.group_partition(&request.group_id);
         let support = Support::of_txn_offset_commit(version);
         let mut guard = None;
         // If this node does not lead the partition, the group's shard returns the error.
-        if asks(support, &services)
+        if needs_verification(support, &services)
             && let Ok(partition) = services.replicas.by_name(topic_names::OFFSETS, index)
             && let producer = (request.producer_id, request.producer_epoch)
             && let Ok(Some(begun)) = partition.begin_verification(producer, NO_SEQUENCE, support.joins())
         {
-            let question = Question {
+            let verification = Verification {
                 producer: Producer {
                     transactional_id: request.transactional_id.clone(),
                     id: request.producer_id,
@@ -68,35 +71,40 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, Refusal> {
                 support,
                 partitions: vec![(TopicPartition::new(topic_names::OFFSETS, index), begun)],
             };
-            let errors = question.ask(&services).await;
+            let errors = verification.send(&services).await;
             if let Some(error) = errors.into_iter().find(|error| *error != ErrorCode::None) {
-                let error = as_known(support.told_to_committer(error), version);
-                let failed = request.topics.iter().map(|topic| all_refused(topic, error));
-                let topics = merged(failed.collect(), refused);
+                let error = error_for_version(support.told_to_committer(error), version);
+                let failed = request.topics.iter().map(|topic| fail_all_partitions(topic, error));
+                let topics = merged(failed.collect(), rejected);
                 return to.with(&TxnOffsetCommitResponse { topics, ..Default::default() });
             }
             guard = Some(begun.number());
         }
         let client = Client { id: &client_id, host: &host, api_version: version };
-        let answer = services.groups.ask(index, client, Request::TxnOffsetCommit { request, guard });
-        let Some(Response::TxnOffsetCommit(mut body)) = answer.classic().await else { return Err(GONE) };
+        let pending = services.groups.ask(index, client, Request::TxnOffsetCommit { request, guard });
+        let Some(Response::TxnOffsetCommit(mut body)) = pending.classic().await else {
+            return Err(COORDINATOR_STOPPED);
+        };
         for partition in body.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let error = ErrorCode::from_i16(partition.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            partition.error_code = as_known(error, version).code();
+            partition.error_code = error_for_version(error, version).code();
         }
-        body.topics = merged(body.topics, refused);
+        body.topics = merged(body.topics, rejected);
         to.with(&body)
     })))
 }
 
-fn as_known(error: ErrorCode, version: i16) -> ErrorCode {
+fn error_for_version(error: ErrorCode, version: i16) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorLoadInProgress if version < LOADING_FROM => ErrorCode::CoordinatorNotAvailable,
         error => error,
     }
 }
 
-fn all_refused(topic: &TxnOffsetCommitRequestTopic, error: ErrorCode) -> TxnOffsetCommitResponseTopic {
+fn fail_all_partitions(
+    topic: &TxnOffsetCommitRequestTopic,
+    error: ErrorCode,
+) -> TxnOffsetCommitResponseTopic {
     let partition =
         |index: i32| TxnOffsetCommitResponsePartition { partition_index: index, error_code: error.code() };
     TxnOffsetCommitResponseTopic {
@@ -121,14 +129,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_those_that_clients_try_again_on() {
+    fn errors_are_retriable_for_old_clients() {
         use ErrorCode::*;
-        assert_eq!(as_known(CoordinatorLoadInProgress, 1), CoordinatorNotAvailable);
-        assert_eq!(as_known(CoordinatorLoadInProgress, 2), CoordinatorLoadInProgress);
+        assert_eq!(error_for_version(CoordinatorLoadInProgress, 1), CoordinatorNotAvailable);
+        assert_eq!(error_for_version(CoordinatorLoadInProgress, 2), CoordinatorLoadInProgress);
     }
 
     #[test]
-    fn a_topic_stands_in_the_answer_once() {
+    fn a_topic_appears_once_in_the_response() {
         let of = |name: &str, index| TxnOffsetCommitResponseTopic {
             name: name.into(),
             partitions: vec![TxnOffsetCommitResponsePartition { partition_index: index, error_code: 0 }],

@@ -19,7 +19,7 @@ use crate::metadata::topic_names;
 use crate::services::Services;
 
 /// Returns whether this client's writes require a call to the coordinator.
-pub(super) fn asks(support: Support, services: &Services) -> bool {
+pub(super) fn needs_verification(support: Support, services: &Services) -> bool {
     support.joins() || services.replicas.brokers().verifies_transactions()
 }
 
@@ -28,7 +28,7 @@ pub(super) type Failure = (ErrorCode, String);
 
 /// A request to verify or add partitions for one producer.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct Verification {
     pub(super) producer: Producer,
     pub(super) support: Support,
     pub(super) partitions: Vec<(TopicPartition, VerificationGuard)>,
@@ -36,9 +36,9 @@ pub(super) struct Question {
 
 /// The verification guard or error of each checked partition.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts(HashMap<TopicPartition, Result<VerificationGuard, Failure>>);
+pub(super) struct VerificationResults(HashMap<TopicPartition, Result<VerificationGuard, Failure>>);
 
-impl Verdicts {
+impl VerificationResults {
     /// Returns the guard for an append, or `None` if the partition needed no verification.
     pub(super) fn of(&self, topic: &str, partition: i32) -> Result<Option<VerificationGuard>, Failure> {
         if self.0.is_empty() {
@@ -48,9 +48,9 @@ impl Verdicts {
     }
 }
 
-impl Question {
+impl Verification {
     /// Sends the request once. Returns an error code per partition, in order.
-    pub(super) async fn ask(&self, services: &Arc<Services>) -> Vec<ErrorCode> {
+    pub(super) async fn send(&self, services: &Arc<Services>) -> Vec<ErrorCode> {
         let count = self.partitions.len();
         let image = services.metadata.image();
         let index = services.transaction_partition(&self.producer.transactional_id);
@@ -59,22 +59,22 @@ impl Question {
         let Some(leader) = leader.filter(|leader| image.is_alive(*leader, listener)) else {
             return vec![ErrorCode::CoordinatorNotAvailable; count];
         };
-        let answers = if leader == services.config.node_id() {
-            self.ask_here(services, index).await
+        let error_codes = if leader == services.config.node_id() {
+            self.send_locally(services, index).await
         } else {
             match services.inter_broker.call(leader, self.request()).await {
-                Ok(response) => self.answers(&response),
+                Ok(response) => self.error_codes(&response),
                 // As in Kafka, verification is skipped if the coordinator does not support it.
                 Err(ErrorCode::UnsupportedVersion) => vec![ErrorCode::None; count],
                 Err(error) => vec![error; count],
             }
         };
-        answers.into_iter().map(|error| self.support.told(error)).collect()
+        error_codes.into_iter().map(|error| self.support.told(error)).collect()
     }
 
-    async fn ask_here(&self, services: &Services, index: i32) -> Vec<ErrorCode> {
+    async fn send_locally(&self, services: &Services, index: i32) -> Vec<ErrorCode> {
         let count = self.partitions.len();
-        match services.transactions.ask(index, self.here()).wait().await {
+        match services.transactions.ask(index, self.local_request()).wait().await {
             Some(Response::AddPartitions(error)) => vec![error; count],
             Some(Response::Verify(errors)) => errors,
             _ => vec![ErrorCode::NotCoordinator; count],
@@ -82,7 +82,7 @@ impl Question {
     }
 
     /// Builds the request for a local shard.
-    fn here(&self) -> Request {
+    fn local_request(&self) -> Request {
         let partitions = self.partitions.iter().map(|(at, _)| at.clone()).collect();
         self.support.question(self.producer.clone(), partitions)
     }
@@ -109,7 +109,7 @@ impl Question {
         AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() }
     }
 
-    fn answers(&self, response: &AddPartitionsToTxnResponse) -> Vec<ErrorCode> {
+    fn error_codes(&self, response: &AddPartitionsToTxnResponse) -> Vec<ErrorCode> {
         let known = |code: i16| ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError);
         let whole = match known(response.error_code) {
             ErrorCode::None => ErrorCode::UnknownServerError,
@@ -126,26 +126,26 @@ impl Question {
             let partition = topic.results_by_partition.iter().find(|p| p.partition_index == at.partition)?;
             Some(known(partition.partition_error_code))
         };
-        let is_refused = response.error_code != 0;
+        let has_failed = response.error_code != 0;
         self.partitions
             .iter()
-            .map(|(at, _)| if is_refused { whole } else { of(at).unwrap_or(whole) })
+            .map(|(at, _)| if has_failed { whole } else { of(at).unwrap_or(whole) })
             .collect()
     }
 
     /// Returns whether to retry because the previous transaction is still completing. Clients before
     /// transaction version 2 retry by themselves.
-    fn is_early(&self, errors: &[ErrorCode]) -> bool {
+    fn should_retry(&self, errors: &[ErrorCode]) -> bool {
         self.support.joins() && errors.contains(&ErrorCode::ConcurrentTransactions)
     }
 
     /// Verifies the partitions of a Produce request. Retries briefly on CONCURRENT_TRANSACTIONS, because the
     /// client would back off for longer and resend all its records.
-    pub(super) async fn ask_for_produce(self, services: &Arc<Services>) -> Verdicts {
+    pub(super) async fn verify_for_produce(self, services: &Arc<Services>) -> VerificationResults {
         let begun = Instant::now();
         let errors = loop {
-            let errors = self.ask(services).await;
-            if !self.is_early(&errors) {
+            let errors = self.send(services).await;
+            if !self.should_retry(&errors) {
                 break errors;
             }
             let config = services.config.current();
@@ -156,26 +156,26 @@ impl Question {
             sleep(millis("add.partitions.to.txn.retry.backoff.ms")).await;
         };
         let support = self.support;
-        let verdict = |guard, error| match error {
+        let result = |guard, error| match error {
             ErrorCode::None => Ok(guard),
             error => Err(of_produce(error, support)),
         };
-        let verdicts = self.partitions.into_iter().zip(errors);
-        Verdicts(verdicts.map(|((at, guard), error)| (at, verdict(guard, error))).collect())
+        let results = self.partitions.into_iter().zip(errors);
+        VerificationResults(results.map(|((at, guard), error)| (at, result(guard, error))).collect())
     }
 }
 
 /// Converts a coordinator error to one that producers understand, with a message that names the original.
 fn of_produce(error: ErrorCode, support: Support) -> Failure {
-    let told = support.told_to_producer(error);
-    let why = match told {
-        told if told != error => format!(
+    let client_error = support.told_to_producer(error);
+    let message = match client_error {
+        client_error if client_error != error => format!(
             "Unable to verify the partition has been added to the transaction. Underlying error: {error}"
         ),
         ErrorCode::InvalidTxnState => "Partition was not added to the transaction".to_owned(),
         _ => format!("the transaction coordinator rejected the partition: {error}"),
     };
-    (told, why)
+    (client_error, message)
 }
 
 #[cfg(test)]
@@ -185,17 +185,17 @@ mod tests {
         AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
     };
 
-    fn question(support: Support) -> Question {
+    fn verification(support: Support) -> Verification {
         let producer = Producer { transactional_id: "tx".into(), id: 7, epoch: 3 };
         let guard = VerificationGuard::from_number(1);
         let partitions = [("a", 0), ("b", 1), ("a", 2)].map(|(t, p)| (TopicPartition::new(t, p), guard));
-        Question { producer, support, partitions: partitions.into() }
+        Verification { producer, support, partitions: partitions.into() }
     }
 
     #[test]
-    fn a_client_of_version_2_adds_and_others_only_ask() {
+    fn transaction_v2_adds_partitions_and_v1_only_verifies() {
         for (support, verify_only) in [(Support::Joining, false), (Support::Abortable, true)] {
-            let request = question(support).request();
+            let request = verification(support).request();
             let [transaction] = &request.transactions[..] else { panic!("{request:?}") };
             assert_eq!(transaction.verify_only, verify_only);
             let topics: Vec<_> =
@@ -203,22 +203,22 @@ mod tests {
             assert_eq!(topics, [("a", vec![0, 2]), ("b", vec![1])]);
         }
         assert!(matches!(
-            question(Support::Joining).here(),
+            verification(Support::Joining).local_request(),
             Request::AddPartitions { client_version: 2, .. }
         ));
-        assert!(matches!(question(Support::Abortable).here(), Request::Verify { .. }));
+        assert!(matches!(verification(Support::Abortable).local_request(), Request::Verify { .. }));
     }
 
     #[test]
-    fn only_a_client_of_version_2_is_spared_the_end_of_the_transaction_before() {
+    fn concurrent_transactions_is_retried_only_for_v2() {
         let early = [ErrorCode::None, ErrorCode::ConcurrentTransactions];
-        assert!(question(Support::Joining).is_early(&early));
-        assert!(!question(Support::Joining).is_early(&[ErrorCode::None, ErrorCode::NotCoordinator]));
-        assert!(!question(Support::Abortable).is_early(&early));
+        assert!(verification(Support::Joining).should_retry(&early));
+        assert!(!verification(Support::Joining).should_retry(&[ErrorCode::None, ErrorCode::NotCoordinator]));
+        assert!(!verification(Support::Abortable).should_retry(&early));
     }
 
     #[test]
-    fn what_the_coordinator_does_not_say_is_not_verified() {
+    fn partitions_missing_from_the_response_fail() {
         let result = |partition_index, error: ErrorCode| AddPartitionsToTxnPartitionResult {
             partition_index,
             partition_error_code: error.code(),
@@ -233,21 +233,28 @@ mod tests {
         let of_txn = AddPartitionsToTxnResult { transactional_id: "tx".into(), topic_results: vec![topic] };
         let mut response =
             AddPartitionsToTxnResponse { results_by_transaction: vec![of_txn], ..Default::default() };
-        let question = question(Support::Nothing);
-        let errors = question.answers(&response);
+        let verification = verification(Support::Nothing);
+        let errors = verification.error_codes(&response);
         let unsaid = ErrorCode::UnknownServerError;
         assert_eq!(errors, [ErrorCode::None, unsaid, ErrorCode::TransactionAbortable]);
-        assert_eq!(question.support.told(errors[2]), ErrorCode::InvalidTxnState, "as old clients know it");
+        assert_eq!(
+            verification.support.told(errors[2]),
+            ErrorCode::InvalidTxnState,
+            "as old clients know it"
+        );
         response.error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        assert_eq!(question.answers(&response), [ErrorCode::InvalidTxnState; 3]);
+        assert_eq!(verification.error_codes(&response), [ErrorCode::InvalidTxnState; 3]);
     }
 
     #[test]
-    fn producers_are_told_what_they_can_do() {
-        let (code, why) = of_produce(ErrorCode::NotCoordinator, Support::Joining);
+    fn coordinator_errors_are_mapped_for_producers() {
+        let (code, message) = of_produce(ErrorCode::NotCoordinator, Support::Joining);
         assert_eq!(code, ErrorCode::NotEnoughReplicas);
-        assert!(why.ends_with("Underlying error: NOT_COORDINATOR"), "{why}");
-        let (code, why) = of_produce(ErrorCode::InvalidTxnState, Support::Nothing);
-        assert_eq!((code, &*why), (ErrorCode::InvalidTxnState, "Partition was not added to the transaction"));
+        assert!(message.ends_with("Underlying error: NOT_COORDINATOR"), "{message}");
+        let (code, message) = of_produce(ErrorCode::InvalidTxnState, Support::Nothing);
+        assert_eq!(
+            (code, &*message),
+            (ErrorCode::InvalidTxnState, "Partition was not added to the transaction")
+        );
     }
 }

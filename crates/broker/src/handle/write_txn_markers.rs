@@ -3,18 +3,18 @@
 use ottla_protocol::messages::WriteTxnMarkersRequest;
 
 use crate::coordinator::write_markers;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// The memory that one marker and its result use until the response is sent.
 const MARKER_BYTES: usize = 300;
 
-pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: WriteTxnMarkersRequest = call.owned()?;
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
-    call.afford(topics.map(|topic| topic.partition_indexes.len()).sum(), MARKER_BYTES)?;
+    call.check_response_size(topics.map(|topic| topic.partition_indexes.len()).sum(), MARKER_BYTES)?;
     let (services, to) = (call.services().clone(), call.reply_to());
-    Ok(Outcome::Later(Box::pin(async move {
+    Ok(Outcome::Delayed(Box::pin(async move {
         to.with(&write_markers(&services.replicas, &services.groups, request).await)
     })))
 }

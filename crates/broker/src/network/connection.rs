@@ -18,10 +18,10 @@ use tokio::io::{AsyncRead as _, AsyncReadExt as _, ReadBuf};
 use tracing::{debug, error, info};
 
 use crate::dispatch::throttling;
-use crate::network::Open;
+use crate::network::ConnectionHandle;
 use crate::network::transport::Transport;
-use crate::reply::outbox::{Outbox, Unsent};
-use crate::reply::{Outcome, Pending, Refusal};
+use crate::reply::outbox::{Outbox, SendError};
+use crate::reply::{CloseReason, Outcome, Pending};
 use crate::request::RequestContext;
 use crate::request::thread::NetThread;
 
@@ -36,9 +36,9 @@ const CARRY_BYTES: usize = 32 * 1024;
 /// Once this many response bytes are queued, they are sent before more requests are handled.
 const OUTBOX_BYTES: usize = 1024 * 1024;
 /// After reading this many bytes, a connection yields to the thread's other connections.
-const TURN_BYTES: usize = 1024 * 1024;
+const YIELD_BYTES: usize = 1024 * 1024;
 /// The maximum number of Produce requests per connection that wait for replication concurrently.
-const OVERLAP: usize = 64;
+const MAX_PIPELINED_PRODUCE: usize = 64;
 
 /// An open client connection.
 pub(crate) struct Connection {
@@ -46,23 +46,23 @@ pub(crate) struct Connection {
     stream: Transport,
     context: Rc<RequestContext>,
     /// Received bytes not handled yet: an incomplete frame, or frames blocked by a delayed response.
-    held: Vec<u8>,
+    buffered: Vec<u8>,
     outbox: Outbox,
     /// The delayed responses, in request order.
-    due: VecDeque<Pending>,
+    delayed: VecDeque<Pending>,
     /// Whether all delayed responses are for Produce requests.
     overlaps: bool,
     /// Whether the client has closed its side. Its earlier requests are still answered.
-    has_left: bool,
+    is_eof: bool,
     /// Bytes read since the connection last yielded.
     turn_bytes: usize,
 }
 
 enum Drained {
     /// All complete frames were handled.
-    Dry,
+    Empty,
     /// The next frame must wait for the delayed responses.
-    Held,
+    Blocked,
     /// The client is throttled, so the connection is not read for a while.
     Muted,
     /// The send queue is full and must be flushed first.
@@ -77,62 +77,64 @@ impl Connection {
             thread,
             stream,
             context: Rc::new(context),
-            held: Vec::new(),
+            buffered: Vec::new(),
             outbox: Outbox::default(),
-            due: VecDeque::new(),
+            delayed: VecDeque::new(),
             overlaps: false,
-            has_left: false,
+            is_eof: false,
             turn_bytes: 0,
         }
     }
 
     /// Sets the bytes that were read past the end of authentication.
-    pub(crate) fn beginning_with(self, held: Vec<u8>) -> Connection {
-        Connection { held, ..self }
+    pub(crate) fn beginning_with(self, buffered: Vec<u8>) -> Connection {
+        Connection { buffered, ..self }
     }
 
     /// Serves requests until the client disconnects or violates the protocol, or the node stops.
-    pub(crate) async fn serve(mut self, open: Rc<Open>) {
+    pub(crate) async fn serve(mut self, open: Rc<ConnectionHandle>) {
         let end = self.run(&open).await;
-        if self.has_left || matches!(end, Err(End::Io(_))) {
+        if self.is_eof || matches!(end, Err(ConnectionError::Io(_))) {
             self.context.members.was_left();
         }
         match end {
             Ok(()) => debug!(client = %self.context.address, "client closed the connection"),
-            Err(End::Refused(refusal)) => {
-                self.tell(&refusal);
+            Err(ConnectionError::Closed(reason)) => {
+                self.log_close(&reason);
                 // Send the responses that are already queued.
                 let _ = self.stream.flush(&mut self.outbox, || ()).await;
             }
-            Err(End::Io(error)) => debug!(client = %self.context.address, %error, "connection failed"),
+            Err(ConnectionError::Io(error)) => {
+                debug!(client = %self.context.address, %error, "connection failed")
+            }
         }
     }
 
     /// Logs why the connection is closed, subject to the node's log rate limit.
-    fn tell(&self, refusal: &Refusal) {
+    fn log_close(&self, reason: &CloseReason) {
         // The node logs what its startup is waiting for; a line per client would add nothing.
-        if matches!(refusal, Refusal::NotYet) {
+        if matches!(reason, CloseReason::Starting) {
             return;
         }
-        let Some(leave) = self.thread.services.lines.spend(self.thread.now_ms()) else { return };
+        let Some(suppressed) = self.thread.services.lines.spend(self.thread.now_ms()) else { return };
         let (name, address) = (&self.context.listener_name, self.context.address);
-        match refusal {
-            Refusal::File(_) => {
+        match reason {
+            CloseReason::File(_) => {
                 error!(
-                    "[SocketServer listenerName={name}] closing connection from {address}: {refusal}{leave}"
+                    "[SocketServer listenerName={name}] closing connection from {address}: {reason}{suppressed}"
                 );
             }
             _ => info!(
-                "[SocketServer listenerName={name}] closing connection from {address}: {refusal}{leave}"
+                "[SocketServer listenerName={name}] closing connection from {address}: {reason}{suppressed}"
             ),
         }
     }
 
-    async fn run(&mut self, open: &Open) -> Result<(), End> {
+    async fn run(&mut self, open: &ConnectionHandle) -> Result<(), ConnectionError> {
         let mut drained = self.drain_held()?;
         loop {
             self.stream.flush(&mut self.outbox, || open.touch(&self.thread)).await?;
-            if self.turn_bytes >= TURN_BYTES {
+            if self.turn_bytes >= YIELD_BYTES {
                 self.turn_bytes = 0;
                 tokio::task::yield_now().await;
             }
@@ -142,14 +144,14 @@ impl Connection {
                     tokio::task::yield_now().await;
                     self.drain_held()?
                 }
-                Drained::Muted => Box::pin(self.rest()).await?,
-                Drained::Dry | Drained::Held => {
-                    if self.has_left && self.due.is_empty() {
+                Drained::Muted => Box::pin(self.wait_until_unmuted()).await?,
+                Drained::Empty | Drained::Blocked => {
+                    if self.is_eof && self.delayed.is_empty() {
                         return Ok(());
                     }
                     // Yield now and then, so that a run of ready responses cannot starve other connections.
                     tokio::task::coop::consume_budget().await;
-                    let may_read = matches!(drained, Drained::Dry) && !self.has_left;
+                    let may_read = matches!(drained, Drained::Empty) && !self.is_eof;
                     let next = poll_fn(|cx| self.poll_next(cx, may_read)).await?;
                     open.touch(&self.thread);
                     next
@@ -159,16 +161,16 @@ impl Connection {
     }
 
     /// Waits until the throttle time has passed, and meanwhile completes earlier requests.
-    async fn rest(&mut self) -> Result<Drained, End> {
-        let mut over = pin!(tokio::time::sleep(self.context.channel.rest()));
+    async fn wait_until_unmuted(&mut self) -> Result<Drained, ConnectionError> {
+        let mut over = pin!(tokio::time::sleep(self.context.channel.remaining_mute()));
         poll_fn(|cx| {
             if over.as_mut().poll(cx).is_ready() {
                 // A response sent in the meantime may have extended the throttle time.
-                if !self.context.channel.rest().is_zero() {
+                if !self.context.channel.remaining_mute().is_zero() {
                     return Poll::Ready(Ok(Drained::Muted));
                 }
                 self.context.channel.unmute();
-                return Poll::Ready(self.drain_held().map_err(End::Refused));
+                return Poll::Ready(self.drain_held().map_err(ConnectionError::Closed));
             }
             self.poll_next(cx, false)
         })
@@ -177,32 +179,32 @@ impl Connection {
 
     /// Queues the delayed responses that are ready. If there are none and `may_read` is set, reads from the
     /// socket.
-    fn poll_next(&mut self, cx: &mut Context<'_>, may_read: bool) -> Poll<Result<Drained, End>> {
-        let mut is_answered = false;
-        while let Some(first) = self.due.front_mut() {
+    fn poll_next(&mut self, cx: &mut Context<'_>, may_read: bool) -> Poll<Result<Drained, ConnectionError>> {
+        let mut has_response = false;
+        while let Some(first) = self.delayed.front_mut() {
             let Poll::Ready(reply) = first.as_mut().poll(cx) else { break };
-            self.due.pop_front();
+            self.delayed.pop_front();
             let reply = reply?;
             let last = reply.last;
             self.outbox.push(reply);
             if last {
                 return Poll::Ready(Ok(Drained::Ended));
             }
-            is_answered = true;
+            has_response = true;
             if self.outbox.memory_bytes() > OUTBOX_BYTES {
                 return Poll::Ready(Ok(Drained::Full));
             }
         }
-        if is_answered {
-            return Poll::Ready(self.drain_held().map_err(End::Refused));
+        if has_response {
+            return Poll::Ready(self.drain_held().map_err(ConnectionError::Closed));
         }
         if may_read { self.poll_read(cx) } else { Poll::Pending }
     }
 
     /// Reads from the socket and handles the complete frames. A short read means that the socket is drained;
     /// using `poll_read` lets the runtime see this and skip a system call that would return nothing.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Drained, End>> {
-        let begun = self.held.len();
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Drained, ConnectionError>> {
+        let begun = self.buffered.len();
         if begun <= CARRY_BYTES {
             let thread = self.thread.clone();
             let mut scratch = thread.scratch.borrow_mut();
@@ -211,83 +213,83 @@ impl Connection {
             let read = buffer.filled().len();
             if read > 0 {
                 self.turn_bytes += read;
-                scratch[..begun].copy_from_slice(&self.held);
+                scratch[..begun].copy_from_slice(&self.buffered);
                 let all = &scratch[..begun + read];
                 let (used, drained) = self.drain(all)?;
                 self.hold(&all[used..]);
                 return Poll::Ready(Ok(drained));
             }
         } else {
-            let room = self.make_room()?;
-            let read = ready!(pin!(self.stream.read_buf(&mut (&mut self.held).limit(room))).poll(cx))?;
+            let space = self.reserve_for_frame()?;
+            let read = ready!(pin!(self.stream.read_buf(&mut (&mut self.buffered).limit(space))).poll(cx))?;
             if read > 0 {
                 self.turn_bytes += read;
-                return Poll::Ready(self.drain_held().map_err(End::Refused));
+                return Poll::Ready(self.drain_held().map_err(ConnectionError::Closed));
             }
         }
-        self.has_left = true;
-        Poll::Ready(Ok(Drained::Dry))
+        self.is_eof = true;
+        Poll::Ready(Ok(Drained::Empty))
     }
 
     /// Keeps the unhandled bytes for later.
     fn hold(&mut self, rest: &[u8]) {
-        self.held.clear();
-        if rest.is_empty() && self.held.capacity() > KEEP_BYTES {
-            self.thread.give_back(std::mem::take(&mut self.held));
+        self.buffered.clear();
+        if rest.is_empty() && self.buffered.capacity() > KEEP_BYTES {
+            self.thread.give_back(std::mem::take(&mut self.buffered));
         }
-        self.held.extend_from_slice(rest);
+        self.buffered.extend_from_slice(rest);
     }
 
     /// Reserves space for the rest of an incomplete frame and returns its size. The buffer at most doubles
     /// (or grows by `GROW_BYTES`), so a length prefix alone cannot force a large allocation. One extra byte
     /// makes the last read a short one, which shows that the socket is drained.
-    fn make_room(&mut self) -> Result<usize, End> {
-        let missing = match frame_size(&self.held, self.thread.limits.request_max_bytes)? {
-            Some(size) => (4 + size).saturating_sub(self.held.len()),
+    fn reserve_for_frame(&mut self) -> Result<usize, ConnectionError> {
+        let missing = match frame_size(&self.buffered, self.thread.limits.request_max_bytes)? {
+            Some(size) => (4 + size).saturating_sub(self.buffered.len()),
             None => GROW_BYTES,
         };
-        let room = missing.min(self.held.len().max(GROW_BYTES)) + 1;
-        if self.held.capacity() - self.held.len() < room {
-            self.thread.lend(&mut self.held, room);
+        let space = missing.min(self.buffered.len().max(GROW_BYTES)) + 1;
+        if self.buffered.capacity() - self.buffered.len() < space {
+            self.thread.lend(&mut self.buffered, space);
         }
-        Ok(room)
+        Ok(space)
     }
 
-    fn drain_held(&mut self) -> Result<Drained, Refusal> {
-        if self.held.is_empty() {
-            return Ok(self.emptied());
+    fn drain_held(&mut self) -> Result<Drained, CloseReason> {
+        if self.buffered.is_empty() {
+            return Ok(self.idle_state());
         }
-        let mut held = std::mem::take(&mut self.held);
-        let (used, drained) = self.drain(&held)?;
-        if used == held.len() {
-            held.clear();
-            if held.capacity() > KEEP_BYTES {
-                self.thread.give_back(std::mem::take(&mut held));
+        let mut buffered = std::mem::take(&mut self.buffered);
+        let (used, drained) = self.drain(&buffered)?;
+        if used == buffered.len() {
+            buffered.clear();
+            if buffered.capacity() > KEEP_BYTES {
+                self.thread.give_back(std::mem::take(&mut buffered));
             }
         } else {
-            held.drain(..used);
+            buffered.drain(..used);
         }
-        self.held = held;
+        self.buffered = buffered;
         Ok(drained)
     }
 
     /// Handles complete frames from the front of `data` until none is left or one must wait. Returns the
     /// number of bytes consumed and the reason for stopping.
-    fn drain(&mut self, data: &[u8]) -> Result<(usize, Drained), Refusal> {
+    fn drain(&mut self, data: &[u8]) -> Result<(usize, Drained), CloseReason> {
         let mut used = 0;
         while !self.context.channel.is_muted()
             && let Some(size) = frame_size(&data[used..], self.thread.limits.request_max_bytes)?
         {
             let Some(frame) = data[used + 4..].get(..size) else { break };
             let is_produce = frame.first_chunk() == Some(&(ApiKey::Produce as i16).to_be_bytes());
-            let may_overlap = is_produce && self.overlaps && self.due.len() < OVERLAP;
-            if !self.due.is_empty() && !may_overlap {
-                return Ok((used, Drained::Held));
+            let may_overlap = is_produce && self.overlaps && self.delayed.len() < MAX_PIPELINED_PRODUCE;
+            if !self.delayed.is_empty() && !may_overlap {
+                return Ok((used, Drained::Blocked));
             }
             used += 4 + size;
             match throttling::serve(&self.thread, &self.context, frame)? {
-                Outcome::Reply(reply) if !self.due.is_empty() => {
-                    self.due.push_back(Box::pin(future::ready(Ok(reply))));
+                Outcome::Reply(reply) if !self.delayed.is_empty() => {
+                    self.delayed.push_back(Box::pin(future::ready(Ok(reply))));
                 }
                 Outcome::Reply(reply) => {
                     let last = reply.last;
@@ -299,57 +301,57 @@ impl Connection {
                         return Ok((used, Drained::Full));
                     }
                 }
-                Outcome::Silence => {}
-                Outcome::Later(pending) => {
-                    self.due.push_back(pending);
+                Outcome::NoResponse => {}
+                Outcome::Delayed(pending) => {
+                    self.delayed.push_back(pending);
                     self.overlaps = is_produce;
                 }
-                Outcome::Alone(pending) => {
-                    self.due.push_back(pending);
+                Outcome::Exclusive(pending) => {
+                    self.delayed.push_back(pending);
                     self.overlaps = false;
                 }
             }
         }
-        Ok((used, self.emptied()))
+        Ok((used, self.idle_state()))
     }
 
     /// Returns the state after the last complete frame, or when the connection is muted.
-    fn emptied(&self) -> Drained {
-        if self.context.channel.is_muted() { Drained::Muted } else { Drained::Dry }
+    fn idle_state(&self) -> Drained {
+        if self.context.channel.is_muted() { Drained::Muted } else { Drained::Empty }
     }
 }
 
 /// Returns the size of the first frame in `data`, or `None` if its length prefix is incomplete.
-fn frame_size(data: &[u8], max_bytes: i32) -> Result<Option<usize>, Refusal> {
+fn frame_size(data: &[u8], max_bytes: i32) -> Result<Option<usize>, CloseReason> {
     let Some(size) = data.first_chunk::<4>() else { return Ok(None) };
     match i32::from_be_bytes(*size) {
-        size if size < 0 || size > max_bytes => Err(Refusal::FrameSize(size)),
+        size if size < 0 || size > max_bytes => Err(CloseReason::FrameSize(size)),
         size => Ok(Some(size as usize)),
     }
 }
 
-enum End {
-    Refused(Refusal),
+enum ConnectionError {
+    Closed(CloseReason),
     Io(io::Error),
 }
 
-impl From<Refusal> for End {
-    fn from(refusal: Refusal) -> End {
-        End::Refused(refusal)
+impl From<CloseReason> for ConnectionError {
+    fn from(reason: CloseReason) -> ConnectionError {
+        ConnectionError::Closed(reason)
     }
 }
 
-impl From<Unsent> for End {
-    fn from(unsent: Unsent) -> End {
+impl From<SendError> for ConnectionError {
+    fn from(unsent: SendError) -> ConnectionError {
         match unsent {
-            Unsent::Socket(error) => End::Io(error),
-            Unsent::File(error) => End::Refused(Refusal::File(error)),
+            SendError::Socket(error) => ConnectionError::Io(error),
+            SendError::File(error) => ConnectionError::Closed(CloseReason::File(error)),
         }
     }
 }
 
-impl From<io::Error> for End {
-    fn from(error: io::Error) -> End {
-        End::Io(error)
+impl From<io::Error> for ConnectionError {
+    fn from(error: io::Error) -> ConnectionError {
+        ConnectionError::Io(error)
     }
 }

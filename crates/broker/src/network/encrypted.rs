@@ -12,26 +12,26 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls::ServerConnection;
 use tokio_rustls::server::TlsStream;
 
-use crate::reply::outbox::{Outbox, Unsent};
+use crate::reply::outbox::{Outbox, SendError};
 
 /// The size of one read or one encrypted chunk: eight full TLS records. At most this much is buffered for a
 /// slow client.
-const PIECE_BYTES: usize = 128 * 1024;
+const CHUNK_BYTES: usize = 128 * 1024;
 /// An upper bound on the TLS record overhead of one chunk.
-const SEALS_BYTES: usize = 512;
+const TLS_OVERHEAD_BYTES: usize = 512;
 const PAGE_BYTES: usize = 4096;
 /// The offset of a chunk within its memory page. rustls copies each record to offset 5 of a page, and AMD Zen
 /// 3 copies 30 times slower if the destination's page offset is 1 to 31 bytes above the source's.
-const PIECE_AT: usize = PAGE_BYTES / 2 + 5;
+const CHUNK_PAGE_OFFSET: usize = PAGE_BYTES / 2 + 5;
 
 /// Runs `work` with the thread's chunk buffer, which is allocated on first use.
-fn with_piece<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
+fn with_chunk<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     thread_local! {
-        static ROOM: RefCell<Vec<u8>> = RefCell::new(vec![0; PAGE_BYTES + PIECE_BYTES]);
+        static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; PAGE_BYTES + CHUNK_BYTES]);
     }
-    ROOM.with_borrow_mut(|room| {
-        let at = PIECE_AT.wrapping_sub(room.as_ptr().addr()) % PAGE_BYTES;
-        work(&mut room[at..][..PIECE_BYTES])
+    BUFFER.with_borrow_mut(|space| {
+        let at = CHUNK_PAGE_OFFSET.wrapping_sub(space.as_ptr().addr()) % PAGE_BYTES;
+        work(&mut space[at..][..CHUNK_BYTES])
     })
 }
 
@@ -53,38 +53,38 @@ impl From<TlsStream<TcpStream>> for Encrypted {
 }
 
 impl Encrypted {
-    /// Encrypts and sends the whole queue. Calls `moved` after each write that makes progress.
+    /// Encrypts and sends the whole queue. Calls `on_progress` after each write that makes progress.
     pub(crate) fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
         outbox: &mut Outbox,
-        moved: &impl Fn(),
-    ) -> Poll<Result<(), Unsent>> {
+        on_progress: &impl Fn(),
+    ) -> Poll<Result<(), SendError>> {
         loop {
             while self.session.wants_write() {
-                ready!(self.socket.poll_write_ready(cx)).map_err(Unsent::Socket)?;
-                match self.session.write_tls(&mut AtOnce(&self.socket)) {
-                    Ok(0) => return Poll::Ready(Err(Unsent::Socket(io::ErrorKind::WriteZero.into()))),
-                    Ok(_) => moved(),
+                ready!(self.socket.poll_write_ready(cx)).map_err(SendError::Socket)?;
+                match self.session.write_tls(&mut NonBlocking(&self.socket)) {
+                    Ok(0) => return Poll::Ready(Err(SendError::Socket(io::ErrorKind::WriteZero.into()))),
+                    Ok(_) => on_progress(),
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                    Err(error) => return Poll::Ready(Err(Unsent::Socket(error))),
+                    Err(error) => return Poll::Ready(Err(SendError::Socket(error))),
                 }
             }
             if outbox.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            with_piece(|piece| {
-                let filled = outbox.gather(piece).map_err(Unsent::File)?;
-                self.session.writer().write_all(&piece[..filled]).map_err(Unsent::Socket)
+            with_chunk(|chunk| {
+                let filled = outbox.gather(chunk).map_err(SendError::File)?;
+                self.session.writer().write_all(&chunk[..filled]).map_err(SendError::Socket)
             })?;
         }
     }
 
-    /// Decrypts the buffered records and then those in `sealed` until `out` is full, and keeps the rest.
+    /// Decrypts the buffered records and then those in `ciphertext` until `out` is full, and keeps the rest.
     /// Returns whether the client sent `close_notify`. An error is repeated on the next call.
-    fn open(&mut self, mut sealed: &[u8], out: &mut ReadBuf<'_>) -> io::Result<bool> {
+    fn decrypt(&mut self, mut ciphertext: &[u8], out: &mut ReadBuf<'_>) -> io::Result<bool> {
         loop {
-            let opened = self.session.process_new_packets();
+            let decrypted = self.session.process_new_packets();
             let mut reader = self.session.reader();
             while out.remaining() > 0 {
                 let contents = match reader.fill_buf() {
@@ -97,33 +97,34 @@ impl Encrypted {
                 out.put_slice(&contents[..taken]);
                 reader.consume(taken);
             }
-            if let Err(error) = opened {
+            if let Err(error) = decrypted {
                 // Try to send the TLS alert, without blocking.
-                let _ = self.session.write_tls(&mut AtOnce(&self.socket));
+                let _ = self.session.write_tls(&mut NonBlocking(&self.socket));
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
-            if sealed.is_empty() || out.remaining() == 0 {
-                self.ahead = sealed.to_vec();
+            if ciphertext.is_empty() || out.remaining() == 0 {
+                self.ahead = ciphertext.to_vec();
                 return Ok(false);
             }
-            self.session.read_tls(&mut sealed).inspect_err(|_| self.ahead = sealed.to_vec())?;
+            self.session.read_tls(&mut ciphertext).inspect_err(|_| self.ahead = ciphertext.to_vec())?;
         }
     }
 }
 
 impl AsyncRead for Encrypted {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (this, room) = (self.get_mut(), out.remaining());
+        let (this, space) = (self.get_mut(), out.remaining());
         let ahead = std::mem::take(&mut this.ahead);
-        let mut is_over = this.open(&ahead, out);
+        let mut is_over = this.decrypt(&ahead, out);
         // Return the data that preceded an end of stream or an error first.
-        while out.remaining() == room && !is_over? && room > 0 {
-            is_over = ready!(with_piece(|piece| -> Poll<io::Result<bool>> {
-                let mut sealed = ReadBuf::new(&mut piece[..(room + SEALS_BYTES).min(PIECE_BYTES)]);
-                ready!(Pin::new(&mut this.socket).poll_read(cx, &mut sealed))?;
-                Poll::Ready(match sealed.filled() {
+        while out.remaining() == space && !is_over? && space > 0 {
+            is_over = ready!(with_chunk(|chunk| -> Poll<io::Result<bool>> {
+                let mut ciphertext =
+                    ReadBuf::new(&mut chunk[..(space + TLS_OVERHEAD_BYTES).min(CHUNK_BYTES)]);
+                ready!(Pin::new(&mut this.socket).poll_read(cx, &mut ciphertext))?;
+                Poll::Ready(match ciphertext.filled() {
                     [] => Err(io::ErrorKind::UnexpectedEof.into()),
-                    sealed => this.open(sealed, out),
+                    ciphertext => this.decrypt(ciphertext, out),
                 })
             }));
         }
@@ -132,9 +133,9 @@ impl AsyncRead for Encrypted {
 }
 
 /// A `Write` adapter that returns `WouldBlock` instead of waiting for the socket.
-struct AtOnce<'a>(&'a TcpStream);
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Write for AtOnce<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }

@@ -149,7 +149,7 @@ impl Acceptor {
     ) -> io::Result<Acceptor> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
         let (stop, stopped) = oneshot::channel();
-        let door = Door {
+        let accept_loop = AcceptLoop {
             admission: services.admission.clone(),
             quotas: services.quotas.clone(),
             lines: services.lines.clone(),
@@ -162,9 +162,9 @@ impl Acceptor {
             runtime.block_on(async move {
                 for socket in sockets {
                     let name = socket.listener_name.clone();
-                    let door = door.clone();
+                    let accept_loop = accept_loop.clone();
                     tokio::spawn(async move {
-                        if let Err(error) = door.accept(socket).await {
+                        if let Err(error) = accept_loop.accept(socket).await {
                             error!("failed to accept connections on listener {name}: {error}");
                         }
                     });
@@ -185,7 +185,7 @@ impl Acceptor {
 
 /// The accept loop of a listener: applies the connection limits and hands connections to the network threads.
 #[derive(Clone)]
-struct Door {
+struct AcceptLoop {
     admission: Arc<Admission>,
     quotas: Arc<ClientQuotas>,
     lines: Arc<LineBudget>,
@@ -193,8 +193,9 @@ struct Door {
     threads: Vec<UnboundedSender<Accepted>>,
 }
 
-impl Door {
-    /// Waits until the connection has a descriptor that is not reserved for the logs. Further connections wait in the backlog.
+impl AcceptLoop {
+    /// Waits until the connection has a descriptor that is not reserved for the logs. Further connections
+    /// wait in the backlog.
     async fn outside_the_reserve(&self, mut stream: TcpStream, name: &str, listener: Listener) -> TcpStream {
         let mut is_reported = false;
         loop {
@@ -203,11 +204,11 @@ impl Door {
                 return stream;
             }
             if !std::mem::replace(&mut is_reported, true)
-                && let Some(leave) = self.lines.spend(wall_ms())
+                && let Some(suppressed) = self.lines.spend(wall_ms())
             {
                 warn!(
                     "listener {name}: cannot accept more connections until some are closed: the rest of the limit of {} open \
-                     files is reserved for the logs; raise the hard limit (LimitNOFILE, ulimit -Hn){leave}",
+                     files is reserved for the logs; raise the hard limit (LimitNOFILE, ulimit -Hn){suppressed}",
                     limit.0
                 );
             }
@@ -236,8 +237,8 @@ impl Door {
                 match socket.async_io(Interest::READABLE, std::net::TcpListener::accept).await {
                     Ok(accepted) => break accepted,
                     Err(error) => {
-                        if let Some(leave) = self.lines.spend(wall_ms()) {
-                            warn!("listener {listener_name}: cannot accept: {error}{leave}");
+                        if let Some(suppressed) = self.lines.spend(wall_ms()) {
+                            warn!("listener {listener_name}: cannot accept: {error}{suppressed}");
                         }
                         // Usually out of file descriptors: wait for some to be closed instead of spinning.
                         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -248,26 +249,26 @@ impl Door {
             if !self.gate.is_open() {
                 continue;
             }
-            let wait_ms = self.admission.place(&listener_name).await;
-            let ClientQuotas { addresses, arrivals, .. } = &*self.quotas;
+            let wait_ms = self.admission.wait_for_slot(&listener_name).await;
+            let ClientQuotas { addresses, listener_metrics, .. } = &*self.quotas;
             let now_ms = self.quotas.now_ms();
-            arrivals.accepted(&listener_name, wait_ms, now_ms);
+            listener_metrics.accepted(&listener_name, wait_ms, now_ms);
             // Client quotas must not lock cluster nodes out of the controllers.
-            let is_free = listener == Listener::Controller && addresses.is_of_a_node(address.ip());
-            if !is_free && let Some(rest) = addresses.rest(address.ip(), now_ms) {
-                arrivals.turned_away(&listener_name, rest.as_secs_f64() * 1_000.0, now_ms);
+            let is_exempt = listener == Listener::Controller && addresses.is_cluster_node(address.ip());
+            if !is_exempt && let Some(throttle_time) = addresses.throttle_time(address.ip(), now_ms) {
+                listener_metrics.throttled(&listener_name, throttle_time.as_secs_f64() * 1_000.0, now_ms);
                 tokio::spawn(async move {
-                    tokio::time::sleep(rest).await;
+                    tokio::time::sleep(throttle_time).await;
                     drop(stream);
                 });
                 continue;
             }
             let permit = match self.admission.admit(&listener_name, address.ip()) {
                 Ok(permit) => permit,
-                Err(most) => {
-                    if let Some(leave) = self.lines.spend(wall_ms()) {
+                Err(limit) => {
+                    if let Some(suppressed) = self.lines.spend(wall_ms()) {
                         info!(
-                            "Rejected connection from /{}, address already has the configured maximum of {most} connections (listener {listener_name}, max.connections.per.ip).{leave}",
+                            "Rejected connection from /{}, address already has the configured maximum of {limit} connections (listener {listener_name}, max.connections.per.ip).{suppressed}",
                             address.ip().to_canonical()
                         );
                     }
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_that_listens_already_is_taken_for_its_listener_alone() {
+    fn pre_bound_socket_is_used_only_for_its_listener() {
         let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
                     controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0\n";
         let config = NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config;
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_storm_waits_in_the_queue_and_not_for_retransmission() {
+    fn backlog_holds_a_connection_storm() {
         assert_eq!(connected("", Duration::from_secs(60)), 200);
         // On a busy machine the short timeout can only lower the count.
         assert!(

@@ -3,7 +3,7 @@
 
 pub(crate) mod connection;
 mod encrypted;
-mod entrance;
+mod handshake;
 pub(crate) mod listen;
 mod transport;
 
@@ -38,14 +38,14 @@ use crate::telemetry::TelemetryConnection;
 use transport::Transport;
 
 /// A handle for closing a connection that is idle or over the limit.
-pub(crate) struct Open {
+pub(crate) struct ConnectionHandle {
     permit: Permit,
     /// The time of the last activity, on the thread's monotonic clock.
     active_ms: Cell<i64>,
     close: tokio::sync::Notify,
 }
 
-impl Open {
+impl ConnectionHandle {
     /// Records activity on the connection.
     pub(crate) fn touch(&self, thread: &NetThread) {
         self.active_ms.set(thread.running_ms());
@@ -55,13 +55,13 @@ impl Open {
 /// The connections of a thread.
 struct Connections {
     thread: Rc<NetThread>,
-    open: RefCell<HashMap<u64, Rc<Open>>>,
+    open: RefCell<HashMap<u64, Rc<ConnectionHandle>>>,
     last: Cell<u64>,
 }
 
 impl Connections {
     /// Registers a connection until the returned entry is dropped.
-    fn enter(self: &Rc<Self>, open: Rc<Open>) -> Entry {
+    fn register(self: &Rc<Self>, open: Rc<ConnectionHandle>) -> Entry {
         let number = self.last.get() + 1;
         self.last.set(number);
         self.open.borrow_mut().insert(number, open);
@@ -98,7 +98,8 @@ pub(crate) struct Handle {
     pub(crate) join: std::thread::JoinHandle<()>,
 }
 
-/// Starts network thread `index`. It ends when every sender of [`Handle::accepted`] is gone, closing its connections.
+/// Starts network thread `index`. It ends when every sender of [`Handle::accepted`] is gone, closing its
+/// connections.
 pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io::Result<Handle> {
     let (admission, gate) = (services.admission.clone(), services.config.ways().gate.clone());
     let hold = services.life.pause().hold();
@@ -113,7 +114,7 @@ pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io
         local.spawn_local(fetch::run_timers(watermark_delay));
         local.spawn_local(sweep_idle(Rc::downgrade(&connections)));
         local.spawn_local(close_surplus(Rc::downgrade(&connections), admission));
-        local.spawn_local(close_all_that_are_cut(Rc::downgrade(&connections), gate.clone()));
+        local.spawn_local(close_when_isolated(Rc::downgrade(&connections), gate.clone()));
         local.block_on(&runtime, async move {
             while let Some(accepted) = incoming.recv().await {
                 if !gate.is_open() {
@@ -158,27 +159,32 @@ fn adopt(connections: &Rc<Connections>, accepted: Accepted) -> io::Result<()> {
         telemetry: TelemetryConnection::default(),
     };
     let active_ms = Cell::new(thread.running_ms());
-    let open = Rc::new(Open { permit, active_ms, close: tokio::sync::Notify::new() });
-    let entry = connections.enter(open.clone());
+    let open = Rc::new(ConnectionHandle { permit, active_ms, close: tokio::sync::Notify::new() });
+    let entry = connections.register(open.clone());
     let Some(security) = security else {
         let connection = Connection::new(thread.clone(), Transport::Plain(stream), context);
-        tokio::task::spawn_local(attend(entry, open.clone(), address, connection.serve(open)));
+        tokio::task::spawn_local(serve_until_closed(entry, open.clone(), address, connection.serve(open)));
         return Ok(());
     };
     let (thread, served) = (thread.clone(), open.clone());
-    let entered = async move {
+    let established = async move {
         // Boxed, so that the handshake state is freed once the client is authenticated.
-        let entered = Box::pin(entrance::enter(&thread, stream, &security, context)).await;
-        if let Some((stream, context, ahead)) = entered {
+        let established = Box::pin(handshake::establish(&thread, stream, &security, context)).await;
+        if let Some((stream, context, ahead)) = established {
             Connection::new(thread, stream, context).beginning_with(ahead).serve(served).await;
         }
     };
-    tokio::task::spawn_local(attend(entry, open, address, entered));
+    tokio::task::spawn_local(serve_until_closed(entry, open, address, established));
     Ok(())
 }
 
 /// Serves a connection until it ends or is closed through its handle.
-async fn attend(entry: Entry, open: Rc<Open>, address: SocketAddr, served: impl Future<Output = ()>) {
+async fn serve_until_closed(
+    entry: Entry,
+    open: Rc<ConnectionHandle>,
+    address: SocketAddr,
+    served: impl Future<Output = ()>,
+) {
     let _entry = entry;
     tokio::select! {
         biased;
@@ -211,10 +217,10 @@ async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>
     loop {
         let surplus = admission.surplus();
         if let Some(connections) = connections.upgrade() {
-            let mut open: Vec<Rc<Open>> = connections.open.borrow().values().cloned().collect();
+            let mut open: Vec<Rc<ConnectionHandle>> = connections.open.borrow().values().cloned().collect();
             open.sort_by_key(|open| open.active_ms.get());
             for open in open {
-                if open.permit.must_leave() {
+                if open.permit.must_close() {
                     open.close.notify_one();
                     // Yield, so that the other threads close their share too.
                     tokio::task::yield_now().await;
@@ -226,7 +232,7 @@ async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>
 }
 
 /// Closes every connection when fault injection isolates the node from the network.
-async fn close_all_that_are_cut(connections: Weak<Connections>, gate: Gate) {
+async fn close_when_isolated(connections: Weak<Connections>, gate: Gate) {
     loop {
         gate.becomes(false).await;
         let Some(connections) = connections.upgrade() else { return };

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::encrypted::Encrypted;
-use crate::reply::outbox::{Outbox, Unsent};
+use crate::reply::outbox::{Outbox, SendError};
 
 /// The byte stream of a connection.
 pub(crate) enum Transport {
@@ -18,11 +18,15 @@ pub(crate) enum Transport {
 }
 
 impl Transport {
-    /// Sends the whole queue. Calls `moved` after each write that makes progress.
-    pub(crate) async fn flush(&mut self, outbox: &mut Outbox, moved: impl Fn()) -> Result<(), Unsent> {
+    /// Sends the whole queue. Calls `on_progress` after each write that makes progress.
+    pub(crate) async fn flush(
+        &mut self,
+        outbox: &mut Outbox,
+        on_progress: impl Fn(),
+    ) -> Result<(), SendError> {
         match self {
-            Transport::Plain(stream) => outbox.flush(stream, moved).await,
-            Transport::Tls(stream) => poll_fn(|cx| stream.poll_send(cx, outbox, &moved)).await,
+            Transport::Plain(stream) => outbox.flush(stream, on_progress).await,
+            Transport::Tls(stream) => poll_fn(|cx| stream.poll_send(cx, outbox, &on_progress)).await,
         }
     }
 }

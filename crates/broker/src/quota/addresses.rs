@@ -77,7 +77,7 @@ impl AddressQuotas {
         }
         self.nodes.lock().hosts.clone_from(&hosts);
         let nodes = self.nodes.clone();
-        let looks = std::thread::Builder::new().name("node-addresses".into()).spawn(move || {
+        let lookup = std::thread::Builder::new().name("node-addresses".into()).spawn(move || {
             let found = hosts.iter().filter_map(|host| (host.as_str(), 0).to_socket_addrs().ok()).flatten();
             let at = found.map(|address| address.ip().to_canonical()).collect();
             let mut nodes = nodes.lock();
@@ -85,7 +85,7 @@ impl AddressQuotas {
                 nodes.at = Some(at);
             }
         });
-        if let Err(error) = looks {
+        if let Err(error) = lookup {
             warn!(
                 "failed to start resolving node addresses: {error}; per-IP quotas are not enforced on controller listeners"
             );
@@ -94,14 +94,14 @@ impl AddressQuotas {
 
     /// Returns whether the address may belong to a cluster node. Localhost always may, and so does every
     /// address before the first lookup.
-    pub(crate) fn is_of_a_node(&self, ip: IpAddr) -> bool {
+    pub(crate) fn is_cluster_node(&self, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
         let own = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
         own.contains(&ip) || self.nodes.lock().at.as_ref().is_none_or(|at| at.contains(&ip))
     }
 
     /// Records a new connection. Returns the throttle time if it exceeds the quota.
-    pub(crate) fn rest(&self, ip: IpAddr, now_ms: i64) -> Option<Duration> {
+    pub(crate) fn throttle_time(&self, ip: IpAddr, now_ms: i64) -> Option<Duration> {
         if !self.is_on.load(Ordering::Relaxed) {
             return None;
         }
@@ -113,13 +113,13 @@ impl AddressQuotas {
         }
         let rate = state.rates.entry(ip).or_default();
         rate.record(1.0, windows, now_ms);
-        let rest_ms = rate.throttle_ms(limit, windows, now_ms).min(windows.size_ms as f64);
-        if rest_ms <= 0.0 {
+        let throttle_ms = rate.throttle_ms(limit, windows, now_ms).min(windows.size_ms as f64);
+        if throttle_ms <= 0.0 {
             return None;
         }
         // A rejected connection does not count toward the rate.
         rate.record(-1.0, windows, now_ms);
-        Some(Duration::from_millis(rest_ms as u64))
+        Some(Duration::from_millis(throttle_ms as u64))
     }
 }
 
@@ -138,15 +138,17 @@ mod tests {
     fn an_address_connects_no_faster_than_it_may() {
         let quotas = AddressQuotas::new(Windows::new(11, 1));
         let [slow, other]: [IpAddr; 2] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse().unwrap());
-        assert_eq!(quotas.rest(slow, 0), None);
+        assert_eq!(quotas.throttle_time(slow, 0), None);
         let mut image = Image::default();
         let entity = QuotaEntity([("ip".to_owned(), Some("10.0.0.1".to_owned()))].into());
         image.quotas.insert(entity, Arc::new([(KEY.to_owned(), 5.0)].into()));
         quotas.take(&image);
-        let came = |ip: IpAddr| (0..20_000).step_by(10).filter(|now| quotas.rest(ip, *now).is_none()).count();
+        let came = |ip: IpAddr| {
+            (0..20_000).step_by(10).filter(|now| quotas.throttle_time(ip, *now).is_none()).count()
+        };
         assert!((95..=160).contains(&came(slow)), "5 a second, and ten seconds' worth at once");
         assert_eq!(came(other), 2_000);
-        assert!(quotas.rest("::ffff:10.0.0.1".parse().unwrap(), 19_990).is_some());
-        assert!(quotas.rest(slow, 19_990).unwrap() <= Duration::from_secs(1));
+        assert!(quotas.throttle_time("::ffff:10.0.0.1".parse().unwrap(), 19_990).is_some());
+        assert!(quotas.throttle_time(slow, 19_990).unwrap() <= Duration::from_secs(1));
     }
 }

@@ -12,16 +12,16 @@ use super::{ClientQuotas, Quota, QuotaType};
 /// The cached quotas and the mute state of a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Channel {
-    found: RefCell<Found>,
+    cached: RefCell<CachedQuotas>,
     /// The time until which the connection is not read.
     muted: Cell<Option<Instant>>,
     /// Whether a follower fetches on this connection. Followers are exempt from client quotas.
-    pub(crate) is_replicas: Cell<bool>,
+    pub(crate) is_follower: Cell<bool>,
 }
 
 /// The cached quota lookup, valid until the quotas or the client id change.
 #[derive(Debug, Default)]
-struct Found {
+struct CachedQuotas {
     generation: u64,
     client_id: String,
     quotas: Option<Rc<Quotas>>,
@@ -39,11 +39,11 @@ impl Channel {
     /// Returns the client's quotas, or `None` if it has none.
     pub(crate) fn quotas(&self, all: &ClientQuotas, user: &str, client_id: &str) -> Option<Rc<Quotas>> {
         let generation = all.generation();
-        if generation == 0 || self.is_replicas.get() {
+        if generation == 0 || self.is_follower.get() {
             return None;
         }
-        let mut found = self.found.borrow_mut();
-        if found.generation != generation || found.client_id != client_id {
+        let mut cached = self.cached.borrow_mut();
+        if cached.generation != generation || cached.client_id != client_id {
             let of = |kind| all.quota(kind, user, client_id);
             let quotas = Quotas {
                 produce: of(QuotaType::Produce),
@@ -52,9 +52,9 @@ impl Channel {
             };
             let is_limited = quotas.produce.is_some() || quotas.fetch.is_some() || quotas.request.is_some();
             let quotas = is_limited.then(|| Rc::new(quotas));
-            *found = Found { generation, client_id: client_id.to_owned(), quotas };
+            *cached = CachedQuotas { generation, client_id: client_id.to_owned(), quotas };
         }
-        found.quotas.clone()
+        cached.quotas.clone()
     }
 
     /// Stops reading from the connection for at least `ms` milliseconds.
@@ -69,7 +69,7 @@ impl Channel {
     }
 
     /// Returns the remaining throttle time.
-    pub(crate) fn rest(&self) -> Duration {
+    pub(crate) fn remaining_mute(&self) -> Duration {
         self.muted.get().map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()))
     }
 
@@ -85,13 +85,13 @@ const HEAD_BYTES: usize = 60;
 /// The quotas of one fetch.
 pub(crate) struct FetchQuotas {
     pub(crate) all: Arc<ClientQuotas>,
-    pub(crate) of_client: Rc<Quotas>,
+    pub(crate) client_quotas: Rc<Quotas>,
 }
 
 impl FetchQuotas {
     /// Returns the maximum record bytes in one response.
-    pub(crate) fn most_bytes(&self) -> usize {
-        self.of_client
+    pub(crate) fn max_bytes(&self) -> usize {
+        self.client_quotas
             .fetch
             .as_ref()
             .map_or(usize::MAX, |quota| (quota.burst() as usize).saturating_sub(HEAD_BYTES))
@@ -101,7 +101,7 @@ impl FetchQuotas {
     /// gets an empty response, so its usage is reverted; a later fetch returns the records.
     pub(crate) fn throttle_ms(&self, record_bytes: usize) -> i32 {
         let bytes = (record_bytes + HEAD_BYTES) as f64;
-        let (now_ms, Quotas { fetch, request, .. }) = (self.all.now_ms(), &*self.of_client);
+        let (now_ms, Quotas { fetch, request, .. }) = (self.all.now_ms(), &*self.client_quotas);
         // This request's own time is recorded after it completes.
         let by_time = request.as_ref().map_or(0.0, |quota| quota.spend(0.0, now_ms).min(quota.window_ms()));
         let by_bytes = fetch.as_ref().map_or(0.0, |quota| {
@@ -114,10 +114,10 @@ impl FetchQuotas {
         let throttle_ms = by_time.max(by_bytes);
         if throttle_ms > 0.0 {
             if let Some(quota) = fetch {
-                quota.take_back(bytes, now_ms);
+                quota.unrecord(bytes, now_ms);
             }
             if let Some(quota) = if by_bytes > by_time { fetch } else { request } {
-                quota.note_rest(throttle_ms, now_ms);
+                quota.record_throttle_time(throttle_ms, now_ms);
             }
         }
         throttle_ms as i32
@@ -129,12 +129,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_rests_until_the_last_of_its_answers_says() {
+    fn connection_stays_muted_for_the_longest_throttle_time() {
         let channel = Channel::default();
-        assert!(!channel.is_muted() && channel.rest().is_zero());
+        assert!(!channel.is_muted() && channel.remaining_mute().is_zero());
         channel.mute(3_600_000);
         channel.mute(5);
-        assert!(channel.is_muted() && channel.rest() > Duration::from_secs(3_000));
+        assert!(channel.is_muted() && channel.remaining_mute() > Duration::from_secs(3_000));
         channel.unmute();
         assert!(!channel.is_muted());
     }

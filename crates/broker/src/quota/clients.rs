@@ -13,12 +13,12 @@ use ottla_metadata::Image;
 use parking_lot::Mutex;
 
 use super::addresses::AddressQuotas;
-use super::arrivals::Arrivals;
 use super::limits::{ClientLimits, QuotaType, SharedBy};
+use super::listener_metrics::ListenerMetrics;
 use super::rate::{Mean, Rate, TokenBucket, Windows};
 
 /// Usage that has been inactive for this long is dropped.
-const FORGET_MS: i64 = 3_600_000;
+const USAGE_EXPIRY_MS: i64 = 3_600_000;
 
 /// The configured client quotas and their usage.
 pub(crate) struct ClientQuotas {
@@ -27,11 +27,11 @@ pub(crate) struct ClientQuotas {
     /// How often the limits have changed.
     changes: AtomicU64,
     limits: ArcSwap<ClientLimits>,
-    usages: Mutex<HashMap<Holder, Arc<Usage>>>,
+    usages: Mutex<HashMap<QuotaEntity, Arc<Usage>>>,
     /// The per-IP connection rate quotas.
     pub(crate) addresses: AddressQuotas,
     /// The connection metrics of each listener.
-    pub(crate) arrivals: Arrivals,
+    pub(crate) listener_metrics: ListenerMetrics,
     windows: Windows,
     mutation_windows: Windows,
     started: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct ClientQuotas {
 
 /// The entity whose usage is counted together. A field is `None` if the quota does not distinguish by it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Holder {
+pub(super) struct QuotaEntity {
     pub(super) kind: QuotaType,
     pub(super) user: Option<Box<str>>,
     pub(super) client: Option<Box<str>>,
@@ -55,7 +55,7 @@ struct Used {
     /// The token bucket and limit of a controller mutation quota.
     bucket: Option<(TokenBucket, f64)>,
     /// The average throttle time.
-    rests_ms: Mean,
+    throttle_times_ms: Mean,
     last_ms: i64,
 }
 
@@ -77,13 +77,13 @@ impl Quota {
     }
 
     /// Reverts recorded usage.
-    pub(crate) fn take_back(&self, value: f64, now_ms: i64) {
+    pub(crate) fn unrecord(&self, value: f64, now_ms: i64) {
         self.usage.0.lock().rate.record(-value, self.windows, now_ms);
     }
 
     /// Records a throttle time for the metrics.
-    pub(crate) fn note_rest(&self, throttle_ms: f64, now_ms: i64) {
-        self.usage.0.lock().rests_ms.record(throttle_ms, self.windows, now_ms);
+    pub(crate) fn record_throttle_time(&self, throttle_ms: f64, now_ms: i64) {
+        self.usage.0.lock().throttle_times_ms.record(throttle_ms, self.windows, now_ms);
     }
 
     /// Returns the largest allowed burst.
@@ -138,7 +138,7 @@ impl MutationQuota {
     /// Returns the throttle time for the response and records it in the metrics.
     pub(crate) fn throttle_time_ms(&self) -> i32 {
         if let Some(quota) = self.quota.as_ref().filter(|_| self.throttle_ms > 0.0) {
-            quota.note_rest(self.throttle_ms, self.quotas.now_ms());
+            quota.record_throttle_time(self.throttle_ms, self.quotas.now_ms());
         }
         self.throttle_ms as i32
     }
@@ -162,7 +162,7 @@ impl ClientQuotas {
             limits: ArcSwap::default(),
             usages: Mutex::default(),
             addresses: AddressQuotas::new(windows("quota")),
-            arrivals: Arrivals::new(windows("quota")),
+            listener_metrics: ListenerMetrics::new(windows("quota")),
             windows: windows("quota"),
             mutation_windows: windows("controller.quota"),
             started: Instant::now(),
@@ -194,7 +194,7 @@ impl ClientQuotas {
     /// Returns the quota for a user and client id.
     pub(crate) fn quota(&self, kind: QuotaType, user: &str, client: &str) -> Option<Quota> {
         let (limit, shared_by) = self.limits.load().find(kind, user, client)?;
-        let holder = Holder {
+        let entity = QuotaEntity {
             kind,
             user: (shared_by != SharedBy::Client).then(|| user.into()),
             client: (shared_by != SharedBy::User).then(|| client.into()),
@@ -207,7 +207,7 @@ impl ClientQuotas {
         if usages.len() == usages.capacity() {
             retain_used(&mut usages, self.now_ms());
         }
-        let usage = usages.entry(holder).or_insert_with(|| self.fresh()).clone();
+        let usage = usages.entry(entity).or_insert_with(|| self.fresh()).clone();
         Some(Quota { limit, windows, usage })
     }
 
@@ -227,25 +227,25 @@ impl ClientQuotas {
     }
 
     /// Returns each entity's rate per second, average throttle time and remaining tokens.
-    pub(super) fn usages(&self) -> Vec<(Holder, [f64; 3])> {
+    pub(super) fn usages(&self) -> Vec<(QuotaEntity, [f64; 3])> {
         self.forget();
         let (usages, now_ms) = (self.usages.lock(), self.now_ms());
-        let figures = |(holder, usage): (&Holder, &Arc<Usage>)| {
+        let values = |(entity, usage): (&QuotaEntity, &Arc<Usage>)| {
             let mut used = usage.0.lock();
             let rate = used.rate.measure(self.windows, now_ms).0;
-            let mean_ms = used.rests_ms.measure(self.windows, now_ms);
+            let mean_ms = used.throttle_times_ms.measure(self.windows, now_ms);
             let tokens = used.bucket.as_mut();
             let tokens = tokens.map(|(bucket, limit)| bucket.tokens(*limit, self.mutation_windows, now_ms));
-            (holder.clone(), [rate, mean_ms, tokens.unwrap_or(0.0)])
+            (entity.clone(), [rate, mean_ms, tokens.unwrap_or(0.0)])
         };
-        usages.iter().map(figures).collect()
+        usages.iter().map(values).collect()
     }
 }
 
-fn retain_used(usages: &mut HashMap<Holder, Arc<Usage>>, now_ms: i64) {
+fn retain_used(usages: &mut HashMap<QuotaEntity, Arc<Usage>>, now_ms: i64) {
     // Keep usage that a connection still references, or it would record into a detached entry.
     let is_held = |usage: &Arc<Usage>| Arc::strong_count(usage) > 1;
-    usages.retain(|_, usage| is_held(usage) || now_ms - usage.0.lock().last_ms < FORGET_MS);
+    usages.retain(|_, usage| is_held(usage) || now_ms - usage.0.lock().last_ms < USAGE_EXPIRY_MS);
 }
 
 #[cfg(test)]
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_users_clients_share_his_quota_and_pairs_have_one_each() {
+    fn user_quota_is_shared_and_user_client_quota_is_not() {
         let of_user = quotas(&[("user", Some("bob"))], "producer_byte_rate", 1_000.0);
         let spend = |quotas: &ClientQuotas, user: &str, client: &str, bytes: f64| {
             quotas.quota(QuotaType::Produce, user, client).map(|quota| quota.spend(bytes, 0))
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_the_controller_for_too_much_waits_or_is_refused() {
+    fn mutation_quota_throttles_or_rejects() {
         let quotas = quotas(&[("user", None)], "controller_mutation_rate", 1.0);
         let mut first = quotas.mutations("bob", "", true);
         assert!(first.spend(60) && first.throttle_time_ms() == 0, "it may overdraw");

@@ -34,7 +34,7 @@ pub(crate) struct Limits {
     pub(crate) per_ip: PerIp,
     /// The per-IP limits of controller listeners, from the static configuration only. Kafka also applies
     /// dynamic limits there, which can lock brokers out of their controller.
-    pub(crate) per_ip_apart: PerIp,
+    pub(crate) controller_per_ip: PerIp,
     /// `max.connection.creation.rate`.
     pub(crate) rate: i32,
     /// `max.connections` and `max.connection.creation.rate` per listener. A controller listener uses a
@@ -44,7 +44,7 @@ pub(crate) struct Limits {
     /// The inter-broker listener, if clients have another one.
     pub(crate) protected: Option<Arc<str>>,
     /// The controller listeners. They are counted separately, like the socket server of Kafka's controller.
-    pub(crate) apart: HashSet<Arc<str>>,
+    pub(crate) controller_listeners: HashSet<Arc<str>>,
 }
 
 /// The connection limits per IP address.
@@ -87,7 +87,7 @@ impl Limits {
             let rate = of(&listener.name, "max.connection.creation.rate", |of| of.sockets.max_creation_rate);
             (listener.name.as_str().into(), (count_of(max), rate))
         });
-        let apart: HashSet<Arc<str>> = (config.listeners.bound.iter())
+        let controller_listeners: HashSet<Arc<str>> = (config.listeners.bound.iter())
             .filter(|listener| config.listeners.is_controller(&listener.name))
             .map(|listener| listener.name.as_str().into())
             .collect();
@@ -95,11 +95,11 @@ impl Limits {
         Limits {
             max: count_of(config.sockets.max_connections),
             per_ip: PerIp::new(config),
-            per_ip_apart: PerIp::new(file),
+            controller_per_ip: PerIp::new(file),
             rate: config.sockets.max_creation_rate,
             of_listener: of_listener.collect(),
-            protected: protected.filter(|_| config.listeners.bound.len() - apart.len() > 1),
-            apart,
+            protected: protected.filter(|_| config.listeners.bound.len() - controller_listeners.len() > 1),
+            controller_listeners,
         }
     }
 }
@@ -124,11 +124,11 @@ struct State {
     limits: Limits,
     all: usize,
     /// The number of connections that are being closed to get under the limit.
-    leaving: usize,
+    closing: usize,
     by_ip: HashMap<Source, usize>,
     by_listener: HashMap<Arc<str>, usize>,
-    pace: Pace,
-    pace_of_listener: HashMap<Arc<str>, Pace>,
+    pace: RateLimiter,
+    pace_of_listener: HashMap<Arc<str>, RateLimiter>,
 }
 
 /// The key of a per-IP count: the address, and the listener if that is counted separately.
@@ -136,11 +136,11 @@ type Source = (IpAddr, Option<Arc<str>>);
 
 /// A rate limiter that tracks when the next connection would be due at the maximum rate.
 #[derive(Debug, Default, Clone, Copy)]
-struct Pace {
+struct RateLimiter {
     due_ms: f64,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Records one connection and returns its delay.
     fn wait_ms(&mut self, now_ms: f64, rate: i32) -> f64 {
         if rate == i32::MAX {
@@ -159,20 +159,20 @@ pub(crate) struct Permit {
     of: Arc<Admission>,
     source: Source,
     listener: Arc<str>,
-    leaving: Cell<bool>,
-    apart: bool,
+    closing: Cell<bool>,
+    is_controller: bool,
 }
 
 impl Permit {
     /// Returns whether this connection must close to get under `max.connections`. Returns `true` at most once
     /// per connection, and for no more connections than necessary.
-    pub(crate) fn must_leave(&self) -> bool {
+    pub(crate) fn must_close(&self) -> bool {
         let mut state = self.of.state.lock();
-        let stays = state.all - state.leaving <= state.limits.max || state.is_protected(&self.listener);
-        if stays || self.leaving.replace(true) {
+        let stays = state.all - state.closing <= state.limits.max || state.is_protected(&self.listener);
+        if stays || self.closing.replace(true) {
             return false;
         }
-        state.leaving += 1;
+        state.closing += 1;
         true
     }
 }
@@ -180,16 +180,16 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         let mut state = self.of.state.lock();
-        state.all -= usize::from(!self.apart);
-        state.leaving -= usize::from(self.leaving.get());
-        give_back(&mut state.by_ip, &self.source);
-        give_back(&mut state.by_listener, &self.listener);
+        state.all -= usize::from(!self.is_controller);
+        state.closing -= usize::from(self.closing.get());
+        decrement(&mut state.by_ip, &self.source);
+        decrement(&mut state.by_listener, &self.listener);
         drop(state);
         self.of.freed.notify_waiters();
     }
 }
 
-fn give_back<K: std::hash::Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
+fn decrement<K: std::hash::Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
     if let Some(count) = counts.get_mut(key) {
         *count -= 1;
         if *count == 0 {
@@ -199,14 +199,15 @@ fn give_back<K: std::hash::Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
 }
 
 impl State {
-    fn has_place(&self, listener: &str) -> bool {
+    fn has_free_slot(&self, listener: &str) -> bool {
         let here = self.by_listener.get(listener).copied().unwrap_or(0);
-        let most = self.limits.of_listener.get(listener).map_or(usize::MAX, |of| of.0);
-        here < most && (self.is_protected(listener) || self.all < self.limits.max)
+        let limit = self.limits.of_listener.get(listener).map_or(usize::MAX, |of| of.0);
+        here < limit && (self.is_protected(listener) || self.all < self.limits.max)
     }
 
     fn is_protected(&self, listener: &str) -> bool {
-        self.limits.protected.as_deref() == Some(listener) || self.limits.apart.contains(listener)
+        self.limits.protected.as_deref() == Some(listener)
+            || self.limits.controller_listeners.contains(listener)
     }
 
     /// Records a new connection and returns its delay under the broker-wide and listener rates.
@@ -223,10 +224,10 @@ impl Admission {
         let state = State {
             limits,
             all: 0,
-            leaving: 0,
+            closing: 0,
             by_ip: HashMap::new(),
             by_listener: HashMap::new(),
-            pace: Pace::default(),
+            pace: RateLimiter::default(),
             pace_of_listener: HashMap::new(),
         };
         Arc::new(Admission {
@@ -259,7 +260,7 @@ impl Admission {
 
     /// Waits for a free slot on `listener` and returns the rate limit delay in milliseconds. Only the
     /// listener's accept task may call it.
-    pub(crate) async fn place(&self, listener: &Arc<str>) -> f64 {
+    pub(crate) async fn wait_for_slot(&self, listener: &Arc<str>) -> f64 {
         let now_ms = self.started.elapsed().as_secs_f64() * 1_000.0;
         let wait_ms = self.state.lock().pace_ms(listener, now_ms);
         if wait_ms > 0.0 {
@@ -268,7 +269,7 @@ impl Admission {
         loop {
             // Created before the check, so that a slot freed in between is not missed.
             let freed = self.freed.notified();
-            if self.state.lock().has_place(listener) {
+            if self.state.lock().has_free_slot(listener) {
                 return wait_ms;
             }
             freed.await;
@@ -282,8 +283,8 @@ impl Admission {
     pub(crate) fn admit(self: &Arc<Self>, listener: &Arc<str>, ip: IpAddr) -> Result<Permit, usize> {
         let ip = ip.to_canonical();
         let mut state = self.state.lock();
-        let apart = state.limits.apart.contains(listener);
-        let per_ip = if apart { &state.limits.per_ip_apart } else { &state.limits.per_ip };
+        let is_controller = state.limits.controller_listeners.contains(listener);
+        let per_ip = if is_controller { &state.limits.controller_per_ip } else { &state.limits.per_ip };
         let limit = per_ip.limit(&ip);
         let source = (ip, state.is_protected(listener).then(|| listener.clone()));
         if state.by_ip.get(&source).copied().unwrap_or(0) >= limit {
@@ -291,13 +292,19 @@ impl Admission {
         }
         *state.by_ip.entry(source.clone()).or_default() += 1;
         *state.by_listener.entry(listener.clone()).or_default() += 1;
-        state.all += usize::from(!apart);
+        state.all += usize::from(!is_controller);
         let crowded = state.all > state.limits.max;
         drop(state);
         if crowded {
             self.surplus.notify_waiters();
         }
-        Ok(Permit { of: self.clone(), source, listener: listener.clone(), leaving: Cell::new(false), apart })
+        Ok(Permit {
+            of: self.clone(),
+            source,
+            listener: listener.clone(),
+            closing: Cell::new(false),
+            is_controller,
+        })
     }
 }
 
@@ -310,24 +317,24 @@ mod tests {
         Limits {
             max,
             per_ip: PerIp { max: 2, of: HashMap::new() },
-            per_ip_apart: PerIp { max: 3, of: HashMap::new() },
+            controller_per_ip: PerIp { max: 3, of: HashMap::new() },
             rate: i32::MAX,
             of_listener: HashMap::new(),
             protected: None,
-            apart: HashSet::new(),
+            controller_listeners: HashSet::new(),
         }
     }
 
-    fn has_place(admission: &Admission, listener: &str) -> bool {
-        admission.state.lock().has_place(listener)
+    fn has_free_slot(admission: &Admission, listener: &str) -> bool {
+        admission.state.lock().has_free_slot(listener)
     }
 
     #[test]
-    fn limits_that_are_set_later_leave_the_way_to_controllers_open() {
+    fn dynamic_limits_do_not_apply_to_controller_listeners() {
         let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
                     controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n";
         let file = NodeConfig::load("f", text.as_bytes(), &[]).expect("a good file").config;
-        let most = |set: &[(&str, &str)]| {
+        let limit = |set: &[(&str, &str)]| {
             let set: Overrides =
                 set.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
             let mut configs = BrokerConfigs::new(file.clone());
@@ -336,17 +343,17 @@ mod tests {
             ["PLAINTEXT", "CONTROLLER"].map(|listener| limits.of_listener[listener])
         };
         let any = (i32::MAX as usize, i32::MAX);
-        assert_eq!(most(&[("max.connections", "1"), ("max.connection.creation.rate", "2")]), [(1, 2), any]);
+        assert_eq!(limit(&[("max.connections", "1"), ("max.connection.creation.rate", "2")]), [(1, 2), any]);
         let own = ("listener.name.controller.max.connections", "7");
         assert_eq!(
-            most(&[("max.connections", "1"), own])[1],
+            limit(&[("max.connections", "1"), own])[1],
             (7, i32::MAX),
             "a listener-specific limit applies"
         );
     }
 
     #[test]
-    fn an_address_has_its_limit_and_gets_its_places_back() {
+    fn per_ip_slots_are_limited_and_released() {
         let one: IpAddr = "10.0.0.1".parse().unwrap();
         let two: IpAddr = "10.0.0.2".parse().unwrap();
         let admission =
@@ -362,12 +369,12 @@ mod tests {
     }
 
     #[test]
-    fn clients_leave_brokers_and_controllers_their_places() {
+    fn clients_cannot_use_up_broker_and_controller_slots() {
         let ip: IpAddr = "10.0.0.1".parse().unwrap();
         let [client, broker, controller] = ["CLIENT", "BROKER", "CONTROLLER"].map(Arc::<str>::from);
         let admission = Admission::new(Limits {
             protected: Some(broker.clone()),
-            apart: HashSet::from([controller.clone()]),
+            controller_listeners: HashSet::from([controller.clone()]),
             ..limits(9)
         });
         let mut held = Vec::new();
@@ -379,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_share_the_places_but_for_the_protected_one() {
+    fn listeners_share_slots_except_the_protected_one() {
         let (client, broker): (Arc<str>, Arc<str>) = ("CLIENT".into(), "BROKER".into());
         let admission = Admission::new(Limits {
             of_listener: HashMap::from([(broker.clone(), (2, i32::MAX))]),
@@ -389,44 +396,44 @@ mod tests {
         let address = |n: u8| IpAddr::from([10, 0, 0, n]);
         let _held =
             [admission.admit(&client, address(1)).unwrap(), admission.admit(&client, address(2)).unwrap()];
-        assert!(!has_place(&admission, "CLIENT") && has_place(&admission, "BROKER"));
+        assert!(!has_free_slot(&admission, "CLIENT") && has_free_slot(&admission, "BROKER"));
         let more =
             [admission.admit(&broker, address(3)).unwrap(), admission.admit(&broker, address(4)).unwrap()];
-        assert!(!has_place(&admission, "BROKER"), "the listener's own limit");
+        assert!(!has_free_slot(&admission, "BROKER"), "the listener's own limit");
         drop(more);
-        assert!(has_place(&admission, "BROKER") && !has_place(&admission, "CLIENT"));
+        assert!(has_free_slot(&admission, "BROKER") && !has_free_slot(&admission, "CLIENT"));
         admission.configure(limits(3));
-        assert!(has_place(&admission, "CLIENT"));
+        assert!(has_free_slot(&admission, "CLIENT"));
     }
 
     #[test]
-    fn as_many_leave_as_are_too_many_and_none_of_the_protected_listener() {
+    fn only_excess_unprotected_connections_are_closed() {
         let (client, broker): (Arc<str>, Arc<str>) = ("CLIENT".into(), "BROKER".into());
         let protected = Some(broker.clone());
         let admission = Admission::new(Limits { protected: protected.clone(), ..limits(9) });
         let address = |n: u8| IpAddr::from([10, 0, 0, n]);
         let own = admission.admit(&broker, address(9)).unwrap();
         let mut held: Vec<Permit> = (1..=4).map(|n| admission.admit(&client, address(n)).unwrap()).collect();
-        assert!(!held.iter().any(Permit::must_leave));
+        assert!(!held.iter().any(Permit::must_close));
         admission.configure(Limits { protected, ..limits(3) });
-        assert!(!own.must_leave(), "the brokers' listener is protected");
-        let told: Vec<bool> = held.iter().map(Permit::must_leave).collect();
-        assert_eq!(told, [true, true, false, false]);
-        assert!(!held.iter().any(Permit::must_leave), "each connection is chosen once");
+        assert!(!own.must_close(), "the brokers' listener is protected");
+        let closed: Vec<bool> = held.iter().map(Permit::must_close).collect();
+        assert_eq!(closed, [true, true, false, false]);
+        assert!(!held.iter().any(Permit::must_close), "each connection is chosen once");
         drop(held.drain(..2));
-        assert!(!held.iter().any(Permit::must_leave), "three are left, which is the limit");
+        assert!(!held.iter().any(Permit::must_close), "three are left, which is the limit");
         let _second = admission.admit(&broker, address(9)).unwrap();
-        assert!(held[0].must_leave() && !held[1].must_leave(), "a client makes room for a broker");
+        assert!(held[0].must_close() && !held[1].must_close(), "a client makes room for a broker");
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn a_full_node_takes_the_next_one_when_one_leaves() {
+    async fn full_node_accepts_when_a_slot_is_freed() {
         let client: Arc<str> = "CLIENT".into();
         let admission = Admission::new(limits(1));
         let held = admission.admit(&client, IpAddr::from([10, 0, 0, 1])).unwrap();
         let waiting = tokio::spawn({
             let (admission, client) = (admission.clone(), client.clone());
-            async move { admission.place(&client).await }
+            async move { admission.wait_for_slot(&client).await }
         });
         tokio::task::yield_now().await;
         assert!(!waiting.is_finished());
@@ -436,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_rate_lets_a_burst_through_and_then_holds_back() {
-        let mut pace = Pace::default();
+        let mut pace = RateLimiter::default();
         let at_once = (0..200).take_while(|_| pace.wait_ms(50_000.0, 10) == 0.0).count();
         assert_eq!(at_once, 100, "ten seconds' worth");
         let mut now_ms = 60_000.0;

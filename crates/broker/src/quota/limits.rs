@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_no_clients() {
+    fn ip_quotas_are_not_client_quotas() {
         assert!(ClientLimits::of(&Image::default()).is_empty());
         let of_address = image(&[(&[("ip", None)], "connection_creation_rate", 5.0)]);
         assert!(ClientLimits::of(&of_address).is_empty());

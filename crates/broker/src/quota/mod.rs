@@ -2,12 +2,12 @@
 //! throttles.
 
 mod addresses;
-mod arrivals;
 pub(crate) mod channel;
 pub(crate) mod clients;
 pub(crate) mod connections;
-mod figures;
 mod limits;
+mod listener_metrics;
+mod metrics;
 mod rate;
 pub(crate) mod replication;
 

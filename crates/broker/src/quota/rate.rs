@@ -104,17 +104,17 @@ pub(crate) struct TokenBucket {
 impl TokenBucket {
     /// Creates a full bucket.
     pub(crate) fn full(limit: f64, windows: Windows, now_ms: i64) -> TokenBucket {
-        TokenBucket { tokens: TokenBucket::most(limit, windows), filled_ms: now_ms }
+        TokenBucket { tokens: TokenBucket::capacity(limit, windows), filled_ms: now_ms }
     }
 
-    fn most(limit: f64, windows: Windows) -> f64 {
+    fn capacity(limit: f64, windows: Windows) -> f64 {
         limit * (windows.count * windows.size_ms) as f64 / 1_000.0
     }
 
     /// Refills the bucket and returns its balance.
     pub(crate) fn tokens(&mut self, limit: f64, windows: Windows, now_ms: i64) -> f64 {
         let more = limit * (now_ms - self.filled_ms).max(0) as f64 / 1_000.0;
-        self.tokens = (self.tokens + more).min(TokenBucket::most(limit, windows));
+        self.tokens = (self.tokens + more).min(TokenBucket::capacity(limit, windows));
         self.filled_ms = now_ms;
         self.tokens
     }
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn who_rests_as_long_as_he_is_told_has_the_rate_of_the_quota() {
+    fn client_that_honours_throttle_times_gets_the_quota_rate() {
         for (bytes, limit) in [(16_384.0, 50_000.0), (1_000_000.0, 300_000.0), (100.0, 1_000.0)] {
             let (mut rate, mut now_ms, mut passed) = (Rate::default(), 0, 0.0);
             while now_ms < 120_000 {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_pass_is_taken_back_and_what_is_old_forgotten() {
+    fn usage_can_be_reverted_and_old_samples_expire() {
         let mut rate = Rate::default();
         rate.record(50_000.0, WINDOWS, 0);
         assert!(rate.throttle_ms(1_000.0, WINDOWS, 0) > 0.0);

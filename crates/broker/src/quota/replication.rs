@@ -23,7 +23,7 @@ pub(crate) struct Throttle {
 #[derive(Debug)]
 struct Windows {
     window_ms: i64,
-    most: usize,
+    count: usize,
     /// The window number and its byte count, oldest first.
     bytes: VecDeque<(i64, u64)>,
 }
@@ -33,7 +33,7 @@ impl Throttle {
     pub(crate) fn new(windows: i32, window_seconds: i32) -> Throttle {
         let seen = Windows {
             window_ms: i64::from(window_seconds.max(1)) * 1000,
-            most: windows.max(1) as usize,
+            count: windows.max(1) as usize,
             bytes: VecDeque::new(),
         };
         Throttle { limit: AtomicI64::new(UNLIMITED), seen: Mutex::new(seen) }
@@ -63,7 +63,7 @@ impl Throttle {
 
 impl Windows {
     fn forget(&mut self, now_ms: i64) {
-        let oldest = now_ms.div_euclid(self.window_ms) - self.most as i64;
+        let oldest = now_ms.div_euclid(self.window_ms) - self.count as i64;
         while self.bytes.front().is_some_and(|(number, _)| *number <= oldest) {
             self.bytes.pop_front();
         }
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_is_held_to_the_rate() {
+    fn throughput_is_limited_to_the_rate() {
         let throttle = Throttle::new(11, 1);
         throttle.record(1 << 40, 0);
         assert!(!throttle.is_on() && !throttle.is_exceeded(0));

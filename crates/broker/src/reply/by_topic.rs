@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_stands_in_the_answer_once() {
+    fn a_topic_appears_once_in_the_response() {
         let mut topics = ByTopic::default();
         for (name, partition) in [("b", 0), ("a", 1), ("b", 2), ("a", 3), ("c", 4)] {
             topics.topic(name, |name| (*name, Vec::new())).1.push(partition);

@@ -69,26 +69,26 @@ impl ReplyTo {
     }
 
     /// Frames a body that is already encoded.
-    pub(crate) fn with_body(self, body: &[u8]) -> Result<Reply, Refusal> {
+    pub(crate) fn with_body(self, body: &[u8]) -> Result<Reply, CloseReason> {
         let mut bytes = vec![0; self.head_bytes()];
         bytes[LENGTH_BYTES..LENGTH_BYTES + 4].copy_from_slice(&self.correlation_id.to_be_bytes());
         bytes.extend_from_slice(body);
         let length = i32::try_from(bytes.len() - LENGTH_BYTES);
-        let length = length.map_err(|_| Refusal::Told("the response is larger than 2 GiB"))?;
+        let length = length.map_err(|_| CloseReason::Other("the response is larger than 2 GiB"))?;
         bytes[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
         Ok(Reply { bytes, inserts: Vec::new(), last: false })
     }
 
     /// Encodes and frames `body`.
-    pub(crate) fn with<M: Message>(self, body: &M) -> Result<Reply, Refusal> {
+    pub(crate) fn with<M: Message>(self, body: &M) -> Result<Reply, CloseReason> {
         self.with_slices(body, Vec::new())
     }
 
     /// Frames `body`, whose `Records::Elsewhere` tokens are indexes into `slices`.
-    pub(crate) fn with_slices<M: Message>(self, body: &M, slices: Vec<Slice>) -> Result<Reply, Refusal> {
+    pub(crate) fn with_slices<M: Message>(self, body: &M, slices: Vec<Slice>) -> Result<Reply, CloseReason> {
         let frame =
             ResponseFrame::new(Vec::with_capacity(256), self.api, self.version, self.correlation_id, body)
-                .map_err(|error| Refusal::Unanswerable { api: self.api, version: self.version, error })?;
+                .map_err(|error| CloseReason::Encode { api: self.api, version: self.version, error })?;
         let mut slices: Vec<Option<Slice>> = slices.into_iter().map(Some).collect();
         let inserts = frame
             .gathered
@@ -108,19 +108,19 @@ impl ReplyTo {
 }
 
 /// A delayed response. The future runs on the connection's network thread.
-pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Reply, Refusal>>>>;
+pub(crate) type Pending = Pin<Box<dyn Future<Output = Result<Reply, CloseReason>>>>;
 
 /// The result of handling a request.
 pub(crate) enum Outcome {
     /// The response is ready.
     Reply(Reply),
     /// The request has no response (acks=0).
-    Silence,
+    NoResponse,
     /// The response is delayed. Later requests on the connection wait for it, except that a Produce may
     /// follow a Produce.
-    Later(Pending),
+    Delayed(Pending),
     /// The response is delayed, and all later requests on the connection wait for it.
-    Alone(Pending),
+    Exclusive(Pending),
 }
 
 impl From<Reply> for Outcome {
@@ -131,7 +131,7 @@ impl From<Reply> for Outcome {
 
 /// The reason for closing a connection instead of responding.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum CloseReason {
     #[error(
         "invalid receive (size = {0}): the first four bytes of a request are its length, at most socket.request.max.bytes"
     )]
@@ -145,21 +145,21 @@ pub(crate) enum Refusal {
     #[error("received request api key {api:?} which is not enabled on this listener")]
     NotServed { api: ApiKey },
     #[error("failed to encode the {api:?} response in version {version}: {error}")]
-    Unanswerable { api: ApiKey, version: i16, error: EncodeError },
+    Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("failed to authorize the {api:?} request: {error}")]
-    Unchecked { api: ApiKey, error: GuardError },
+    AuthorizationCheck { api: ApiKey, error: GuardError },
     #[error("{0}")]
-    Told(&'static str),
+    Other(&'static str),
     #[error(
         "received request api key {api:?} of {received} bytes with {count} entries: the response would be too large"
     )]
-    Answer { api: ApiKey, received: usize, count: usize },
+    ResponseTooLarge { api: ApiKey, received: usize, count: usize },
     #[error("the broker is still starting")]
-    NotYet,
+    Starting,
     /// Does not close the connection: the local controller is not active, and the request can be tried on
     /// another one.
     #[error("{0}")]
-    Undecided(Unavailable),
+    ControllerUnavailable(Unavailable),
     #[error("failed to read a log segment: {0}")]
     File(#[from] std::io::Error),
 }

@@ -31,7 +31,7 @@ enum Part {
 
 /// The reason why sending failed.
 #[derive(Debug)]
-pub(crate) enum Unsent {
+pub(crate) enum SendError {
     /// The client is gone.
     Socket(io::Error),
     /// The record data of a response cannot be read.
@@ -78,24 +78,28 @@ impl Outbox {
         self.memory_bytes
     }
 
-    /// Sends the whole queue. Calls `moved` after each write that makes progress.
-    pub(crate) async fn flush(&mut self, stream: &TcpStream, moved: impl Fn()) -> Result<(), Unsent> {
+    /// Sends the whole queue. Calls `on_progress` after each write that makes progress.
+    pub(crate) async fn flush(
+        &mut self,
+        stream: &TcpStream,
+        on_progress: impl Fn(),
+    ) -> Result<(), SendError> {
         while !self.parts.is_empty() {
-            self.open_next().map_err(Unsent::File)?;
+            self.open_next().map_err(SendError::File)?;
             match stream.try_io(Interest::WRITABLE, || self.write_some(stream)) {
-                Ok(0) => return Err(Unsent::Socket(io::ErrorKind::WriteZero.into())),
+                Ok(0) => return Err(SendError::Socket(io::ErrorKind::WriteZero.into())),
                 Ok(sent) => {
                     self.advance(sent);
-                    moved();
+                    on_progress();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    stream.writable().await.map_err(Unsent::Socket)?;
+                    stream.writable().await.map_err(SendError::Socket)?;
                 }
                 // The kernel could not read the mapping because the file was truncated.
                 Err(error) if error.raw_os_error() == Some(rustix::io::Errno::FAULT.raw_os_error()) => {
-                    return Err(Unsent::File(error));
+                    return Err(SendError::File(error));
                 }
-                Err(error) => return Err(Unsent::Socket(error)),
+                Err(error) => return Err(SendError::Socket(error)),
             }
         }
         self.memory_bytes = 0;
@@ -107,25 +111,25 @@ impl Outbox {
         self.parts.is_empty()
     }
 
-    /// Moves bytes from the front of the queue into `piece` for TLS encryption and returns their count. It
+    /// Moves bytes from the front of the queue into `chunk` for TLS encryption and returns their count. It
     /// fills across part boundaries, because each call produces separate TLS records and each record costs
     /// CPU time on both ends. Files are read, not mapped, so that a concurrent truncation is an error and not
     /// a crash.
-    pub(crate) fn gather(&mut self, piece: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn gather(&mut self, chunk: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
-        while filled < piece.len()
+        while filled < chunk.len()
             && let Some(part) = self.parts.front_mut()
         {
-            let room = &mut piece[filled..];
+            let space = &mut chunk[filled..];
             let (taken, left) = match part {
                 Part::Bytes(bytes) => {
-                    let taken = room.len().min(bytes.len());
-                    bytes.copy_to_slice(&mut room[..taken]);
+                    let taken = space.len().min(bytes.len());
+                    bytes.copy_to_slice(&mut space[..taken]);
                     (taken, bytes.len())
                 }
                 Part::File(slice) => {
-                    let taken = room.len().min(slice.len());
-                    slice.read_at(0, &mut room[..taken])?;
+                    let taken = space.len().min(slice.len());
+                    slice.read_at(0, &mut space[..taken])?;
                     slice.advance(taken);
                     (taken, slice.len())
                 }
@@ -196,8 +200,8 @@ mod tests {
     use crate::reply::Insert;
 
     #[test]
-    fn what_is_encrypted_leaves_in_whole_pieces() {
-        const PIECE_BYTES: usize = 64 * 1024;
+    fn gather_fills_whole_chunks() {
+        const CHUNK_BYTES: usize = 64 * 1024;
         let (mut outbox, mut expected) = (Outbox::default(), Vec::new());
         for number in 0..3 {
             let data = vec![number + 10; 50_000];
@@ -205,14 +209,14 @@ mod tests {
             let inserts = vec![Insert { at: 2, data: InsertData::Bytes(data.into()) }];
             outbox.push(Reply { bytes: vec![number; 5], inserts, last: false });
         }
-        let (mut piece, mut bytes, mut pieces) = (vec![0; PIECE_BYTES], Vec::new(), Vec::new());
+        let (mut chunk, mut bytes, mut pieces) = (vec![0; CHUNK_BYTES], Vec::new(), Vec::new());
         while !outbox.is_empty() {
-            let filled = outbox.gather(&mut piece).unwrap();
-            bytes.extend_from_slice(&piece[..filled]);
+            let filled = outbox.gather(&mut chunk).unwrap();
+            bytes.extend_from_slice(&chunk[..filled]);
             pieces.push(filled);
         }
         assert!(bytes == expected, "they are the same bytes in the same order");
-        assert_eq!(pieces, [PIECE_BYTES, PIECE_BYTES, expected.len() - 2 * PIECE_BYTES]);
+        assert_eq!(pieces, [CHUNK_BYTES, CHUNK_BYTES, expected.len() - 2 * CHUNK_BYTES]);
         assert_eq!(outbox.memory_bytes(), 0);
     }
 }

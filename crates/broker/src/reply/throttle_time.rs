@@ -9,7 +9,7 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::wire::Message;
 
-use super::{Refusal, Reply, ReplyTo};
+use super::{CloseReason, Reply, ReplyTo};
 
 /// The position of `throttle_time_ms` in a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Reply {
     }
 
     /// Sets `throttle_time_ms` if the response has that field.
-    pub(crate) fn with_throttle_time(mut self, to: ReplyTo, ms: i32) -> Result<Reply, Refusal> {
+    pub(crate) fn with_throttle_time(mut self, to: ReplyTo, ms: i32) -> Result<Reply, CloseReason> {
         match place(to.api, to.version) {
             None => Ok(self),
             Some(FieldAt::At(at)) => {
@@ -89,7 +89,7 @@ impl Reply {
     }
 
     /// Decodes, modifies and re-encodes the response. If decoding fails, the response is returned unchanged.
-    fn amended<M: Message>(self, to: ReplyTo, amend: impl FnOnce(&mut M)) -> Result<Reply, Refusal> {
+    fn amended<M: Message>(self, to: ReplyTo, amend: impl FnOnce(&mut M)) -> Result<Reply, CloseReason> {
         let body = Bytes::copy_from_slice(self.bytes.get(to.head_bytes()..).unwrap_or_default());
         // An unsupported ApiVersions request is answered in version 0, which lacks the field.
         let Ok(mut body) = M::decode_sharing(&body, to.version) else { return Ok(self) };
@@ -109,7 +109,7 @@ mod tests {
 
     /// Checks every version of every response in the schema.
     #[test]
-    fn the_place_is_that_of_the_schema() {
+    fn field_position_matches_the_schema() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/schema/rpc");
         let mut seen = 0;
         for file in std::fs::read_dir(dir).unwrap() {
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_written_into_an_answer_that_is_ready() {
+    fn throttle_time_is_set_in_an_encoded_response() {
         let to = |api, version| ReplyTo { api, version, correlation_id: 7 };
         let body = |reply: &Reply, to: ReplyTo| Bytes::copy_from_slice(&reply.bytes[to.head_bytes()..]);
         let fetch = to(ApiKey::Fetch, 12);

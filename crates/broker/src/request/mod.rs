@@ -21,7 +21,7 @@ use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
 use crate::fetch::FetchSessionCache;
 use crate::quota::channel::Channel;
-use crate::reply::{Outcome, Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Outcome, Reply, ReplyTo};
 use crate::request::session::Session;
 use crate::request::thread::NetThread;
 use crate::security::principal::{anonymous, java_address, named};
@@ -30,7 +30,7 @@ use crate::share::ShareConnection;
 use crate::telemetry::TelemetryConnection;
 
 /// The memory that a response may use in addition to four times the size of its request.
-const ANSWER_BYTES: usize = 32 << 20;
+const RESPONSE_ALLOWANCE_BYTES: usize = 32 << 20;
 
 /// The client's identity and connection state (Kafka's `RequestContext`). All requests of a connection share
 /// one; each request in an Envelope has its own.
@@ -82,7 +82,7 @@ impl RequestContext {
     }
 
     /// Returns the context of the same connection after it has authenticated as `principal`.
-    pub(crate) fn known_as(&self, principal: &Principal, session: Option<Session>) -> RequestContext {
+    pub(crate) fn authenticated_as(&self, principal: &Principal, session: Option<Session>) -> RequestContext {
         RequestContext {
             address: self.address,
             principal: named(principal),
@@ -102,9 +102,9 @@ impl RequestContext {
 
     /// Returns whether the client may use the delegation token APIs: it must be authenticated, and not with a
     /// token. For a forwarded request, the forwarding broker has checked the first condition.
-    pub(crate) fn may_ask_for_tokens(&self) -> bool {
-        let who = &self.principal;
-        !who.token_authenticated && (self.forwarded || who.name != anonymous().name)
+    pub(crate) fn may_use_delegation_tokens(&self) -> bool {
+        let identity = &self.principal;
+        !identity.token_authenticated && (self.forwarded || identity.name != anonymous().name)
     }
 
     /// Returns the principal as `Type:name`.
@@ -132,7 +132,7 @@ pub(crate) struct Call<'a> {
     frame: &'a [u8],
     pub(crate) body: &'a [u8],
     /// Set once all attempts to reach an active controller have failed.
-    undecided: Option<&'a Unavailable>,
+    controller_error: Option<&'a Unavailable>,
 }
 
 impl<'a> Call<'a> {
@@ -141,9 +141,9 @@ impl<'a> Call<'a> {
         thread: &'a Rc<NetThread>,
         context: &'a Rc<RequestContext>,
         frame: &'a [u8],
-    ) -> Result<Call<'a>, Refusal> {
+    ) -> Result<Call<'a>, CloseReason> {
         let (head, body) = RequestHead::read(frame)?;
-        Ok(Call { thread, context, head, frame, body, undecided: None })
+        Ok(Call { thread, context, head, frame, body, controller_error: None })
     }
 
     pub(crate) fn services(&self) -> &'a Arc<Services> {
@@ -170,19 +170,19 @@ impl<'a> Call<'a> {
 
     /// Returns why no active controller could be reached. If set, the handler must return its API's error
     /// response without calling a controller.
-    pub(crate) fn undecided(&self) -> Option<&'a Unavailable> {
-        self.undecided
+    pub(crate) fn controller_error(&self) -> Option<&'a Unavailable> {
+        self.controller_error
     }
 
     /// Returns the client's view of the ACLs, or `None` if no authorizer is configured.
     pub(crate) fn access(&self) -> Option<Access> {
         let services = self.services();
         let authorization = services.authorization.as_ref()?;
-        let who = &self.context.principal;
+        let identity = &self.context.principal;
         Some(Access {
             authorizer: authorization.authorizer.clone(),
             acls: authorization.acls(&services.metadata.image()),
-            principal: Principal::new(&who.r#type, &who.name),
+            principal: Principal::new(&identity.r#type, &identity.name),
             host: java_address(self.context.address.ip()).into(),
             api: self.api(),
         })
@@ -193,7 +193,7 @@ impl<'a> Call<'a> {
     }
 
     /// Records that a group member is alive on this connection.
-    pub(crate) fn hears(&self, group: &str, member: &str) {
+    pub(crate) fn note_member_alive(&self, group: &str, member: &str) {
         let services = self.services();
         if services.config.file().early_expulsion {
             let partition = services.group_partition(group);
@@ -202,32 +202,32 @@ impl<'a> Call<'a> {
     }
 
     /// Decodes the body without copying.
-    pub(crate) fn view<V: View<'a>>(&self) -> Result<V, Refusal> {
+    pub(crate) fn view<V: View<'a>>(&self) -> Result<V, CloseReason> {
         V::view_front(self.body, self.head.version).map_err(|error| self.malformed(error))
     }
 
     /// Decodes the body into an owned message.
-    pub(crate) fn owned<M: Message>(&self) -> Result<M, Refusal> {
+    pub(crate) fn owned<M: Message>(&self) -> Result<M, CloseReason> {
         M::decode_front(self.body, self.head.version).map_err(|error| self.malformed(error))
     }
 
-    fn malformed(&self, error: DecodeError) -> Refusal {
-        Refusal::Body { api: self.head.api, version: self.head.version, error }
+    fn malformed(&self, error: DecodeError) -> CloseReason {
+        CloseReason::Body { api: self.head.api, version: self.head.version, error }
     }
 
     /// Rejects the request if `count` entries of `each` bytes exceed four times its size plus 32 MiB. This
     /// prevents a small request from forcing a large allocation. Requests for resources that exist stay below
     /// the limit.
-    pub(crate) fn afford(&self, count: usize, each: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_response_size(&self, count: usize, each: usize) -> Result<(), CloseReason> {
         let received = self.body.len();
-        if count.saturating_mul(each) <= received.saturating_mul(4).saturating_add(ANSWER_BYTES) {
+        if count.saturating_mul(each) <= received.saturating_mul(4).saturating_add(RESPONSE_ALLOWANCE_BYTES) {
             return Ok(());
         }
-        Err(Refusal::Answer { api: self.head.api, received, count })
+        Err(CloseReason::ResponseTooLarge { api: self.head.api, received, count })
     }
 
     /// Responds immediately with `body`.
-    pub(crate) fn reply<M: Message>(&self, body: &M) -> Result<Outcome, Refusal> {
+    pub(crate) fn reply<M: Message>(&self, body: &M) -> Result<Outcome, CloseReason> {
         self.reply_to().with(body).map(Outcome::Reply)
     }
 
@@ -242,26 +242,26 @@ impl<'a> Call<'a> {
     }
 
     /// Parses another frame in the context of this request.
-    pub(crate) fn again<'b>(&'b self, frame: &'b [u8]) -> Result<Call<'b>, Refusal> {
-        Ok(Call { undecided: self.undecided, ..Call::read(self.thread, self.context, frame)? })
+    pub(crate) fn with_frame<'b>(&'b self, frame: &'b [u8]) -> Result<Call<'b>, CloseReason> {
+        Ok(Call { controller_error: self.controller_error, ..Call::read(self.thread, self.context, frame)? })
     }
 
     /// Copies the request so that it outlives the receive buffer.
-    pub(crate) fn keep(&self) -> KeptCall {
-        KeptCall {
+    pub(crate) fn to_owned_call(&self) -> OwnedCall {
+        OwnedCall {
             thread: self.thread.clone(),
             context: self.context.clone(),
             head: RequestHead { client_id: None, ..self.head },
             client_id: self.head.client_id.map(str::to_owned),
             frame: Bytes::copy_from_slice(self.frame),
             body_at: self.frame.len() - self.body.len(),
-            undecided: None,
+            controller_error: None,
         }
     }
 }
 
 /// An owned copy of a request, for handling it after the receive buffer is reused.
-pub(crate) struct KeptCall {
+pub(crate) struct OwnedCall {
     thread: Rc<NetThread>,
     context: Rc<RequestContext>,
     /// The header, without the client id.
@@ -269,10 +269,10 @@ pub(crate) struct KeptCall {
     client_id: Option<String>,
     frame: Bytes,
     body_at: usize,
-    undecided: Option<Unavailable>,
+    controller_error: Option<Unavailable>,
 }
 
-impl KeptCall {
+impl OwnedCall {
     pub(crate) fn call(&self) -> Call<'_> {
         Call {
             thread: &self.thread,
@@ -280,7 +280,7 @@ impl KeptCall {
             head: RequestHead { client_id: self.client_id.as_deref(), ..self.head },
             frame: &self.frame,
             body: &self.frame[self.body_at..],
-            undecided: self.undecided.as_ref(),
+            controller_error: self.controller_error.as_ref(),
         }
     }
 
@@ -290,18 +290,21 @@ impl KeptCall {
     }
 
     /// Records why no active controller could be reached.
-    pub(crate) fn give_up(&mut self, why: Unavailable) {
-        self.undecided = Some(why);
+    pub(crate) fn set_controller_error(&mut self, reason: Unavailable) {
+        self.controller_error = Some(reason);
     }
 }
 
 impl Outcome {
-    /// Waits for the response. Returns `silent` if the request has none.
-    pub(crate) async fn reply(self, silent: Result<Reply, Refusal>) -> Result<Reply, Refusal> {
+    /// Waits for the response. Returns `if_no_response` if the request has none.
+    pub(crate) async fn reply(
+        self,
+        if_no_response: Result<Reply, CloseReason>,
+    ) -> Result<Reply, CloseReason> {
         match self {
             Outcome::Reply(reply) => Ok(reply),
-            Outcome::Later(pending) | Outcome::Alone(pending) => pending.await,
-            Outcome::Silence => silent,
+            Outcome::Delayed(pending) | Outcome::Exclusive(pending) => pending.await,
+            Outcome::NoResponse => if_no_response,
         }
     }
 }

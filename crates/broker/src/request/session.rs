@@ -13,7 +13,7 @@ use tracing::info;
 use uuid::Uuid;
 
 use crate::metrics::line_budget::tame;
-use crate::reply::{Outcome, Refusal, Reply};
+use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
 use crate::security::tokens::DelegationTokens;
 use crate::security::{ListenerSecurity, Sasl};
@@ -21,8 +21,8 @@ use crate::services::Services;
 
 /// The minimum interval between re-authentications. The first may follow the authentication immediately,
 /// because a token may be about to expire.
-const PAUSE_MS: i64 = 1_000;
-const UNEXPECTED: Refusal = Refusal::Told("unexpected request during SASL re-authentication");
+const MIN_REAUTH_INTERVAL_MS: i64 = 1_000;
+const UNEXPECTED: CloseReason = CloseReason::Other("unexpected request during SASL re-authentication");
 
 /// The mechanism and session lifetime of an authentication. Without a lifetime, the session lasts as long as
 /// the connection.
@@ -63,7 +63,7 @@ impl Session {
     /// # Errors
     /// Fails, closing the connection, if the session has expired or another request interrupts a
     /// re-authentication.
-    pub(crate) fn meet(&self, call: &Call<'_>) -> Result<Option<Outcome>, Refusal> {
+    pub(crate) fn intercept(&self, call: &Call<'_>) -> Result<Option<Outcome>, CloseReason> {
         let Login { mechanism, lifetime_ms: Some(lifetime_ms) } = self.login.get() else { return Ok(None) };
         let now_ms = call.now_ms();
         let age_ms = now_ms - self.began_ms.get();
@@ -72,7 +72,7 @@ impl Session {
             if call.api() != ApiKey::SaslHandshake {
                 let is_over = age_ms > lifetime_ms;
                 return if is_over {
-                    Err(Refusal::Told("the SASL session expired and the client did not re-authenticate"))
+                    Err(CloseReason::Other("the SASL session expired and the client did not re-authenticate"))
                 } else {
                     Ok(None)
                 };
@@ -80,7 +80,7 @@ impl Session {
             if now_ms < self.next_ms.get() {
                 return Ok(None);
             }
-            self.next_ms.set(now_ms + PAUSE_MS);
+            self.next_ms.set(now_ms + MIN_REAUTH_INTERVAL_MS);
             *again = Some(Authenticator::again(mechanism, &call.context.principal.name));
         }
         // Only the token waits for keys, not the acknowledgement of its rejection.
@@ -91,27 +91,27 @@ impl Session {
         if !awaits_token {
             return self.reauthenticate(call).map(Some);
         }
-        let (kept, rules) = (call.keep(), self.listener.now.load_full());
-        Ok(Some(Outcome::Alone(Box::pin(async move {
+        let (kept, rules) = (call.to_owned_call(), self.listener.now.load_full());
+        Ok(Some(Outcome::Exclusive(Box::pin(async move {
             let call = kept.call();
             if let Some(bearer) = rules.bearer() {
                 bearer.prepare(call.frame()).await;
             }
             match call.context.session.as_ref().ok_or(UNEXPECTED)?.reauthenticate(&call)? {
                 Outcome::Reply(reply) => Ok(reply),
-                Outcome::Alone(delayed) | Outcome::Later(delayed) => delayed.await,
-                Outcome::Silence => Err(UNEXPECTED),
+                Outcome::Exclusive(delayed) | Outcome::Delayed(delayed) => delayed.await,
+                Outcome::NoResponse => Err(UNEXPECTED),
             }
         }))))
     }
 
     /// Passes a request to the re-authentication that is in progress.
-    fn reauthenticate(&self, call: &Call<'_>) -> Result<Outcome, Refusal> {
+    fn reauthenticate(&self, call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let (mut again, rules, now_ms) =
             (self.again.borrow_mut(), self.listener.now.load_full(), call.now_ms());
         let (Some(login), Some(sasl)) = (&mut *again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
-        match react(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
+        match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
             Reaction::Answer(answer) => Ok(Outcome::Reply(reply(answer))),
             Reaction::Welcome { answer, mechanism, lifetime_ms, .. } => {
                 *again = None;
@@ -121,7 +121,7 @@ impl Session {
             }
             Reaction::Refused { answer, is_late: true, .. } if !answer.is_empty() => {
                 let delay = sasl.failure_delay;
-                Ok(Outcome::Alone(Box::pin(async move {
+                Ok(Outcome::Exclusive(Box::pin(async move {
                     tokio::time::sleep(delay).await;
                     Ok(Reply { last: true, ..reply(answer) })
                 })))
@@ -132,27 +132,27 @@ impl Session {
 }
 
 /// Counts a failed authentication and logs the reason.
-pub(crate) fn note_failure((services, now_ms): (&Services, i64), peer: &RequestContext, why: &str) {
+pub(crate) fn log_auth_failure((services, now_ms): (&Services, i64), peer: &RequestContext, why: &str) {
     let name = &peer.listener_name;
-    services.quotas.arrivals.authenticated(name, false);
-    if let Some(leave) = services.lines.spend(now_ms) {
+    services.quotas.listener_metrics.authenticated(name, false);
+    if let Some(suppressed) = services.lines.spend(now_ms) {
         let again = if peer.session.is_some() { "re-" } else { "" };
         let (host, port, why) = (peer.address.ip().to_canonical(), peer.address.port(), tame(why));
         info!(
-            "[SocketServer listenerName={name}] Failed {again}authentication with /{host} (port {port}) ({why}){leave}"
+            "[SocketServer listenerName={name}] Failed {again}authentication with /{host} (port {port}) ({why}){suppressed}"
         );
     }
 }
 
 /// A snapshot of the credentials that a listener accepts.
-struct Known<'a> {
+struct Credentials<'a> {
     sasl: &'a Sasl,
     image: Arc<Image>,
     tokens: Option<&'a DelegationTokens>,
     now_ms: i64,
 }
 
-impl Users for Known<'_> {
+impl Users for Credentials<'_> {
     fn password(&self, user: &str) -> Option<&str> {
         self.sasl.passwords.get(user).map(String::as_str)
     }
@@ -183,7 +183,7 @@ fn nonce() -> String {
 
 /// Passes a SASL message to the authenticator. A failure is logged once and immediately, because a client
 /// that guesses passwords may disconnect before the exchange ends.
-pub(crate) fn react(
+pub(crate) fn sasl_step(
     login: &mut Authenticator,
     frame: &[u8],
     (services, now_ms): (&Services, i64),
@@ -192,17 +192,17 @@ pub(crate) fn react(
 ) -> Reaction {
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
-    let users = Known { sasl, image, tokens, now_ms };
+    let users = Credentials { sasl, image, tokens, now_ms };
     let at =
         Surroundings { mechanisms: &sasl.mechanisms, users: &users, nonce: &nonce, decoy: &*DECOY, now_ms };
-    let is_noted = login.refusal().is_some();
+    let is_logged = login.refusal().is_some();
     let reaction = login.receive(frame, at);
     let why = match &reaction {
         Reaction::Refused { why, .. } => Some(why.as_str()),
         _ => login.refusal(),
     };
-    if let Some(why) = why.filter(|_| !is_noted) {
-        note_failure((services, now_ms), peer, why);
+    if let Some(why) = why.filter(|_| !is_logged) {
+        log_auth_failure((services, now_ms), peer, why);
     }
     reaction
 }

@@ -19,7 +19,7 @@ use crate::start_error::StartError;
 const LOGGER: &str = "kafka.authorizer.logger";
 /// The rate limit for logging denials: the burst, and the milliseconds per additional line. It is separate
 /// from the node's other limit so that failed authentications cannot suppress denials.
-const LINES: (u32, i64) = (200, 1_000);
+const DENIAL_LOG_LIMIT: (u32, i64) = (200, 1_000);
 
 /// The authorizer and its cached index of the ACLs.
 pub(crate) struct Authorization {
@@ -44,15 +44,15 @@ impl Authorization {
         if class.is_empty() {
             return Ok(None);
         }
-        let wrong = |key: &str, why: String| StartError::setting(format!("{key}: {why}"));
+        let invalid = |key: &str, why: String| StartError::setting(format!("{key}: {why}"));
         if class != STANDARD_AUTHORIZER {
-            return Err(wrong(
+            return Err(invalid(
                 "authorizer.class.name",
                 format!("cannot load the Java class {class}; only {STANDARD_AUTHORIZER} is supported"),
             ));
         }
         let super_users = SuperUsers::parse(settings.raw("super.users").unwrap_or_default())
-            .map_err(|error| wrong("super.users", error.to_string()))?;
+            .map_err(|error| invalid("super.users", error.to_string()))?;
         let has_peers = config.quorum.voters.len().max(config.quorum.bootstrap_servers.len()) > 1;
         if config.roles.controller
             && has_peers
@@ -64,7 +64,7 @@ impl Authorization {
             );
         }
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
-        let lines = LineBudget::new(LINES.0, LINES.1);
+        let lines = LineBudget::new(DENIAL_LOG_LIMIT.0, DENIAL_LOG_LIMIT.1);
         // Not rate-limited: an operator who enables debug logging wants every line.
         let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", tame(&line.to_string())));
         let authorizer = Authorizer {
@@ -112,8 +112,8 @@ impl Authorization {
 /// Formats a denial for the log, or returns `None` if the rate limit is reached. The text is sanitized
 /// because clients choose the names in it.
 fn audited(lines: &LineBudget, now_ms: i64, denial: fmt::Arguments<'_>) -> Option<String> {
-    let leave = lines.spend(now_ms)?;
-    Some(format!("{}{leave}", tame(&denial.to_string())))
+    let suppressed = lines.spend(now_ms)?;
+    Some(format!("{}{suppressed}", tame(&denial.to_string())))
 }
 
 #[cfg(test)]

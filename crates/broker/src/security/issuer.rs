@@ -1,5 +1,5 @@
-//! How a listener verifies OAUTHBEARER tokens: with the keys of their issuer, which `jwks.rs` caches. Without keys, every
-//! token is rejected.
+//! How a listener verifies OAUTHBEARER tokens: with the keys of their issuer, which `jwks.rs` caches. Without
+//! keys, every token is rejected.
 
 use std::io;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use ottla_security::jaas::Entry;
 use ottla_security::sasl::Identity;
 use ottla_security::sasl::oauthbearer::{Refused, Signed, Unsecured, key_id};
 
-use super::Keys;
+use super::ListenerConfig;
 use super::jwks::{KeyCache, Schedule, Source};
 use crate::start_error::StartError;
 
@@ -30,19 +30,19 @@ pub(crate) struct Issuer {
     cache: KeyCache,
 }
 
-impl Keys<'_> {
+impl ListenerConfig<'_> {
     /// Builds the token verifier from the listener's settings. `entry` is its JAAS login module entry.
     pub(super) fn bearer(&self, entry: Option<&Entry>) -> Result<Bearer, StartError> {
-        let text = |key: &str| self.of_bearer(key).filter(|value| !value.is_empty());
+        let text = |key: &str| self.oauthbearer_value(key).filter(|value| !value.is_empty());
         let Some(url) = text(URL) else {
-            let handler = self.own(&format!("oauthbearer.{HANDLER}")).unwrap_or_default().trim();
+            let handler = self.listener_value(&format!("oauthbearer.{HANDLER}")).unwrap_or_default().trim();
             if !handler.is_empty() && !handler.contains("Unsecured") {
                 let why = format!(
                     "{handler} verifies signatures and needs the issuer's keys: set this key to the URL of its JWKS"
                 );
-                return Err(self.wrong(URL, why));
+                return Err(self.invalid(URL, why));
             }
-            let rules = Unsecured::of(entry).map_err(|why| self.wrong("sasl.jaas.config", why))?;
+            let rules = Unsecured::of(entry).map_err(|why| self.invalid("sasl.jaas.config", why))?;
             return Ok(Bearer::Unsigned(rules));
         };
         let number = |key: &str| text(key).and_then(|value| value.parse::<i64>().ok()).unwrap_or(0).max(0);
@@ -68,9 +68,9 @@ impl Keys<'_> {
             Source::File(url.clone())
         } else {
             let option = |key: &str| entry.and_then(|entry| entry.option(key)).map(str::to_owned);
-            Source::Site(Site::of(&url, &option).map_err(|why| self.wrong(URL, why))?)
+            Source::Site(Site::of(&url, &option).map_err(|why| self.invalid(URL, why))?)
         };
-        let cache = KeyCache::new(url, source, schedule).map_err(|why| self.wrong(URL, why))?;
+        let cache = KeyCache::new(url, source, schedule).map_err(|why| self.invalid(URL, why))?;
         Ok(Bearer::Signed(Box::new(Issuer { rules, cache })))
     }
 }

@@ -5,7 +5,7 @@ use ottla_security::stores::{StoreError, Written};
 use ottla_security::tls::{self, ClientAuth, Peers};
 use tracing::warn;
 
-use super::Keys;
+use super::ListenerConfig;
 use crate::start_error::StartError;
 
 /// The modification times and sizes of a listener's stores; `None` without TLS.
@@ -13,19 +13,23 @@ pub(crate) fn written(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
 ) -> Option<Written> {
-    let keys = Keys { config, listener, protocol };
+    let keys = ListenerConfig { config, listener, protocol };
     protocol.uses_tls().then(|| Written::of(&|key| keys.text(key)))
 }
 
-impl Keys<'_> {
+impl ListenerConfig<'_> {
     pub(super) fn client_auth(&self) -> Result<ClientAuth, StartError> {
         const KEY: &str = "ssl.client.auth";
-        ClientAuth::of_listener(self.own(KEY), self.text(KEY).as_deref(), self.protocol.uses_sasl())
-            .map_err(|error| self.store_error(error))
+        ClientAuth::of_listener(
+            self.listener_value(KEY),
+            self.text(KEY).as_deref(),
+            self.protocol.uses_sasl(),
+        )
+        .map_err(|error| self.store_error(error))
     }
 
     fn store_error(&self, error: StoreError) -> StartError {
-        self.wrong(error.key, error.why)
+        self.invalid(error.key, error.why)
     }
 
     fn peers(&self) -> Peers {
@@ -49,7 +53,8 @@ impl Keys<'_> {
         report.error.map_or(Ok(()), |error| Err(self.store_error(error)))
     }
 
-    /// Checks that the stores may replace the ones in use: the certificate is valid now, and brokers would accept each other.
+    /// Checks that the stores may replace the ones in use: the certificate is valid now, and brokers would
+    /// accept each other.
     pub(super) fn check_replacement(&self) -> Result<(), StartError> {
         if !self.protocol.uses_tls() {
             return Ok(());

@@ -62,7 +62,7 @@ pub(crate) struct Sasl {
 }
 
 /// The node's configuration as seen by one listener, with its `listener.name.*` overrides.
-struct Keys<'a> {
+struct ListenerConfig<'a> {
     config: &'a NodeConfig,
     listener: &'a str,
     protocol: SecurityProtocol,
@@ -75,7 +75,7 @@ pub(crate) fn outgoing(
     (listener, protocol): (&str, SecurityProtocol),
     mechanism_key: &'static str,
 ) -> Result<Security, StartError> {
-    let keys = Keys { config, listener, protocol };
+    let keys = ListenerConfig { config, listener, protocol };
     let mechanism = config.settings().text(mechanism_key).unwrap_or_default();
     let is_scram = matches!(Mechanism::of_name(&mechanism), Some(Mechanism::Scram(_)));
     // A single controller has the SCRAM credentials in its own log, and a broker only needs its password.
@@ -85,26 +85,26 @@ pub(crate) fn outgoing(
              that they must agree on first; use PLAIN or certificates between controllers"
         );
         if config.settings().list("controller.quorum.voters").len() > 1 {
-            return Err(keys.wrong(mechanism_key, why));
+            return Err(keys.invalid(mechanism_key, why));
         }
         if config.settings().list("controller.quorum.bootstrap.servers").len() > 1 {
             warn!("{mechanism_key}: {why}");
         }
     }
     if protocol.uses_sasl() && mechanism == Mechanism::OAuthBearer.name() && mechanism_key == TO_CONTROLLERS {
-        return Err(keys.wrong(
+        return Err(keys.invalid(
             mechanism_key,
             "OAUTHBEARER is not supported for connections to controllers; use PLAIN or certificates",
         ));
     }
     let jaas = format!("{}.sasl.jaas.config", mechanism.to_lowercase());
     let get = |key: &str| match key {
-        _ if key.starts_with("sasl.oauthbearer.") => keys.of_bearer(key),
+        _ if key.starts_with("sasl.oauthbearer.") => keys.oauthbearer_value(key),
         "sasl.mechanism" => Some(mechanism.clone()),
-        "sasl.jaas.config" => keys.own(&jaas).map(str::to_owned),
+        "sasl.jaas.config" => keys.listener_value(&jaas).map(str::to_owned),
         other => keys.text(other),
     };
-    Security::load(protocol, &get).map_err(|error| keys.wrong(mechanism_key, error))
+    Security::load(protocol, &get).map_err(|error| keys.invalid(mechanism_key, error))
 }
 
 /// Validates and reloads the key stores for new connections to other nodes.
@@ -113,9 +113,9 @@ pub(crate) fn renewed(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
 ) -> Result<(), StartError> {
-    let keys = Keys { config, listener, protocol };
+    let keys = ListenerConfig { config, listener, protocol };
     keys.check_replacement()?;
-    security.renew(&|key| keys.text(key)).map_err(|error| keys.wrong("ssl.keystore.location", error))
+    security.renew(&|key| keys.text(key)).map_err(|error| keys.invalid("ssl.keystore.location", error))
 }
 
 /// Returns the principal of this node's certificate on the listener, or `User:ANONYMOUS` if there is none.
@@ -123,11 +123,11 @@ pub(crate) fn own_certificate(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
 ) -> Result<Principal, StartError> {
-    let keys = Keys { config, listener, protocol };
+    let keys = ListenerConfig { config, listener, protocol };
     if !protocol.uses_tls() {
         return Ok(Principal::anonymous());
     }
-    let store = KeyStore::load(&|key| keys.text(key)).map_err(|error| keys.wrong(error.key, error.why))?;
+    let store = KeyStore::load(&|key| keys.text(key)).map_err(|error| keys.invalid(error.key, error.why))?;
     let user = store.and_then(|store| keys.mapping().ok()?.name(&store.name()?));
     Ok(user.map_or_else(Principal::anonymous, |user| Principal::user(&user)))
 }
@@ -135,9 +135,9 @@ pub(crate) fn own_certificate(
 /// The config key of the SASL mechanism for connections to controllers.
 const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
-impl<'a> Keys<'a> {
-    fn of(config: &'a NodeConfig, listener: &'a Listener) -> Keys<'a> {
-        Keys { config, listener: &listener.name, protocol: listener.protocol }
+impl<'a> ListenerConfig<'a> {
+    fn of(config: &'a NodeConfig, listener: &'a Listener) -> ListenerConfig<'a> {
+        ListenerConfig { config, listener: &listener.name, protocol: listener.protocol }
     }
 
     fn text(&self, key: &str) -> Option<String> {
@@ -148,21 +148,22 @@ impl<'a> Keys<'a> {
     fn mapping(&self) -> Result<PrincipalMapping, StartError> {
         const RULES: &str = "ssl.principal.mapping.rules";
         PrincipalMapping::parse(&self.text(RULES).unwrap_or_default())
-            .map_err(|error| self.wrong(RULES, error))
+            .map_err(|error| self.invalid(RULES, error))
     }
 
     /// Returns the value set with this listener's prefix, ignoring the node-wide value.
-    fn own(&self, key: &str) -> Option<&str> {
+    fn listener_value(&self, key: &str) -> Option<&str> {
         self.config.settings().raw(&format!("listener.name.{}.{key}", self.listener.to_lowercase()))
     }
 
     /// Returns the listener's OAUTHBEARER-specific value, falling back to the listener or node value.
-    fn of_bearer(&self, key: &str) -> Option<String> {
-        let own = self.own(&format!("oauthbearer.{key}")).map(|value| value.trim().to_owned());
-        own.or_else(|| ottla_config::keys::node_key(key).and_then(|_| self.text(key)))
+    fn oauthbearer_value(&self, key: &str) -> Option<String> {
+        let listener_value =
+            self.listener_value(&format!("oauthbearer.{key}")).map(|value| value.trim().to_owned());
+        listener_value.or_else(|| ottla_config::keys::node_key(key).and_then(|_| self.text(key)))
     }
 
-    fn wrong(&self, key: &str, why: impl std::fmt::Display) -> StartError {
+    fn invalid(&self, key: &str, why: impl std::fmt::Display) -> StartError {
         StartError::setting(format!("listener {}: {key}: {why}", self.listener))
     }
 }
@@ -177,7 +178,7 @@ impl ListenerSecurity {
             return Ok(None);
         }
         let rules = Rules::of(config, listener)?.started(None)?;
-        Keys::of(config, listener).check_stores()?;
+        ListenerConfig::of(config, listener).check_stores()?;
         if matches!(rules.sasl, Some(Sasl { bearer: Some(Bearer::Unsigned(_)), .. })) {
             warn!(
                 "listener {} accepts unsigned OAUTHBEARER tokens, which is safe only in tests; set sasl.oauthbearer.jwks.endpoint.url",
@@ -194,7 +195,7 @@ impl ListenerSecurity {
     }
 
     fn replacement(&self, config: &NodeConfig) -> Result<Rules, StartError> {
-        Keys::of(config, &self.listener).check_replacement()?;
+        ListenerConfig::of(config, &self.listener).check_replacement()?;
         Rules::of(config, &self.listener)
     }
 
@@ -224,17 +225,17 @@ impl Rules {
     }
 
     fn of(config: &NodeConfig, listener: &Listener) -> Result<Rules, StartError> {
-        let keys = Keys::of(config, listener);
+        let keys = ListenerConfig::of(config, listener);
         let mapping = keys.mapping()?;
         let tls = if listener.protocol.uses_tls() { Some(keys.tls()?) } else { None };
         let sasl = if listener.protocol.uses_sasl() { Some(keys.sasl()?) } else { None };
         let for_people = tls.as_ref().map(|_| tls::server(&|key| keys.text(key), ClientAuth::None));
-        let for_people = for_people.transpose().map_err(|error| keys.wrong(error.key, error.why))?;
+        let for_people = for_people.transpose().map_err(|error| keys.invalid(error.key, error.why))?;
         Ok(Rules { tls, mapping, sasl, client: keys.client()?, for_people })
     }
 }
 
-impl Keys<'_> {
+impl ListenerConfig<'_> {
     /// Returns the settings for an in-process client. It trusts the listener's trust store if there is one,
     /// and otherwise the listener's own certificates.
     fn client(&self) -> Result<Vec<(String, String)>, StartError> {
@@ -253,7 +254,7 @@ impl Keys<'_> {
             take("ssl.truststore.type");
             take("ssl.truststore.password");
         } else if let Some(store) =
-            KeyStore::load(&|key| self.text(key)).map_err(|error| self.wrong(error.key, error.why))?
+            KeyStore::load(&|key| self.text(key)).map_err(|error| self.invalid(error.key, error.why))?
         {
             settings.push(("ssl.truststore.type".to_owned(), "PEM".to_owned()));
             settings.push(("ssl.truststore.certificates".to_owned(), store.certificates()));
@@ -263,7 +264,7 @@ impl Keys<'_> {
 
     fn tls(&self) -> Result<tls::Server, StartError> {
         tls::Server::load(&|key| self.text(key), self.client_auth()?)
-            .map_err(|error| self.wrong(error.key, error.why))
+            .map_err(|error| self.invalid(error.key, error.why))
     }
 
     fn sasl(&self) -> Result<Sasl, StartError> {
@@ -276,18 +277,21 @@ impl Keys<'_> {
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             let mechanism = Mechanism::of_name(name).ok_or_else(|| {
                 let known: Vec<&str> = Mechanism::ALL.iter().map(|mechanism| mechanism.name()).collect();
-                self.wrong(
+                self.invalid(
                     MECHANISMS,
                     format!("{name} is not supported; the supported mechanisms are {}", known.join(", ")),
                 )
             })?;
             let of_mechanism = |key: &str| format!("{}.{key}", name.to_lowercase());
-            let own = self.own(&of_mechanism(REAUTHENTICATION)).map(str::to_owned);
-            let session_ms = own.or_else(|| self.text(REAUTHENTICATION)).unwrap_or_default();
+            let listener_value = self.listener_value(&of_mechanism(REAUTHENTICATION)).map(str::to_owned);
+            let session_ms = listener_value.or_else(|| self.text(REAUTHENTICATION)).unwrap_or_default();
             let session_ms = session_ms.trim().parse::<i64>().unwrap_or(0).max(0);
             let key = of_mechanism("sasl.jaas.config");
-            let entry =
-                self.own(&key).map(Entry::parse).transpose().map_err(|error| self.wrong(&key, error))?;
+            let entry = self
+                .listener_value(&key)
+                .map(Entry::parse)
+                .transpose()
+                .map_err(|error| self.invalid(&key, error))?;
             if mechanism == Mechanism::OAuthBearer {
                 bearer = Some(self.bearer(entry.as_ref())?);
             }
@@ -298,7 +302,7 @@ impl Keys<'_> {
                     Mechanism::OAuthBearer => OAUTHBEARER_MODULE,
                 };
                 if entry.module != module {
-                    return Err(self.wrong(
+                    return Err(self.invalid(
                         &key,
                         format!("{} is not a login module for {name}; use {module}", entry.module),
                     ));
@@ -309,7 +313,7 @@ impl Keys<'_> {
                 }
             } else if mechanism == Mechanism::Plain {
                 let prefix = self.listener.to_lowercase();
-                return Err(self.wrong(
+                return Err(self.invalid(
                     &key,
                     format!(
                         "PLAIN has no users: Could not find a 'KafkaServer' or '{prefix}.KafkaServer' entry in the JAAS configuration. \
@@ -320,7 +324,7 @@ impl Keys<'_> {
             mechanisms.push((mechanism, session_ms));
         }
         if mechanisms.is_empty() {
-            return Err(self.wrong(MECHANISMS, "a SASL listener needs at least one mechanism"));
+            return Err(self.invalid(MECHANISMS, "a SASL listener needs at least one mechanism"));
         }
         let settings = self.config.settings();
         Ok(Sasl {

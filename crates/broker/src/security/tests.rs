@@ -20,12 +20,12 @@ fn security(protocol: &str, lines: &str) -> Result<Option<Arc<Rules>>, String> {
 }
 
 #[test]
-fn a_plaintext_listener_has_nothing_of_it() {
+fn plaintext_listener_has_no_security_config() {
     assert!(security("PLAINTEXT", "").unwrap().is_none());
 }
 
 #[test]
-fn what_is_not_served_is_refused_by_its_key() {
+fn invalid_settings_are_rejected_with_their_key() {
     let refused =
         |protocol: &str, lines: &str| security(protocol, lines).err().expect("the configuration is rejected");
     let text = refused("SASL_PLAINTEXT", "");

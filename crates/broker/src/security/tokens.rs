@@ -25,11 +25,11 @@ pub(crate) struct DelegationTokens {
     max_lifetime_ms: i64,
     renewal_ms: i64,
     pub(crate) sweep_ms: u64,
-    known: Mutex<Known>,
+    cache: Mutex<TokenCache>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct TokenCache {
     ids: HashMap<Vec<u8>, String>,
     credentials: HashMap<(Hash, String), Credential>,
 }
@@ -44,7 +44,7 @@ impl DelegationTokens {
             max_lifetime_ms: settings.long("delegation.token.max.lifetime.ms"),
             renewal_ms: settings.long("delegation.token.expiry.time.ms"),
             sweep_ms: settings.long("delegation.token.expiry.check.interval.ms").max(1) as u64,
-            known: Mutex::default(),
+            cache: Mutex::default(),
         }))
     }
 
@@ -65,15 +65,15 @@ impl DelegationTokens {
 
     /// Returns the id of the token with this HMAC.
     pub(crate) fn id_of(&self, image: &Image, hmac: &[u8]) -> Option<String> {
-        let mut known = self.known.lock();
-        if !known.ids.contains_key(hmac) {
-            known.ids.retain(|_, id| image.tokens.contains_key(id));
-            let met: HashSet<&String> = known.ids.values().collect();
-            let new = image.tokens.keys().filter(|id| !met.contains(id));
+        let mut cache = self.cache.lock();
+        if !cache.ids.contains_key(hmac) {
+            cache.ids.retain(|_, id| image.tokens.contains_key(id));
+            let cached: HashSet<&String> = cache.ids.values().collect();
+            let new = image.tokens.keys().filter(|id| !cached.contains(id));
             let new: Vec<_> = new.map(|id| (self.secret.hmac(id), id.clone())).collect();
-            known.ids.extend(new);
+            cache.ids.extend(new);
         }
-        known.ids.get(hmac).filter(|id| image.tokens.contains_key(*id)).cloned()
+        cache.ids.get(hmac).filter(|id| image.tokens.contains_key(*id)).cloned()
     }
 
     /// Returns the SCRAM credential, owner and remaining lifetime of a token, or `None` if it is unknown or
@@ -83,15 +83,15 @@ impl DelegationTokens {
         let owner = token.owner.strip_prefix(USER)?.to_owned();
         let lifetime_ms = token.expiration_timestamp.saturating_sub(now_ms).max(1);
         let key = (hash, token_id.to_owned());
-        let met = self.known.lock().credentials.get(&key).cloned();
-        let credential = met.unwrap_or_else(|| {
+        let cached = self.cache.lock().credentials.get(&key).cloned();
+        let credential = cached.unwrap_or_else(|| {
             let random = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
             let credential = self.secret.credential(hash, token_id, salt(&random));
-            let mut known = self.known.lock();
-            if known.credentials.len() == known.credentials.capacity() {
-                known.credentials.retain(|(_, id), _| image.tokens.contains_key(id));
+            let mut cache = self.cache.lock();
+            if cache.credentials.len() == cache.credentials.capacity() {
+                cache.credentials.retain(|(_, id), _| image.tokens.contains_key(id));
             }
-            known.credentials.entry(key).or_insert(credential).clone()
+            cache.credentials.entry(key).or_insert(credential).clone()
         });
         Some(Token { credential, owner, lifetime_ms })
     }
@@ -109,7 +109,7 @@ mod tests {
             max_lifetime_ms: 10,
             renewal_ms: 5,
             sweep_ms: 1,
-            known: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
@@ -135,11 +135,11 @@ mod tests {
         assert_eq!(tokens.id_of(&image, &hmac), None);
         put(&mut image, "other", 1);
         assert_eq!(tokens.id_of(&image, &hmac), None);
-        assert_eq!(tokens.known.lock().ids.len(), 1, "deleted tokens are evicted");
+        assert_eq!(tokens.cache.lock().ids.len(), 1, "deleted tokens are evicted");
     }
 
     #[test]
-    fn who_holds_it_is_its_owner_until_it_expires() {
+    fn token_authenticates_as_its_owner_until_it_expires() {
         let (tokens, mut image) = (tokens(), Image::default());
         put(&mut image, "t", 1_000);
         let login = |now_ms| tokens.login(&image, Hash::Sha256, "t", now_ms);

@@ -26,11 +26,11 @@ use crate::metrics::line_budget::LineBudget;
 use crate::partition::ReplicaManager;
 
 /// The maximum number of offset ranges processed together.
-const MOST: usize = 1_000;
+const MAX_RANGES: usize = 1_000;
 /// The initial and maximum retry backoff. It doubles after each attempt.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 /// The request timeout, and the total time for which a batch is retried.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes to the dead-letter queues of groups.
 pub(crate) struct DeadLetterQueues {
@@ -50,10 +50,10 @@ struct Queue {
 impl DeadLetterQueues {
     /// Writes dead letters until the node stops.
     pub(crate) async fn run(self, manager: Arc<SharePartitionManager>) {
-        let Some(mut given_up) = manager.given_up() else { return };
+        let Some(mut dead_letters) = manager.dead_letters() else { return };
         let queues = Arc::new(self);
         let mut together = Vec::new();
-        while given_up.recv_many(&mut together, MOST).await > 0 {
+        while dead_letters.recv_many(&mut together, MAX_RANGES).await > 0 {
             let mut of_each: HashMap<SharePartitionKey, Vec<DeadLetters>> = HashMap::new();
             for (key, letters) in together.drain(..) {
                 of_each.entry(key).or_default().push(letters);
@@ -66,10 +66,10 @@ impl DeadLetterQueues {
                     let config = manager.config(&key.group_id);
                     let written = queues.write(share.clone(), config, letters.clone()).await;
                     if let Err(why) = written
-                        && let Some(leave) = queues.lines.spend(wall_ms())
+                        && let Some(suppressed) = queues.lines.spend(wall_ms())
                     {
                         warn!(
-                            "failed to write records of {key} to the dead-letter queue: {why}; archiving them anyway{leave}"
+                            "failed to write records of {key} to the dead-letter queue: {why}; archiving them anyway{suppressed}"
                         );
                     }
                     manager.store(&share, share.dead_lettered(&letters));
@@ -124,16 +124,16 @@ impl DeadLetterQueues {
     /// Creates the topic by sending CreateTopics to this node, as a client would.
     async fn create(&self, topic: &str) -> Result<(), String> {
         let node = self.replicas.node_id();
-        let answer = self.inter_broker.call(node, request_for(topic)).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let told = answer.topics.into_iter().next().unwrap_or_default();
-        if ![0, ErrorCode::TopicAlreadyExists.code()].contains(&told.error_code) {
-            let error = ErrorCode::from_i16(told.error_code).unwrap_or(ErrorCode::UnknownServerError);
-            return Err(told.error_message.unwrap_or_else(|| error.to_string()));
+        let response = self.inter_broker.call(node, request_for(topic)).await;
+        let response = response.map_err(|error| error.to_string())?;
+        let result = response.topics.into_iter().next().unwrap_or_default();
+        if ![0, ErrorCode::TopicAlreadyExists.code()].contains(&result.error_code) {
+            let error = ErrorCode::from_i16(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
+            return Err(result.error_message.unwrap_or_else(|| error.to_string()));
         }
         let since = Instant::now();
-        while self.replicas.image().topics.by_name(topic).is_none() && since.elapsed() < PATIENCE {
-            sleep(PAUSES.0).await;
+        while self.replicas.image().topics.by_name(topic).is_none() && since.elapsed() < REQUEST_TIMEOUT {
+            sleep(BACKOFF.0).await;
         }
         Ok(())
     }
@@ -164,18 +164,18 @@ impl DeadLetterQueues {
         };
         let request = ProduceRequest {
             acks: -1,
-            timeout_ms: PATIENCE.as_millis() as i32,
+            timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
             topic_data: vec![topic],
             ..Default::default()
         };
-        let (mut pause, since) = (PAUSES.0, Instant::now());
+        let (mut pause, since) = (BACKOFF.0, Instant::now());
         loop {
             let Err(error) = self.send_once(queue, request.clone()).await else { return Ok(()) };
-            if !may_pass(error) || since.elapsed() > PATIENCE {
+            if !is_retriable(error) || since.elapsed() > REQUEST_TIMEOUT {
                 return Err(format!("partition {} of topic {}: {error}", queue.partition, queue.name));
             }
             sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            pause = (pause * 2).min(BACKOFF.1);
         }
     }
 
@@ -186,9 +186,9 @@ impl DeadLetterQueues {
         if !partition.has_leader() {
             return Err(ErrorCode::LeaderNotAvailable);
         }
-        let answer = self.inter_broker.call(partition.leader, request).await?;
-        let told = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
-        let code = told.map_or(ErrorCode::UnknownServerError.code(), |told| told.error_code);
+        let response = self.inter_broker.call(partition.leader, request).await?;
+        let result = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+        let code = result.map_or(ErrorCode::UnknownServerError.code(), |result| result.error_code);
         match ErrorCode::from_i16(code) {
             Some(ErrorCode::None) => Ok(()),
             error => Err(error.unwrap_or(ErrorCode::UnknownServerError)),
@@ -212,12 +212,12 @@ fn request_for(topic: &str) -> CreateTopicsRequest {
         configs,
         ..Default::default()
     };
-    let timeout_ms = PATIENCE.as_millis() as i32;
+    let timeout_ms = REQUEST_TIMEOUT.as_millis() as i32;
     CreateTopicsRequest { topics: vec![topic], timeout_ms, ..Default::default() }
 }
 
 /// Returns whether the error is retriable. The leader of a newly created queue may not know the topic yet.
-fn may_pass(error: ErrorCode) -> bool {
+fn is_retriable(error: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(
         error,
@@ -241,8 +241,8 @@ mod tests {
     #[test]
     fn a_batch_is_sent_again_to_a_leader_that_does_not_know_the_new_queue() {
         for error in [ErrorCode::UnknownTopicId, ErrorCode::UnknownTopicOrPartition] {
-            assert!(may_pass(error), "{error}");
+            assert!(is_retriable(error), "{error}");
         }
-        assert!(!may_pass(ErrorCode::MessageTooLarge));
+        assert!(!is_retriable(ErrorCode::MessageTooLarge));
     }
 }

@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::SharePartitionManager;
 use super::group_config::ShareGroupConfig;
-use super::response::{Told, response};
-use super::share_partition_manager::{Said, heard};
+use super::response::{PartitionResult, response};
+use super::share_partition_manager::{PartitionAcks, wait_for_acks};
 use crate::partition::wait::Parked;
-use crate::reply::{Refusal, Reply, ReplyTo};
+use crate::reply::{CloseReason, Reply, ReplyTo};
 
 /// The parameters that apply to a whole ShareFetch request.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct ShareFetchParams {
     pub(crate) max_bytes: usize,
     pub(crate) wanted: Wanted,
     /// Whether to acquire no records, because the request closes the session or only renews locks.
-    pub(crate) takes_none: bool,
+    pub(crate) skips_acquire: bool,
     /// Whether the request closes the share session.
     pub(crate) is_last: bool,
 }
@@ -42,78 +42,85 @@ pub(crate) struct DelayedShareFetch {
     /// The session's other partitions, with the error that prevents reading them.
     pub(crate) forbidden: Vec<((Uuid, i32), ErrorCode)>,
     /// The acknowledgements per partition, or their validation errors.
-    pub(crate) acknowledged: Vec<Said>,
+    pub(crate) acknowledged: Vec<PartitionAcks>,
 }
 
 /// The results of one attempt to acquire records.
 #[derive(Default)]
-struct Found {
-    told: HashMap<(Uuid, i32), Told>,
+struct Acquisition {
+    result: HashMap<(Uuid, i32), PartitionResult>,
     /// Whether there are records or errors to return.
-    is_news: bool,
+    has_result: bool,
 }
 
 impl DelayedShareFetch {
     /// Applies the acknowledgements, waits for records and builds the response.
-    pub(crate) async fn run(self) -> Result<Reply, Refusal> {
+    pub(crate) async fn run(self) -> Result<Reply, CloseReason> {
         // Acquiring records does not wait until the acknowledgements are persisted.
-        let said = self.manager.say(&self.params.owner, &self.acknowledged);
+        let acks = self.manager.apply_acks(&self.params.owner, &self.acknowledged);
         let config = self.manager.config(&self.params.owner.group_id);
-        let mut found = if self.params.takes_none { Found::default() } else { self.wait(&config).await };
-        let mut acknowledged: HashMap<_, _> = heard(said).await.into_iter().collect();
+        let mut found =
+            if self.params.skips_acquire { Acquisition::default() } else { self.wait(&config).await };
+        let mut acknowledged: HashMap<_, _> = wait_for_acks(acks).await.into_iter().collect();
         if self.params.is_last {
             self.manager.close(&self.params.owner);
         }
         let mut partitions = Vec::new();
         for partition in &self.partitions {
             let at = (partition.topic_id, partition.partition);
-            let mut told = found.told.remove(&at).unwrap_or_default();
-            told.acknowledged = acknowledged.remove(&at);
-            let is_news = told.taken.is_some() || told.error.is_some() || told.acknowledged.is_some();
-            if is_news || !partition.is_known {
-                self.manager.told(&self.params.owner, at.0, at.1);
-                partitions.push((at, told));
+            let mut result = found.result.remove(&at).unwrap_or_default();
+            result.acknowledged = acknowledged.remove(&at);
+            let has_result =
+                result.taken.is_some() || result.error.is_some() || result.acknowledged.is_some();
+            if has_result || !partition.is_known {
+                self.manager.mark_sent(&self.params.owner, at.0, at.1);
+                partitions.push((at, result));
             }
         }
         for (at, error) in &self.forbidden {
             let (error, acknowledged) = (Some(*error), acknowledged.remove(at));
-            partitions.push((*at, Told { error, acknowledged, ..Told::default() }));
+            partitions.push((*at, PartitionResult { error, acknowledged, ..PartitionResult::default() }));
         }
         // Also report acknowledgements for partitions that have left the session.
         let others = acknowledged.into_iter();
-        partitions.extend(
-            others.map(|(at, outcome)| (at, Told { acknowledged: Some(outcome), ..Told::default() })),
-        );
+        partitions.extend(others.map(|(at, outcome)| {
+            (at, PartitionResult { acknowledged: Some(outcome), ..PartitionResult::default() })
+        }));
         let image = self.manager.replicas().image();
         let ShareFetchParams { to, listener_name, .. } = &self.params;
         response(*to, &image, listener_name, config.settings.lock_ms, partitions)
     }
 
     /// Tries to acquire records until there is a result or `max_wait_ms` expires.
-    async fn wait(&self, config: &ShareGroupConfig) -> Found {
-        let found = self.look(config, None, self.params.max_wait_ms == 0);
-        if found.is_news || self.params.max_wait_ms == 0 {
+    async fn wait(&self, config: &ShareGroupConfig) -> Acquisition {
+        let found = self.try_acquire(config, None, self.params.max_wait_ms == 0);
+        if found.has_result || self.params.max_wait_ms == 0 {
             return found;
         }
         let deadline = Instant::now() + Duration::from_millis(self.params.max_wait_ms);
         loop {
             let parked = Parked::new();
-            let found = self.look(config, Some(&parked), false);
-            if found.is_news {
+            let found = self.try_acquire(config, Some(&parked), false);
+            if found.has_result {
                 return found;
             }
             if timeout_at(deadline, parked.woken()).await.is_err() {
-                return self.look(config, None, true);
+                return self.try_acquire(config, None, true);
             }
         }
     }
 
-    /// Acquires the available records if they reach `min_bytes` or `must_do` is set. Later changes wake
-    /// `parked`.
-    fn look(&self, config: &ShareGroupConfig, parked: Option<&Arc<Parked>>, must_do: bool) -> Found {
+    /// Acquires the available records if they reach `min_bytes` or `ignore_min_bytes` is set. Later changes
+    /// wake `parked`.
+    fn try_acquire(
+        &self,
+        config: &ShareGroupConfig,
+        parked: Option<&Arc<Parked>>,
+        ignore_min_bytes: bool,
+    ) -> Acquisition {
         let ShareFetchParams { owner, min_bytes, max_bytes, .. } = &self.params;
         let mut wanted = self.params.wanted;
-        let mut found = Found::default();
+        let mut found = Acquisition::default();
         let mut shares = Vec::with_capacity(self.partitions.len());
         for partition in &self.partitions {
             let at = (partition.topic_id, partition.partition);
@@ -125,10 +132,10 @@ impl DelayedShareFetch {
                     }
                     shares.push((at, share));
                 }
-                Err(error) => found.refuse(at, error),
+                Err(error) => found.fail(at, error),
             }
         }
-        if *min_bytes > 1 && !must_do && !found.is_news {
+        if *min_bytes > 1 && !ignore_min_bytes && !found.has_result {
             let waiting: usize =
                 shares.iter().map(|(_, share)| share.waiting_bytes(*max_bytes, config)).sum();
             if waiting < *min_bytes {
@@ -151,19 +158,19 @@ impl DelayedShareFetch {
                     bytes_left = bytes_left.saturating_sub(taken.slice.len());
                     share.partition.traffic().bytes_out.add(taken.slice.len() as u64);
                     self.manager.schedule(share.next_deadline());
-                    found.is_news = true;
-                    found.told.entry(at).or_default().taken = Some(taken);
+                    found.has_result = true;
+                    found.result.entry(at).or_default().taken = Some(taken);
                 }
-                Err(error) => found.refuse(at, error),
+                Err(error) => found.fail(at, error),
             }
         }
         found
     }
 }
 
-impl Found {
-    fn refuse(&mut self, at: (Uuid, i32), error: ErrorCode) {
-        self.is_news = true;
-        self.told.entry(at).or_default().error = Some(error);
+impl Acquisition {
+    fn fail(&mut self, at: (Uuid, i32), error: ErrorCode) {
+        self.has_result = true;
+        self.result.entry(at).or_default().error = Some(error);
     }
 }

@@ -17,7 +17,7 @@ use crate::metadata::cache::MetadataCache;
 use crate::share::has_dead_letters;
 
 /// The maximum number of cached group configurations.
-const MOST: usize = 10_000;
+const MAX_CACHED_GROUPS: usize = 10_000;
 
 /// `share.auto.offset.reset`: where a group starts in a partition that it has no state for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,13 +56,13 @@ pub(crate) struct ShareGroupConfig {
 /// The configurations of this node's share groups.
 #[derive(Default)]
 pub(super) struct ShareGroupConfigs {
-    known: Mutex<HashMap<String, Arc<ShareGroupConfig>>>,
+    cache: Mutex<HashMap<String, Arc<ShareGroupConfig>>>,
 }
 
 impl ShareGroupConfigs {
     /// Clears the cache after a configuration change.
     pub(super) fn changed(&self) {
-        self.known.lock().clear();
+        self.cache.lock().clear();
     }
 
     pub(super) fn of(
@@ -71,15 +71,15 @@ impl ShareGroupConfigs {
         metadata: &MetadataCache,
         group_id: &str,
     ) -> Arc<ShareGroupConfig> {
-        let mut known = self.known.lock();
-        if let Some(found) = known.get(group_id) {
+        let mut cache = self.cache.lock();
+        if let Some(found) = cache.get(group_id) {
             return found.clone();
         }
         let image = metadata.image();
         let own = image.configs.of(&ConfigResource::new(GROUP, group_id)).map(|own| Overrides::clone(own));
         let found = Arc::new(read(config, &own.unwrap_or_default(), has_dead_letters(&image)));
-        if known.len() < MOST {
-            known.insert(group_id.to_owned(), found.clone());
+        if cache.len() < MAX_CACHED_GROUPS {
+            cache.insert(group_id.to_owned(), found.clone());
         }
         found
     }

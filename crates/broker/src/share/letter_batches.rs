@@ -44,8 +44,8 @@ impl LetterBatches {
                 None => self.read(&range),
             };
             let content = found.records.get(&range.first);
-            let told = self.told(&range);
-            let headers = told.each_ref().map(|(key, value)| Header { key, value: Some(value) });
+            let header_values = self.header_values(&range);
+            let headers = header_values.each_ref().map(|(key, value)| Header { key, value: Some(value) });
             let record = NewRecord {
                 timestamp: wall_ms(),
                 key: content.and_then(|(key, _)| key.as_deref()),
@@ -79,17 +79,17 @@ impl LetterBatches {
         if !self.config.copies_dead_letters {
             return Originals { through: range.last, ..Default::default() };
         }
-        let most = self.max_bytes.saturating_sub(HEADERS);
-        let mut found = self.share.originals(range.first, range.last, most, &self.config);
+        let max_bytes = self.max_bytes.saturating_sub(HEADERS);
+        let mut found = self.share.originals(range.first, range.last, max_bytes, &self.config);
         found.through = found.through.clamp(range.first, range.last);
         found
     }
 
     /// Returns the headers for the range's first record, with Kafka's names.
-    fn told(&self, range: &DeadLetters) -> [(&'static [u8], Vec<u8>); 6] {
-        let is_often = range.delivery_count >= self.config.settings.delivery_limit;
+    fn header_values(&self, range: &DeadLetters) -> [(&'static [u8], Vec<u8>); 6] {
+        let has_reached_limit = range.delivery_count >= self.config.settings.delivery_limit;
         // The cause is not persisted, so it is inferred after a leader change.
-        let cause = range.cause.unwrap_or(match is_often {
+        let cause = range.cause.unwrap_or(match has_reached_limit {
             true => DeadLetterCause::Undelivered,
             false => DeadLetterCause::Rejected,
         });

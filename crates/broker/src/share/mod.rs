@@ -25,7 +25,7 @@ pub(crate) use persister::Persister;
 pub(crate) use response::leader_of;
 pub(crate) use share_coordinator::{ShareCoordinator, delete_unneeded};
 pub(crate) use share_partition::ShareFigures;
-pub(crate) use share_partition_manager::{Said, SharePartitionManager};
+pub(crate) use share_partition_manager::{PartitionAcks, SharePartitionManager};
 
 use ottla_metadata::Image;
 

@@ -24,12 +24,13 @@ pub(super) struct Originals {
 }
 
 impl LedSharePartition {
-    /// Reads up to `most` bytes of the records from `first` to `last`. The caller reads again for the rest.
+    /// Reads up to `max_bytes` bytes of the records from `first` to `last`. The caller reads again for the
+    /// rest.
     pub(super) fn originals(
         &self,
         first: i64,
         last: i64,
-        most: usize,
+        max_bytes: usize,
         config: &ShareGroupConfig,
     ) -> Originals {
         let none = Originals { records: BTreeMap::new(), through: last };
@@ -39,7 +40,7 @@ impl LedSharePartition {
             None => Ok(Vec::new()),
         });
         match bytes {
-            Ok(bytes) => pick(&bytes, first, last, most),
+            Ok(bytes) => pick(&bytes, first, last, max_bytes),
             Err(why) => {
                 debug!("failed to read {} from offset {first} for its dead-letter queue: {why}", self.key);
                 none
@@ -48,8 +49,8 @@ impl LedSharePartition {
     }
 }
 
-/// Extracts up to `most` bytes of the records from `first` to `last` from these batches.
-fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
+/// Extracts up to `max_bytes` bytes of the records from `first` to `last` from these batches.
+fn pick(bytes: &[u8], first: i64, last: i64, max_bytes: usize) -> Originals {
     let mut found = Originals { records: BTreeMap::new(), through: last };
     let (mut decompressor, mut taken, mut end) = (Decompressor::new(), 0, first);
     for batch in BatchIter::new(bytes).map_while(Result::ok) {
@@ -60,7 +61,7 @@ fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
         end = end.max(header.next_offset());
         let is_plain = header.compression() == Some(Compression::None);
         // Bound the decompressed size, which is not known in advance.
-        let cap = if is_plain { bytes.len() } else { most };
+        let cap = if is_plain { bytes.len() } else { max_bytes };
         if header.is_control() {
             continue;
         }
@@ -68,11 +69,11 @@ fn pick(bytes: &[u8], first: i64, last: i64, most: usize) -> Originals {
         let wanted = |offset: &i64| (first..=last).contains(offset);
         for record in records.map_while(Result::ok).filter(|record| wanted(&record.offset)) {
             let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
-            if size > most {
+            if size > max_bytes {
                 // The queue would reject it.
                 continue;
             }
-            if taken + size > most {
+            if taken + size > max_bytes {
                 found.through = record.offset - 1;
                 return found;
             }
@@ -119,19 +120,19 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_is_asked_for_again() {
+    fn records_over_the_limit_are_left_for_the_next_read() {
         let log = batch(0, &["aaaa", "bbbb", "cccc"], Compression::None);
-        let most = log.len();
-        assert_eq!(pick(&log, 0, 2, most).records.len(), 3);
-        let log = [log, batch(3, &[&"d".repeat(most - 5)], Compression::None)].concat();
-        let found = pick(&log, 0, 3, most);
+        let max_bytes = log.len();
+        assert_eq!(pick(&log, 0, 2, max_bytes).records.len(), 3);
+        let log = [log, batch(3, &[&"d".repeat(max_bytes - 5)], Compression::None)].concat();
+        let found = pick(&log, 0, 3, max_bytes);
         assert_eq!((found.records.len(), found.through), (3, 2));
-        let found = pick(&log, 3, 3, most);
+        let found = pick(&log, 3, 3, max_bytes);
         assert_eq!((found.records.len(), found.through), (1, 3));
     }
 
     #[test]
-    fn what_is_cut_off_or_gone_stops_nobody() {
+    fn truncated_or_deleted_records_are_skipped() {
         let log = [batch(0, &["a"], Compression::None), batch(1, &["b"], Compression::None)].concat();
         let cut = pick(&log[..log.len() - 1], 0, 1, 100);
         assert_eq!((values(&cut), cut.through), (vec![(0, "a")], 0));

@@ -18,9 +18,9 @@ use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
 
 /// The initial and maximum backoff while the coordinator is unavailable. It doubles after each attempt.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// How long to retry while the coordinator is unavailable.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads and writes the persistent state of share partitions.
 pub(crate) struct Persister {
@@ -40,8 +40,8 @@ impl Persister {
         Persister { config, metadata, coordinator, inter_broker }
     }
 
-    /// Whether share state is stored at all. Without that it lives only in the memory of the partitions' leaders, and
-    /// `__share_group_state` is not needed.
+    /// Whether share state is stored at all. Without that it lives only in the memory of the partitions'
+    /// leaders, and `__share_group_state` is not needed.
     pub(crate) fn stores_state(&self) -> bool {
         let class =
             self.config.file().settings().text("group.share.persister.class.name").unwrap_or_default();
@@ -55,26 +55,26 @@ impl Persister {
     }
 
     /// Sends a request to the coordinator, retrying until the timeout while the coordinator is unavailable.
-    pub(crate) async fn ask(&self, key: &SharePartitionKey, request: Request) -> Response {
+    pub(crate) async fn send(&self, key: &SharePartitionKey, request: Request) -> Response {
         if !self.stores_state() {
             return Ok(Stored::default());
         }
-        let (mut pause, mut since) = (PAUSES.0, None);
+        let (mut pause, mut since) = (BACKOFF.0, None);
         loop {
-            let answer = self.ask_once(key, request.clone()).await;
-            if !matches!(answer, Err(error) if is_coordinator_away(error)) {
-                return answer;
+            let response = self.send_once(key, request.clone()).await;
+            if !matches!(response, Err(error) if is_coordinator_away(error)) {
+                return response;
             }
-            if since.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
-                return answer;
+            if since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                return response;
             }
             sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            pause = (pause * 2).min(BACKOFF.1);
         }
     }
 
     /// Sends requests for several partitions of a group concurrently. The responses are in request order.
-    pub(crate) async fn ask_all(
+    pub(crate) async fn send_all(
         self: &Arc<Self>,
         group_id: &str,
         requests: Vec<((Uuid, i32), Request)>,
@@ -84,27 +84,27 @@ impl Persister {
         for (at, ((topic_id, partition), request)) in requests.into_iter().enumerate() {
             let key = SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition };
             let persister = self.clone();
-            calls.spawn(async move { (at, persister.ask(&key, request).await) });
+            calls.spawn(async move { (at, persister.send(&key, request).await) });
         }
         // A task that ends without a response counts as an unavailable coordinator.
-        let mut answers = vec![Err(ErrorCode::CoordinatorNotAvailable); places.len()];
+        let mut responses = vec![Err(ErrorCode::CoordinatorNotAvailable); places.len()];
         while let Some(done) = calls.join_next().await {
-            if let Ok((at, answer)) = done {
-                answers[at] = answer;
+            if let Ok((at, response)) = done {
+                responses[at] = response;
             }
         }
-        places.into_iter().zip(answers).collect()
+        places.into_iter().zip(responses).collect()
     }
 
-    async fn ask_once(&self, key: &SharePartitionKey, request: Request) -> Response {
+    async fn send_once(&self, key: &SharePartitionKey, request: Request) -> Response {
         let index = self.partition_of(key);
         let image = self.metadata.image();
         let leader = image.partition(topic_names::SHARE, index).map(|partition| partition.leader);
         let leader = leader.filter(|leader| *leader >= 0).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         if leader != self.config.node_id() {
-            return wire::ask(&self.inter_broker, leader, key, request).await;
+            return wire::send(&self.inter_broker, leader, key, request).await;
         }
-        let answer = self.coordinator.ask(index, key, request).wait().await;
-        answer.unwrap_or(Err(ErrorCode::NotCoordinator))
+        let response = self.coordinator.submit(index, key, request).wait().await;
+        response.unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 }

@@ -17,14 +17,15 @@ const TRIES: (u32, Duration) = (500, Duration::from_millis(10));
 /// Returns the offset that `reset` currently refers to.
 pub(super) async fn offset(partition: &Arc<Partition>, reset: Reset) -> Result<i64, ErrorCode> {
     let asker = Asker::Consumer { read_committed: false };
-    let ask = |moment| partition.offset_of(moment, asker, -1).map(|found| found.map(|found| found.offset));
+    let look_up =
+        |moment| partition.offset_of(moment, asker, -1).map(|found| found.map(|found| found.offset));
     for _ in 0..TRIES.0 {
         let found = match reset {
-            Reset::Earliest => ask(Moment::Earliest),
-            Reset::Latest => ask(Moment::Latest),
-            Reset::ByDuration(ms) => match ask(Moment::At(wall_ms().saturating_sub(ms))) {
+            Reset::Earliest => look_up(Moment::Earliest),
+            Reset::Latest => look_up(Moment::Latest),
+            Reset::ByDuration(ms) => match look_up(Moment::At(wall_ms().saturating_sub(ms))) {
                 // No record is that recent.
-                Ok(None) => ask(Moment::Latest),
+                Ok(None) => look_up(Moment::Latest),
                 found => found,
             },
         };

@@ -10,15 +10,15 @@ use ottla_protocol::messages::share_fetch_response::{
 use ottla_protocol::wire::Records;
 use uuid::Uuid;
 
-use super::share_partition::Taken;
-use crate::reply::{ByTopic, Refusal, Reply, ReplyTo};
+use super::share_partition::AcquiredSlice;
+use crate::reply::{ByTopic, CloseReason, Reply, ReplyTo};
 
 /// The result for one partition.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(super) struct PartitionResult {
     /// The result of the request's acknowledgements.
     pub(super) acknowledged: Option<Result<(), ErrorCode>>,
-    pub(super) taken: Option<Taken>,
+    pub(super) taken: Option<AcquiredSlice>,
     pub(super) error: Option<ErrorCode>,
 }
 
@@ -46,25 +46,25 @@ pub(super) fn response(
     image: &Image,
     listener: &str,
     lock_ms: i64,
-    partitions: Vec<((Uuid, i32), Told)>,
-) -> Result<Reply, Refusal> {
+    partitions: Vec<((Uuid, i32), PartitionResult)>,
+) -> Result<Reply, CloseReason> {
     let mut slices: Vec<Slice> = Vec::new();
     let mut node_endpoints: Vec<NodeEndpoint> = Vec::new();
     let mut topics = ByTopic::default();
-    for (at, told) in partitions {
+    for (at, result) in partitions {
         let code = |outcome: Option<ErrorCode>| outcome.unwrap_or(ErrorCode::None).code();
-        let refused = told.acknowledged.and_then(Result::err);
+        let ack_error = result.acknowledged.and_then(Result::err);
         let mut data = PartitionData {
             partition_index: at.1,
-            error_code: code(told.error),
-            acknowledge_error_code: code(refused),
+            error_code: code(result.error),
+            acknowledge_error_code: code(ack_error),
             records: Records::default(),
             ..Default::default()
         };
         let is_elsewhere = |error: Option<ErrorCode>| {
             matches!(error, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
         };
-        if (is_elsewhere(told.error) || is_elsewhere(refused))
+        if (is_elsewhere(result.error) || is_elsewhere(ack_error))
             && let Some((leader_id, leader_epoch, endpoint)) = leader_of(image, listener, at)
         {
             data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
@@ -74,7 +74,7 @@ pub(super) fn response(
                 node_endpoints.push(NodeEndpoint { node_id: leader_id, host, port: port.into(), rack });
             }
         }
-        if let Some(Taken { slice, acquired }) = told.taken {
+        if let Some(AcquiredSlice { slice, acquired }) = result.taken {
             data.records = Records::Elsewhere { len: slice.len(), token: slices.len() };
             slices.push(slice);
             let range = |range: &ottla_share::Acquired| AcquiredRecords {

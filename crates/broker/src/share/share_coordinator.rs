@@ -27,7 +27,7 @@ impl ShareCoordinator {
     }
 
     /// Submits a request to the shard of `partition`.
-    pub(crate) fn ask(
+    pub(crate) fn submit(
         &self,
         partition: i32,
         key: &SharePartitionKey,

@@ -23,7 +23,7 @@ use crate::partition::{Partition, Reader};
 
 /// The records that a member acquired from one partition.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct AcquiredSlice {
     pub(super) slice: Slice,
     pub(super) acquired: Vec<Acquired>,
 }
@@ -38,23 +38,23 @@ pub(crate) struct ShareFigures {
 }
 
 /// The immediate or pending result of an acknowledgement.
-pub(super) enum Told {
+pub(super) enum AckResult {
     Now(Result<(), ErrorCode>),
     Later(oneshot::Receiver<Result<(), ErrorCode>>),
 }
 
-impl Told {
+impl AckResult {
     pub(super) async fn wait(self) -> Result<(), ErrorCode> {
         match self {
-            Told::Now(outcome) => outcome,
+            AckResult::Now(outcome) => outcome,
             // The share partition was dropped, so this node no longer leads it.
-            Told::Later(answer) => answer.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
+            AckResult::Later(receiver) => receiver.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
         }
     }
 }
 
 /// Records for the dead-letter queue, with their share partition.
-pub(super) type GivenUp = (SharePartitionKey, DeadLetters);
+pub(super) type DeadLetterEntry = (SharePartitionKey, DeadLetters);
 
 type Led = LedPartition<oneshot::Sender<Result<(), ErrorCode>>>;
 
@@ -63,7 +63,7 @@ pub(crate) struct LedSharePartition {
     pub(super) key: SharePartitionKey,
     pub(super) partition: Arc<Partition>,
     pub(super) waiters: Waiters,
-    given_up: mpsc::UnboundedSender<GivenUp>,
+    dead_letters: mpsc::UnboundedSender<DeadLetterEntry>,
     led: Mutex<Led>,
 }
 
@@ -72,14 +72,14 @@ impl LedSharePartition {
         key: SharePartitionKey,
         partition: Arc<Partition>,
         leader_epoch: i32,
-        given_up: mpsc::UnboundedSender<GivenUp>,
+        dead_letters: mpsc::UnboundedSender<DeadLetterEntry>,
     ) -> LedSharePartition {
         let led = Mutex::new(LedPartition::new(leader_epoch));
-        LedSharePartition { key, partition, waiters: Waiters::default(), given_up, led }
+        LedSharePartition { key, partition, waiters: Waiters::default(), dead_letters, led }
     }
 
     /// Returns the request that loads the state from the share coordinator.
-    pub(super) fn question(&self) -> Request {
+    pub(super) fn load_request(&self) -> Request {
         self.led.lock().question()
     }
 
@@ -147,7 +147,7 @@ impl LedSharePartition {
                 LedEffect::Available => self.waiters.wake_all(),
                 LedEffect::DeadLetter(letters) => {
                     // Sending fails only during shutdown. The next leader then writes them.
-                    let _ = self.given_up.send((self.key.clone(), letters));
+                    let _ = self.dead_letters.send((self.key.clone(), letters));
                 }
             }
         }
@@ -166,15 +166,18 @@ impl LedSharePartition {
         max_bytes: usize,
         wanted: Wanted,
         config: &ShareGroupConfig,
-    ) -> Result<Option<Taken>, ErrorCode> {
-        let look = |offset| self.look(offset, max_bytes, wanted.max_records, config);
+    ) -> Result<Option<AcquiredSlice>, ErrorCode> {
+        let read_batches = |offset| self.read_batches(offset, max_bytes, wanted.max_records, config);
         // Acquisitions are not persisted until the records are acknowledged.
-        let (taken, _) = self.act(|led| led.take(now_ms, member, wanted, &config.settings, look));
-        Ok(taken?.map(|taken| Taken { slice: taken.records.truncated(taken.size), acquired: taken.acquired }))
+        let (taken, _) = self.act(|led| led.take(now_ms, member, wanted, &config.settings, read_batches));
+        Ok(taken?.map(|taken| AcquiredSlice {
+            slice: taken.records.truncated(taken.size),
+            acquired: taken.acquired,
+        }))
     }
 
     /// Reads batches from the log, starting at `offset`.
-    fn look(
+    fn read_batches(
         &self,
         offset: i64,
         max_bytes: usize,
@@ -231,12 +234,12 @@ impl LedSharePartition {
         member: &str,
         ranges: &[Acknowledged],
         settings: &Settings,
-    ) -> (Told, Option<Request>) {
-        let (to, mut answer) = oneshot::channel();
+    ) -> (AckResult, Option<Request>) {
+        let (to, mut receiver) = oneshot::channel();
         let ((), store) = self.act(|led| led.acknowledge(now_ms, member, ranges, to, settings));
-        match answer.try_recv() {
-            Ok(outcome) => (Told::Now(outcome), store),
-            Err(_) => (Told::Later(answer), store),
+        match receiver.try_recv() {
+            Ok(outcome) => (AckResult::Now(outcome), store),
+            Err(_) => (AckResult::Later(receiver), store),
         }
     }
 

@@ -22,14 +22,14 @@ use super::connection::ShareConnection;
 use super::group_config::{ShareGroupConfig, ShareGroupConfigs};
 use super::persister::Persister;
 use super::reset;
-use super::share_partition::{GivenUp, LedSharePartition, ShareFigures, Told};
+use super::share_partition::{AckResult, DeadLetterEntry, LedSharePartition, ShareFigures};
 use crate::partition::ReplicaManager;
 
 /// A state write in progress.
 type Storing = Pin<Box<dyn Future<Output = Result<(), ErrorCode>> + Send>>;
 
 /// A member's acknowledgements for one partition, or their validation error.
-pub(crate) type Said = ((Uuid, i32), Result<Vec<Acknowledged>, ErrorCode>);
+pub(crate) type PartitionAcks = ((Uuid, i32), Result<Vec<Acknowledged>, ErrorCode>);
 /// The result of the acknowledgements for one partition.
 pub(crate) type Outcome = ((Uuid, i32), Result<(), ErrorCode>);
 
@@ -44,14 +44,14 @@ pub(crate) struct SharePartitionManager {
     started: Instant,
     next_tick_ms: AtomicI64,
     earlier: Notify,
-    given_up: mpsc::UnboundedSender<GivenUp>,
-    to_queues: Mutex<Option<mpsc::UnboundedReceiver<GivenUp>>>,
+    dead_letters: mpsc::UnboundedSender<DeadLetterEntry>,
+    to_queues: Mutex<Option<mpsc::UnboundedReceiver<DeadLetterEntry>>>,
 }
 
 impl SharePartitionManager {
     pub(crate) fn new(replicas: Arc<ReplicaManager>, persister: Arc<Persister>) -> SharePartitionManager {
         let most = replicas.static_config().settings().int("group.share.max.share.sessions");
-        let (given_up, to_queues) = mpsc::unbounded_channel();
+        let (dead_letters, to_queues) = mpsc::unbounded_channel();
         SharePartitionManager {
             replicas,
             persister,
@@ -62,7 +62,7 @@ impl SharePartitionManager {
             started: Instant::now(),
             next_tick_ms: AtomicI64::new(i64::MAX),
             earlier: Notify::new(),
-            given_up,
+            dead_letters,
             to_queues: Mutex::new(Some(to_queues)),
         }
     }
@@ -97,10 +97,10 @@ impl SharePartitionManager {
         epoch: i32,
         connection: &ShareConnection,
         added: &[(Uuid, i32)],
-        left_out: &[(Uuid, i32)],
+        forgotten: &[(Uuid, i32)],
     ) -> Result<Vec<SessionPartition>, SessionError> {
         let number = connection.opens(self, owner);
-        self.sessions.lock().fetch(owner, epoch, number, added, left_out)
+        self.sessions.lock().fetch(owner, epoch, number, added, forgotten)
     }
 
     /// Advances the member's session for a ShareAcknowledge.
@@ -109,7 +109,7 @@ impl SharePartitionManager {
     }
 
     /// Records that a response to the member has included this partition.
-    pub(super) fn told(&self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
+    pub(super) fn mark_sent(&self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
         self.sessions.lock().told(owner, topic_id, partition);
     }
 
@@ -163,7 +163,7 @@ impl SharePartitionManager {
     }
 
     /// Takes the receiver of dead letters. Only the first call returns it.
-    pub(super) fn given_up(&self) -> Option<mpsc::UnboundedReceiver<GivenUp>> {
+    pub(super) fn dead_letters(&self) -> Option<mpsc::UnboundedReceiver<DeadLetterEntry>> {
         self.to_queues.lock().take()
     }
 
@@ -205,7 +205,7 @@ impl SharePartitionManager {
                 return Ok(share.clone());
             }
             let share =
-                Arc::new(LedSharePartition::new(key.clone(), led, leader_epoch, self.given_up.clone()));
+                Arc::new(LedSharePartition::new(key.clone(), led, leader_epoch, self.dead_letters.clone()));
             all.insert(key, share.clone());
             share
         };
@@ -215,7 +215,7 @@ impl SharePartitionManager {
 
     /// Loads a share partition's state and starts serving it.
     async fn begin(self: Arc<Self>, share: Arc<LedSharePartition>) {
-        let stored = self.persister.ask(&share.key, share.question()).await;
+        let stored = self.persister.send(&share.key, share.load_request()).await;
         let begun = match stored {
             Ok(stored) if stored.start_offset >= 0 => Ok((stored.start_offset, stored)),
             Ok(stored) => {
@@ -236,23 +236,27 @@ impl SharePartitionManager {
         }
     }
 
-    /// Applies a member's acknowledgements immediately. Pass the return value to [`heard`] to wait for the
-    /// results.
-    pub(super) fn say(self: &Arc<Self>, owner: &SessionOwner, said: &[Said]) -> Vec<((Uuid, i32), Told)> {
-        let told = |(at, ranges): &Said| match ranges {
+    /// Applies a member's acknowledgements immediately. Pass the return value to [`wait_for_acks`] to wait
+    /// for the results.
+    pub(super) fn apply_acks(
+        self: &Arc<Self>,
+        owner: &SessionOwner,
+        acks: &[PartitionAcks],
+    ) -> Vec<((Uuid, i32), AckResult)> {
+        let pending = |(at, ranges): &PartitionAcks| match ranges {
             Ok(ranges) => (*at, self.acknowledge(owner, *at, ranges)),
-            Err(error) => (*at, Told::Now(Err(*error))),
+            Err(error) => (*at, AckResult::Now(Err(*error))),
         };
-        said.iter().map(told).collect()
+        acks.iter().map(pending).collect()
     }
 
-    /// Like [`SharePartitionManager::say`], and waits for the results.
+    /// Like [`SharePartitionManager::apply_acks`], and waits for the results.
     pub(crate) async fn acknowledge_all(
         self: &Arc<Self>,
         owner: &SessionOwner,
-        said: &[Said],
+        acks: &[PartitionAcks],
     ) -> Vec<Outcome> {
-        heard(self.say(owner, said)).await
+        wait_for_acks(self.apply_acks(owner, acks)).await
     }
 
     /// Applies a member's acknowledgements for one partition.
@@ -261,18 +265,18 @@ impl SharePartitionManager {
         owner: &SessionOwner,
         (topic_id, partition): (Uuid, i32),
         ranges: &[Acknowledged],
-    ) -> Told {
+    ) -> AckResult {
         let SessionOwner { group_id, member_id } = owner;
         let key = SharePartitionKey { group_id: group_id.clone(), topic_id, partition };
         let Some(share) = self.led(&key) else {
             let here = self.replicas.by_id(topic_id, partition).map(drop);
-            return Told::Now(here.and(Err(ErrorCode::UnknownTopicOrPartition)));
+            return AckResult::Now(here.and(Err(ErrorCode::UnknownTopicOrPartition)));
         };
         let config = self.config(group_id);
-        let (told, store) = share.acknowledge(self.now_ms(), member_id, ranges, &config.settings);
+        let (pending, store) = share.acknowledge(self.now_ms(), member_id, ranges, &config.settings);
         self.store(&share, store);
         self.schedule(share.next_deadline());
-        told
+        pending
     }
 
     /// Persists the state, and then any changes made in the meantime. If the coordinator is local and has no
@@ -303,7 +307,7 @@ impl SharePartitionManager {
 
     fn storing(&self, share: &Arc<LedSharePartition>, store: Request) -> Storing {
         let (persister, key) = (self.persister.clone(), share.key.clone());
-        Box::pin(async move { persister.ask(&key, store).await.map(drop) })
+        Box::pin(async move { persister.send(&key, store).await.map(drop) })
     }
 
     /// Handles the result of a state write and returns the next write, if any.
@@ -384,10 +388,10 @@ impl SharePartitionManager {
 }
 
 /// Waits for the acknowledgement result of each partition.
-pub(super) async fn heard(told: Vec<((Uuid, i32), Told)>) -> Vec<Outcome> {
-    let mut outcomes = Vec::with_capacity(told.len());
-    for (at, told) in told {
-        outcomes.push((at, told.wait().await));
+pub(super) async fn wait_for_acks(pending: Vec<((Uuid, i32), AckResult)>) -> Vec<Outcome> {
+    let mut outcomes = Vec::with_capacity(pending.len());
+    for (at, pending) in pending {
+        outcomes.push((at, pending.wait().await));
     }
     outcomes
 }

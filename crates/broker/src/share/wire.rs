@@ -11,8 +11,8 @@ const UNKNOWN: i32 = -1;
 
 /// Extracts the single partition's result from a response.
 macro_rules! outcome {
-    ($answer:expr) => {{
-        let partition = $answer.results.into_iter().flat_map(|topic| topic.partitions).next();
+    ($response:expr) => {{
+        let partition = $response.results.into_iter().flat_map(|topic| topic.partitions).next();
         let partition = partition.ok_or(ErrorCode::UnknownServerError)?;
         match ErrorCode::from_i16(partition.error_code) {
             Some(ErrorCode::None) => partition,
@@ -22,7 +22,7 @@ macro_rules! outcome {
 }
 
 /// Sends a request to the share coordinator on `broker`.
-pub(super) async fn ask(
+pub(super) async fn send(
     channel: &InterBrokerChannel,
     broker: i32,
     key: &SharePartitionKey,

@@ -18,9 +18,9 @@ fn want(partition: i32, offset: i64) -> FetchPartition {
     }
 }
 
-type Said = Result<(FetchRead, Option<i32>), ErrorCode>;
+type FakeRead = Result<(FetchRead, Option<i32>), ErrorCode>;
 
-fn quiet() -> Said {
+fn quiet() -> FakeRead {
     let read = FetchRead {
         high_watermark: 5,
         last_stable_offset: 5,
@@ -36,64 +36,64 @@ fn quiet() -> Said {
     Ok((read, None))
 }
 
-fn edited(edit: impl FnOnce(&mut FetchRead)) -> Said {
+fn edited(edit: impl FnOnce(&mut FetchRead)) -> FakeRead {
     let (mut read, preferred) = quiet()?;
     edit(&mut read);
     Ok((read, preferred))
 }
 
 /// A session over test partitions that all return the same result.
-struct Bench {
+struct Fixture {
     session: FetchSession,
     partitions: Vec<Arc<Partition>>,
     _dir: tempfile::TempDir,
 }
 
-impl Bench {
-    fn new(count: i32) -> Bench {
+impl Fixture {
+    fn new(count: i32) -> Fixture {
         let (_dir, partitions) = testing::partitions(count);
         let mut session = FetchSession::new(3, true);
         session.update((0..count).map(|at| want(at, 5)).collect(), &[]);
-        Bench { session, partitions, _dir }
+        Fixture { session, partitions, _dir }
     }
 
     /// Reads the due partitions and returns the results and the indexes read.
-    fn look(&mut self, says: impl Fn(&FetchPartition) -> Said) -> (Reads, Vec<i32>) {
-        let looked = RefCell::new(Vec::new());
-        let look = self.session.read(
+    fn read_due(&mut self, result_for: impl Fn(&FetchPartition) -> FakeRead) -> (Reads, Vec<i32>) {
+        let partitions_read = RefCell::new(Vec::new());
+        let read_due = self.session.read(
             1000,
             |want| Ok(self.partitions[want.partition as usize].clone()),
             |want, partition, _, _| {
-                looked.borrow_mut().push(want.partition);
-                let (read, preferred_read_replica) = says(want)?;
+                partitions_read.borrow_mut().push(want.partition);
+                let (read, preferred_read_replica) = result_for(want)?;
                 Ok(PartitionRead { read, preferred_read_replica, partition })
             },
         );
-        (look, looked.into_inner())
+        (read_due, partitions_read.into_inner())
     }
 
     /// Runs one request and returns the partitions that were read and those in the response.
     fn turn(
         &mut self,
         named: Vec<FetchPartition>,
-        says: impl Fn(&FetchPartition) -> Said,
+        result_for: impl Fn(&FetchPartition) -> FakeRead,
     ) -> (Vec<i32>, Vec<i32>) {
         self.session.update(named, &[]);
-        let (look, looked) = self.look(says);
-        (looked, told(self.session.answer(look, false)))
+        let (read_due, partitions_read) = self.read_due(result_for);
+        (partitions_read, in_response(self.session.response_partitions(read_due, false)))
     }
 }
 
-fn told(parts: Vec<AnsweredPartition>) -> Vec<i32> {
-    parts.iter().map(|part| part.wanted.partition).collect()
+fn in_response(parts: Vec<ResponsePartition>) -> Vec<i32> {
+    parts.iter().map(|part| part.requested.partition).collect()
 }
 
 #[test]
-fn only_what_moved_is_looked_at() {
-    let mut bench = Bench::new(4);
-    let (look, looked) = bench.look(|_| quiet());
-    assert_eq!((looked, look.is_urgent, look.bytes), (vec![0, 1, 2, 3], false, 0));
-    assert_eq!(told(bench.session.answer(look, true)), [0, 1, 2, 3]);
+fn only_changed_partitions_are_read() {
+    let mut bench = Fixture::new(4);
+    let (read_due, partitions_read) = bench.read_due(|_| quiet());
+    assert_eq!((partitions_read, read_due.is_urgent, read_due.bytes), (vec![0, 1, 2, 3], false, 0));
+    assert_eq!(in_response(bench.session.response_partitions(read_due, true)), [0, 1, 2, 3]);
     assert_eq!(bench.turn(vec![], |_| quiet()), (vec![], vec![]));
     bench.partitions[2].waiters().wake_all();
     bench.partitions[2].waiters().wake_all();
@@ -108,21 +108,21 @@ fn only_what_moved_is_looked_at() {
 }
 
 #[test]
-fn news_that_is_not_worth_an_answer_yet_stays_in_the_list() {
-    let mut bench = Bench::new(2);
-    let (look, _) = bench.look(|_| quiet());
-    bench.session.answer(look, true);
+fn unsent_changes_stay_due_while_the_fetch_waits() {
+    let mut bench = Fixture::new(2);
+    let (read_due, _) = bench.read_due(|_| quiet());
+    bench.session.response_partitions(read_due, true);
     let higher = |_: &FetchPartition| edited(|read| read.high_watermark = 6);
     bench.partitions[1].waiters().wake_all();
-    let (look, _) = bench.look(higher);
-    bench.session.wait_on(&look, false);
-    let (look, looked) = bench.look(higher);
-    assert_eq!(looked, [1]);
-    assert_eq!(told(bench.session.answer(look, false)), [1]);
+    let (read_due, _) = bench.read_due(higher);
+    bench.session.wait_on(&read_due, false);
+    let (read_due, partitions_read) = bench.read_due(higher);
+    assert_eq!(partitions_read, [1]);
+    assert_eq!(in_response(bench.session.response_partitions(read_due, false)), [1]);
 }
 
 #[test]
-fn epochs_begin_again_at_1() {
+fn session_epoch_wraps_to_1() {
     let mut session = FetchSession::new(3, true);
     session.advance();
     assert_eq!(session.next_epoch(), 2);
@@ -132,51 +132,51 @@ fn epochs_begin_again_at_1() {
 }
 
 #[test]
-fn what_is_not_settled_is_looked_at_again() {
-    let mut bench = Bench::new(5);
-    let says = |want: &FetchPartition| match want.partition {
+fn partitions_with_unfinished_work_are_read_again() {
+    let mut bench = Fixture::new(5);
+    let result_for = |want: &FetchPartition| match want.partition {
         0 => Err(ErrorCode::NotLeaderOrFollower),
         1 => edited(|read| read.behind = true),
         2 => edited(|read| read.joining = true),
         3 => edited(|read| read.diverging = Some(EpochEnd { epoch: 1, end_offset: 2 })),
         _ => quiet(),
     };
-    let (look, _) = bench.look(says);
-    assert!(look.is_urgent);
-    bench.session.answer(look, true);
-    let again = bench.turn(vec![], says);
+    let (read_due, _) = bench.read_due(result_for);
+    assert!(read_due.is_urgent);
+    bench.session.response_partitions(read_due, true);
+    let again = bench.turn(vec![], result_for);
     assert_eq!(again, (vec![0, 1, 2, 3], vec![0, 3]), "errors and diverging epochs are always sent");
     // Left-over partitions are read before those that the request names.
-    assert_eq!(bench.turn(vec![want(4, 5)], says).0, [0, 1, 2, 3, 4]);
+    assert_eq!(bench.turn(vec![want(4, 5)], result_for).0, [0, 1, 2, 3, 4]);
     assert_eq!(bench.turn(vec![], |_| quiet()).0, [0, 1, 2, 3]);
     assert_eq!(bench.turn(vec![], |_| quiet()).0, [0; 0]);
 }
 
 #[test]
-fn a_look_that_is_not_worth_an_answer_is_forgotten_but_for_who_is_to_join() {
-    let mut bench = Bench::new(3);
-    let (look, _) = bench.look(|_| quiet());
-    bench.session.answer(look, true);
-    let says = |want: &FetchPartition| edited(|read| read.joining = want.partition == 1);
+fn idle_partitions_stop_being_due_unless_a_follower_is_joining_the_isr() {
+    let mut bench = Fixture::new(3);
+    let (read_due, _) = bench.read_due(|_| quiet());
+    bench.session.response_partitions(read_due, true);
+    let result_for = |want: &FetchPartition| edited(|read| read.joining = want.partition == 1);
     bench.session.update(vec![want(0, 5), want(1, 5)], &[]);
-    let (look, looked) = bench.look(says);
-    assert_eq!(looked, [0, 1]);
-    bench.session.wait_on(&look, false);
-    assert_eq!(bench.look(says).1, [0; 0], "nothing happened meanwhile");
+    let (read_due, partitions_read) = bench.read_due(result_for);
+    assert_eq!(partitions_read, [0, 1]);
+    bench.session.wait_on(&read_due, false);
+    assert_eq!(bench.read_due(result_for).1, [0; 0], "nothing happened meanwhile");
     bench.partitions[1].waiters().wake_all();
-    let (look, looked) = bench.look(says);
-    assert_eq!(looked, [1]);
-    bench.session.wait_on(&look, false);
-    let (look, _) = bench.look(says);
-    assert_eq!(told(bench.session.answer(look, false)), [0; 0]);
-    assert_eq!(bench.turn(vec![], says).0, [1], "the next fetch may add the follower to the ISR");
+    let (read_due, partitions_read) = bench.read_due(result_for);
+    assert_eq!(partitions_read, [1]);
+    bench.session.wait_on(&read_due, false);
+    let (read_due, _) = bench.read_due(result_for);
+    assert_eq!(in_response(bench.session.response_partitions(read_due, false)), [0; 0]);
+    assert_eq!(bench.turn(vec![], result_for).0, [1], "the next fetch may add the follower to the ISR");
 }
 
 #[test]
-fn what_is_forgotten_is_watched_no_more_and_its_place_is_used_again() {
-    let mut bench = Bench::new(3);
-    let (look, _) = bench.look(|_| quiet());
-    bench.session.answer(look, true);
+fn forgotten_partitions_are_unwatched_and_their_slots_reused() {
+    let mut bench = Fixture::new(3);
+    let (read_due, _) = bench.read_due(|_| quiet());
+    bench.session.response_partitions(read_due, true);
     bench.session.update(vec![], &[(TopicRef::Id(Uuid::from_u128(7)), 1)]);
     assert_eq!(bench.session.len(), 2);
     bench.partitions[1].waiters().wake_all();
@@ -212,12 +212,12 @@ impl Consumer {
 
     /// Reads the due partitions, of which the first `there` exist, and returns the results and the indexes
     /// read.
-    fn look(&mut self, max_bytes: usize, there: usize) -> (Reads, Vec<i32>) {
-        let looked = RefCell::new(Vec::new());
-        let look = self.session.read(
+    fn read_due(&mut self, max_bytes: usize, there: usize) -> (Reads, Vec<i32>) {
+        let partitions_read = RefCell::new(Vec::new());
+        let read_due = self.session.read(
             max_bytes,
             |want| {
-                looked.borrow_mut().push(want.partition);
+                partitions_read.borrow_mut().push(want.partition);
                 let found = self.partitions[..there].get(want.partition as usize);
                 found.cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
             },
@@ -227,21 +227,21 @@ impl Consumer {
                 Ok(PartitionRead { read, preferred_read_replica: None, partition })
             },
         );
-        (look, looked.into_inner())
+        (read_due, partitions_read.into_inner())
     }
 
     /// Runs one request and returns the partitions that were read and those that returned records.
     fn turn(&mut self, named: Vec<FetchPartition>, max_bytes: usize) -> (Vec<i32>, Vec<i32>) {
         self.session.update(named, &[]);
-        let (look, looked) = self.look(max_bytes, self.partitions.len());
-        let mut parts = self.session.answer(look, false);
+        let (read_due, partitions_read) = self.read_due(max_bytes, self.partitions.len());
+        let mut parts = self.session.response_partitions(read_due, false);
         parts.retain(|part| part.result.as_ref().is_ok_and(|at| at.read.slice.is_some()));
-        (looked, told(parts))
+        (partitions_read, in_response(parts))
     }
 }
 
 #[test]
-fn a_consumer_is_served_by_turns_and_at_the_cost_of_what_moved() {
+fn consumer_partitions_are_served_round_robin() {
     let mut consumer = Consumer::new(3);
     // Each response has space for one batch.
     let (first, second) = (consumer.turn(vec![], 100), consumer.turn(vec![want(0, 1)], 100));
@@ -257,24 +257,32 @@ fn a_consumer_is_served_by_turns_and_at_the_cost_of_what_moved() {
 }
 
 #[test]
-fn what_is_missing_stays_in_sight_and_what_is_deleted_comes_into_it() {
+fn missing_and_deleted_partitions_are_due() {
     let mut consumer = Consumer::new(3);
-    let (look, _) = consumer.look(1000, 2);
-    assert_eq!((look.missing, look.is_urgent), (1, false), "a missing partition does not complete the fetch");
-    consumer.session.wait_on(&look, false);
-    let (look, looked) = consumer.look(1000, 2);
-    assert_eq!((look.missing, looked), (1, vec![0, 1, 2]), "unread and missing partitions stay due");
-    assert_eq!(told(consumer.session.answer(look, false)), [0, 1, 2]);
+    let (read_due, _) = consumer.read_due(1000, 2);
+    assert_eq!(
+        (read_due.missing, read_due.is_urgent),
+        (1, false),
+        "a missing partition does not complete the fetch"
+    );
+    consumer.session.wait_on(&read_due, false);
+    let (read_due, partitions_read) = consumer.read_due(1000, 2);
+    assert_eq!(
+        (read_due.missing, partitions_read),
+        (1, vec![0, 1, 2]),
+        "unread and missing partitions stay due"
+    );
+    assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [0, 1, 2]);
     consumer.turn(vec![want(0, 1), want(1, 1), want(2, 1)], 1000);
     assert_eq!(consumer.turn(vec![], 1000).0, [0; 0]);
     consumer.partitions[1].delete(0).unwrap();
-    let (look, looked) = consumer.look(1000, 3);
-    assert_eq!((looked, look.is_urgent), (vec![1], true), "it is gone");
-    assert_eq!(told(consumer.session.answer(look, false)), [1]);
+    let (read_due, partitions_read) = consumer.read_due(1000, 3);
+    assert_eq!((partitions_read, read_due.is_urgent), (vec![1], true), "it is gone");
+    assert_eq!(in_response(consumer.session.response_partitions(read_due, false)), [1]);
 }
 
 #[test]
-fn another_way_of_reading_looks_at_all_anew() {
+fn a_different_reader_makes_all_partitions_due() {
     let mut consumer = Consumer::new(2);
     consumer.turn(vec![want(0, 1), want(1, 1)], 1000);
     consumer.session.read_as(UNCOMMITTED);
@@ -284,16 +292,16 @@ fn another_way_of_reading_looks_at_all_anew() {
 }
 
 #[test]
-fn a_nearer_replica_and_a_cut_are_told_each_time() {
-    let mut bench = Bench::new(2);
-    let says = |want: &FetchPartition| match want.partition {
+fn preferred_replica_and_diverging_epoch_are_always_sent() {
+    let mut bench = Fixture::new(2);
+    let result_for = |want: &FetchPartition| match want.partition {
         0 => quiet().map(|(read, _)| (read, Some(2))),
         _ => edited(|read| read.diverging = Some(EpochEnd { epoch: 1, end_offset: 2 })),
     };
-    let (look, _) = bench.look(says);
-    assert!(look.is_urgent);
-    bench.session.answer(look, true);
-    assert_eq!(bench.turn(vec![], says).1, [0, 1]);
+    let (read_due, _) = bench.read_due(result_for);
+    assert!(read_due.is_urgent);
+    bench.session.response_partitions(read_due, true);
+    assert_eq!(bench.turn(vec![], result_for).1, [0, 1]);
     assert_eq!(bench.turn(vec![], |_| quiet()).1, [1], "the high watermark is resent after truncation");
     assert_eq!(bench.turn(vec![], |_| quiet()).1, [0; 0]);
 }

@@ -16,23 +16,23 @@ fn want(partition: i32, offset: i64) -> FetchPartition {
     }
 }
 
-fn request((id, epoch): (i32, i32), wanted: &[(i32, i64)], forgotten: &[i32]) -> SessionRequest {
+fn request((id, epoch): (i32, i32), requested: &[(i32, i64)], forgotten: &[i32]) -> SessionRequest {
     let forgotten = forgotten.iter().map(|p| (TopicRef::Name("t".into()), *p)).collect();
-    let wanted = wanted.iter().map(|(p, o)| want(*p, *o)).collect();
-    SessionRequest { id, epoch, uses_ids: false, wanted, forgotten }
+    let requested = requested.iter().map(|(p, o)| want(*p, *o)).collect();
+    SessionRequest { id, epoch, uses_ids: false, requested, forgotten }
 }
 
 /// Runs one request. A new session gets the first free id from 7 up.
 fn context(
     sessions: &FetchSessionCache,
     session: (i32, i32),
-    wanted: &[(i32, i64)],
+    requested: &[(i32, i64)],
     forgotten: &[i32],
     now_ms: i64,
 ) -> Result<FetchContext, SessionError> {
     let mut ids = 7..;
     let random = || ids.next().expect("an id");
-    sessions.context(request(session, wanted, forgotten), now_ms, || ALWAYS_PARTITIONS, random)
+    sessions.context(request(session, requested, forgotten), now_ms, || UNCHECKED_PARTITIONS, random)
 }
 
 /// Returns the session id, or [`NO_SESSION`] if the session is not cached.
@@ -41,7 +41,7 @@ fn id(context: Result<FetchContext, SessionError>) -> i32 {
 }
 
 /// Returns the due partitions with their fetch offsets.
-fn looked(context: &FetchContext) -> Vec<(i32, i64)> {
+fn partitions_read(context: &FetchContext) -> Vec<(i32, i64)> {
     let seen = RefCell::new(Vec::new());
     let mut session = context.session.lock();
     let reads = session.read(
@@ -52,7 +52,7 @@ fn looked(context: &FetchContext) -> Vec<(i32, i64)> {
         },
         |_, _, _, _| unreachable!("none is found"),
     );
-    session.answer(reads, context.is_full);
+    session.response_partitions(reads, context.is_full);
     seen.into_inner()
 }
 
@@ -60,11 +60,11 @@ fn looked(context: &FetchContext) -> Vec<(i32, i64)> {
 fn a_session_begins_goes_on_and_ends() {
     let sessions = FetchSessionCache::of_consumers(2);
     let first = context(&sessions, (0, 0), &[(0, 5), (1, 5), (1, 6)], &[], 0).unwrap();
-    assert_eq!(looked(&first), [(0, 5), (1, 6)], "the last duplicate wins");
+    assert_eq!(partitions_read(&first), [(0, 5), (1, 6)], "the last duplicate wins");
     assert!(first.is_full && first.next_epoch == 1 && first.partitions == 2);
     assert_eq!(first.session.lock().id(), 7);
     let next = context(&sessions, (7, 1), &[(2, 0), (0, 9)], &[1], 1).unwrap();
-    assert_eq!(looked(&next), [(0, 9), (2, 0)]);
+    assert_eq!(partitions_read(&next), [(0, 9), (2, 0)]);
     assert!(!next.is_full && next.session.lock().next_epoch() == next.next_epoch);
     assert_eq!(context(&sessions, (7, 5), &[], &[], 2).err(), Some(SessionError::InvalidEpoch));
     let by_id = SessionRequest { uses_ids: true, ..request((7, 2), &[], &[]) };
@@ -76,10 +76,10 @@ fn a_session_begins_goes_on_and_ends() {
 }
 
 #[test]
-fn a_request_without_a_session_is_served_in_one_that_nobody_keeps() {
+fn sessionless_request_uses_an_uncached_session() {
     let sessions = FetchSessionCache::of_consumers(2);
     let alone = context(&sessions, (0, FINAL_EPOCH), &[(4, 1), (5, 2)], &[], 0).unwrap();
-    assert_eq!((looked(&alone), alone.is_full), (vec![(4, 1), (5, 2)], true));
+    assert_eq!((partitions_read(&alone), alone.is_full), (vec![(4, 1), (5, 2)], true));
     assert_eq!(id(Ok(alone)), NO_SESSION);
     assert!(sessions.by_id.lock().is_empty());
 }
@@ -94,7 +94,7 @@ fn a_session_without_partitions_ends() {
 }
 
 #[test]
-fn full_slots_give_way_to_what_is_unused_or_smaller() {
+fn full_cache_evicts_idle_or_smaller_sessions() {
     let sessions = FetchSessionCache::of_consumers(1);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0)], &[], 10)), NO_SESSION, "too young");
@@ -116,12 +116,12 @@ fn a_replicas_newest_session_takes_the_place_of_the_one_before() {
 }
 
 #[test]
-fn a_session_does_not_grow_beyond_all_reason() {
+fn session_size_is_limited() {
     let sessions = FetchSessionCache::of_consumers(9);
-    let many: Vec<(i32, i64)> = (0..=ALWAYS_PARTITIONS as i32).map(|p| (p, 0)).collect();
-    let whole = context(&sessions, (0, 0), &many, &[], 0).unwrap();
+    let many: Vec<(i32, i64)> = (0..=UNCHECKED_PARTITIONS as i32).map(|p| (p, 0)).collect();
+    let is_full = context(&sessions, (0, 0), &many, &[], 0).unwrap();
     assert_eq!(
-        (whole.partitions, id(Ok(whole))),
+        (is_full.partitions, id(Ok(is_full))),
         (many.len(), NO_SESSION),
         "served without a cached session"
     );
@@ -135,7 +135,7 @@ fn a_session_does_not_grow_beyond_all_reason() {
 }
 
 #[test]
-fn ids_are_positive_and_nobody_elses() {
+fn session_ids_are_positive_and_unique() {
     let sessions = FetchSessionCache::of_consumers(9);
     let id_from = |drawn: &[i32]| {
         let mut drawn = drawn.iter();
@@ -147,7 +147,7 @@ fn ids_are_positive_and_nobody_elses() {
 }
 
 #[test]
-fn a_client_that_begins_anew_leaves_its_session() {
+fn full_fetch_closes_the_previous_session() {
     let sessions = FetchSessionCache::of_consumers(1);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 7);
     assert_eq!(
@@ -155,11 +155,11 @@ fn a_client_that_begins_anew_leaves_its_session() {
         7,
         "the new session takes the freed slot"
     );
-    assert_eq!(looked(&context(&sessions, (7, 1), &[], &[], 0).unwrap()), [(1, 0)]);
+    assert_eq!(partitions_read(&context(&sessions, (7, 1), &[], &[], 0).unwrap()), [(1, 0)]);
 }
 
 #[test]
-fn of_old_sessions_the_smallest_gives_way() {
+fn smallest_old_session_is_evicted() {
     let sessions = FetchSessionCache::of_consumers(2);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0), (1, 0), (2, 0)], &[], 0)), 7);
     assert_eq!(id(context(&sessions, (0, 0), &[(0, 0)], &[], 0)), 8);

@@ -11,7 +11,7 @@ use ottla_config::alter::{Change, Operation, apply, check_changes, check_replace
 use ottla_config::providers::references;
 use ottla_config::{BrokerConfigs, Overrides, Resource};
 use ottla_metadata::image::ConfigResource;
-use ottla_metadata::{Image, Refusal as Refused};
+use ottla_metadata::{Image, Refusal as ApiError};
 use ottla_protocol::Listener;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse as Replaced;
 use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as Changed;
@@ -25,7 +25,7 @@ use super::super::own_controller::Decider;
 use super::{invalid, loggers, values};
 use crate::config::rules;
 use crate::controller::Unavailable;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::services::Services;
 
@@ -33,12 +33,12 @@ use crate::services::Services;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result for one resource.
-type Verdict = Result<(), Refused>;
+type ResourceResult = Result<(), ApiError>;
 /// Results by resource type and name.
-type Verdicts = HashMap<(i8, String), Verdict>;
+type ResourceResults = HashMap<(i8, String), ResourceResult>;
 
 /// The requested change to one resource.
-struct Wanted {
+struct ResourceChange {
     kind: i8,
     name: String,
     values: Values,
@@ -51,18 +51,18 @@ enum Values {
     Change(Vec<(String, i8, Option<String>)>),
 }
 
-impl Wanted {
+impl ResourceChange {
     fn key(&self) -> (i8, String) {
         (self.kind, self.name.clone())
     }
 }
 
-pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: IncrementalAlterConfigsRequest = call.owned()?;
-    let wanted: Vec<Wanted> = request
+    let wanted: Vec<ResourceChange> = request
         .resources
         .iter()
-        .map(|resource| Wanted {
+        .map(|resource| ResourceChange {
             kind: resource.resource_type,
             name: resource.resource_name.clone(),
             values: Values::Change(
@@ -74,40 +74,42 @@ pub(crate) fn alter_incremental(call: &Call<'_>) -> Result<Outcome, Refusal> {
             ),
         })
         .collect();
-    let here = judge(call, &wanted);
+    let local = validate(call, &wanted);
     let (forwarded, decider) = (call.is_forwarded(), Decider::of(call));
-    let mut verdicts = here.iter();
-    request.resources.retain(|_| verdicts.next().is_some_and(Option::is_none));
+    let mut results = local.iter();
+    request.resources.retain(|_| results.next().is_some_and(Option::is_none));
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let mut there = Ok(Verdicts::new());
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let mut remote = Ok(ResourceResults::new());
         if !request.resources.is_empty() {
-            let answer = decider.decide(request, TIMEOUT, move |request, turn| {
+            let result = decider.decide(request, TIMEOUT, move |request, turn| {
                 turn.controller.view().incremental_alter_configs(request, forwarded)
             });
-            there = answer.await?.map(|response| {
-                let verdict =
-                    |r: Changed| ((r.resource_type, r.resource_name), verdict(r.error_code, r.error_message));
-                response.responses.into_iter().map(verdict).collect()
+            remote = result.await?.map(|response| {
+                let to_result = |r: Changed| {
+                    ((r.resource_type, r.resource_name), to_result(r.error_code, r.error_message))
+                };
+                response.responses.into_iter().map(to_result).collect()
             });
         }
-        let responses = assemble(&wanted, here, &there).map(|(wanted, error_code, error_message)| Changed {
-            error_code,
-            error_message,
-            resource_type: wanted.kind,
-            resource_name: wanted.name.clone(),
-        });
+        let responses =
+            assemble(&wanted, local, &remote).map(|(wanted, error_code, error_message)| Changed {
+                error_code,
+                error_message,
+                resource_type: wanted.kind,
+                resource_name: wanted.name.clone(),
+            });
         let responses = responses.collect();
         to.with(&IncrementalAlterConfigsResponse { responses, ..Default::default() })
     })))
 }
 
-pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let mut request: AlterConfigsRequest = call.owned()?;
-    let wanted: Vec<Wanted> = request
+    let wanted: Vec<ResourceChange> = request
         .resources
         .iter()
-        .map(|resource| Wanted {
+        .map(|resource| ResourceChange {
             kind: resource.resource_type,
             name: resource.resource_name.clone(),
             values: Values::Replace(
@@ -115,57 +117,60 @@ pub(crate) fn alter(call: &Call<'_>) -> Result<Outcome, Refusal> {
             ),
         })
         .collect();
-    let here = judge(call, &wanted);
+    let local = validate(call, &wanted);
     let (forwarded, decider) = (call.is_forwarded(), Decider::of(call));
-    let mut verdicts = here.iter();
-    request.resources.retain(|_| verdicts.next().is_some_and(Option::is_none));
+    let mut results = local.iter();
+    request.resources.retain(|_| results.next().is_some_and(Option::is_none));
     let to = call.reply_to();
-    Ok(Outcome::Later(Box::pin(async move {
-        let mut there = Ok(Verdicts::new());
+    Ok(Outcome::Delayed(Box::pin(async move {
+        let mut remote = Ok(ResourceResults::new());
         if !request.resources.is_empty() {
-            let answer = decider.decide(request, TIMEOUT, move |request, turn| {
+            let result = decider.decide(request, TIMEOUT, move |request, turn| {
                 turn.controller.view().alter_configs(request, forwarded)
             });
-            there = answer.await?.map(|response| {
-                let verdict = |r: Replaced| {
-                    ((r.resource_type, r.resource_name), verdict(r.error_code, r.error_message))
+            remote = result.await?.map(|response| {
+                let to_result = |r: Replaced| {
+                    ((r.resource_type, r.resource_name), to_result(r.error_code, r.error_message))
                 };
-                response.responses.into_iter().map(verdict).collect()
+                response.responses.into_iter().map(to_result).collect()
             });
         }
-        let responses = assemble(&wanted, here, &there).map(|(wanted, error_code, error_message)| Replaced {
-            error_code,
-            error_message,
-            resource_type: wanted.kind,
-            resource_name: wanted.name.clone(),
-        });
+        let responses =
+            assemble(&wanted, local, &remote).map(|(wanted, error_code, error_message)| Replaced {
+                error_code,
+                error_message,
+                resource_type: wanted.kind,
+                resource_name: wanted.name.clone(),
+            });
         let responses = responses.collect();
         to.with(&AlterConfigsResponse { responses, ..Default::default() })
     })))
 }
 
-fn verdict(error_code: i16, message: Option<String>) -> Verdict {
+fn to_result(error_code: i16, message: Option<String>) -> ResourceResult {
     match ottla_protocol::ErrorCode::from_i16(error_code) {
         Some(ottla_protocol::ErrorCode::None) => Ok(()),
-        code => Err(Refused { code: code.unwrap_or(ottla_protocol::ErrorCode::UnknownServerError), message }),
+        code => {
+            Err(ApiError { code: code.unwrap_or(ottla_protocol::ErrorCode::UnknownServerError), message })
+        }
     }
 }
 
 /// Returns the results in request order: the local result if there is one, else the controller's.
 fn assemble<'a>(
-    wanted: &'a [Wanted],
-    here: Vec<Option<Verdict>>,
-    there: &'a Result<Verdicts, Unavailable>,
-) -> impl Iterator<Item = (&'a Wanted, i16, Option<String>)> {
-    wanted.iter().zip(here).map(move |(wanted, here)| {
-        let verdict = here.unwrap_or_else(|| match there {
-            Ok(verdicts) => verdicts
+    wanted: &'a [ResourceChange],
+    local: Vec<Option<ResourceResult>>,
+    remote: &'a Result<ResourceResults, Unavailable>,
+) -> impl Iterator<Item = (&'a ResourceChange, i16, Option<String>)> {
+    wanted.iter().zip(local).map(move |(wanted, local)| {
+        let result = local.unwrap_or_else(|| match remote {
+            Ok(results) => results
                 .get(&wanted.key())
                 .cloned()
-                .unwrap_or_else(|| Err(Refused::code(ottla_protocol::ErrorCode::UnknownServerError))),
-            Err(error) => Err(Refused::new(error.code(), error.to_string())),
+                .unwrap_or_else(|| Err(ApiError::code(ottla_protocol::ErrorCode::UnknownServerError))),
+            Err(error) => Err(ApiError::new(error.code(), error.to_string())),
         });
-        match verdict {
+        match result {
             Ok(()) => (wanted, 0, None),
             Err(refusal) => (wanted, refusal.code.code(), refusal.message),
         }
@@ -173,10 +178,10 @@ fn assemble<'a>(
 }
 
 /// Validates the resources locally. `None` means that the resource goes on to the controller.
-fn judge(call: &Call<'_>, wanted: &[Wanted]) -> Vec<Option<Verdict>> {
+fn validate(call: &Call<'_>, wanted: &[ResourceChange]) -> Vec<Option<ResourceResult>> {
     let services = call.services();
     if call.context.listener == Listener::Controller {
-        let loggers = |wanted: &Wanted| match &wanted.values {
+        let loggers = |wanted: &ResourceChange| match &wanted.values {
             Values::Change(changes) if wanted.kind == Resource::BrokerLogger.wire() => {
                 Some(loggers::check(services.config.node_id(), &wanted.name, changes))
             }
@@ -185,21 +190,21 @@ fn judge(call: &Call<'_>, wanted: &[Wanted]) -> Vec<Option<Verdict>> {
         return wanted.iter().map(loggers).collect();
     }
     let image = services.metadata.image();
-    judge_as_broker(services.config.node_id(), wanted, |name, values| {
+    validate_as_broker(services.config.node_id(), wanted, |name, values| {
         check_broker(services, &image, name, values)
     })
 }
 
-fn judge_as_broker(
+fn validate_as_broker(
     node_id: i32,
-    wanted: &[Wanted],
-    check_broker: impl Fn(&str, &Values) -> Verdict,
-) -> Vec<Option<Verdict>> {
+    wanted: &[ResourceChange],
+    check_broker: impl Fn(&str, &Values) -> ResourceResult,
+) -> Vec<Option<ResourceResult>> {
     let mut counts: HashMap<(i8, &str), usize> = HashMap::new();
     for one in wanted {
         *counts.entry((one.kind, &one.name)).or_default() += 1;
     }
-    let judge = |one: &Wanted| -> Option<Verdict> {
+    let validate = |one: &ResourceChange| -> Option<ResourceResult> {
         if counts[&(one.kind, one.name.as_str())] > 1 {
             return Some(Err(invalid("Each resource must appear at most once.")));
         }
@@ -222,11 +227,11 @@ fn judge_as_broker(
             }
         }
     };
-    wanted.iter().map(judge).collect()
+    wanted.iter().map(validate).collect()
 }
 
 /// Rejects duplicate keys and missing values.
-fn well_formed(values: &Values) -> Verdict {
+fn well_formed(values: &Values) -> ResourceResult {
     let checked = match values {
         Values::Replace(values) => check_replacement(values).map(drop),
         Values::Change(changes) => {
@@ -246,7 +251,7 @@ fn well_formed(values: &Values) -> Verdict {
 }
 
 /// Checks that the resource is this broker or the cluster-wide default.
-fn check_node_id(node_id: i32, name: &str) -> Verdict {
+fn check_node_id(node_id: i32, name: &str) -> ResourceResult {
     if name.is_empty() {
         return Ok(());
     }
@@ -259,7 +264,7 @@ fn check_node_id(node_id: i32, name: &str) -> Verdict {
     }
 }
 
-fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values) -> Verdict {
+fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values) -> ResourceResult {
     let refusal = |error: ottla_config::Refusal| rules::refusal(&error);
     let after: Overrides = match wanted {
         Values::Replace(values) => check_replacement(values).map_err(refusal)?,
@@ -301,8 +306,12 @@ fn check_broker(services: &Services, image: &Image, name: &str, wanted: &Values)
     })
 }
 
-/// Listeners are bound once, at startup. Accepting the removal of one would leave a port open that the operator believes closed.
-fn check_listeners_stay(open: &[ottla_config::Listener], wanted: &[ottla_config::Listener]) -> Verdict {
+/// Listeners are bound once, at startup. Accepting the removal of one would leave a port open that the
+/// operator believes closed.
+fn check_listeners_stay(
+    open: &[ottla_config::Listener],
+    wanted: &[ottla_config::Listener],
+) -> ResourceResult {
     match open.iter().find(|listener| !wanted.contains(listener)) {
         Some(listener) => Err(invalid(format!(
             "Cannot remove or move the listener {listener} while the node runs. Change listeners in the node's configuration \
@@ -317,26 +326,21 @@ mod tests {
     use super::*;
     use ottla_protocol::ErrorCode;
 
-    fn change(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> Wanted {
+    fn change(kind: i8, name: &str, changes: &[(&str, i8, Option<&str>)]) -> ResourceChange {
         let owned = |(key, operation, value): &(&str, i8, Option<&str>)| {
             ((*key).to_owned(), *operation, value.map(str::to_owned))
         };
         let values = Values::Change(changes.iter().map(owned).collect());
-        Wanted { kind, name: name.to_owned(), values }
+        ResourceChange { kind, name: name.to_owned(), values }
     }
 
-    fn told(wanted: &[Wanted]) -> Vec<Option<String>> {
-        let judged =
-            judge_as_broker(
-                1,
-                wanted,
-                |name, _| {
-                    if name.is_empty() { Ok(()) } else { Err(invalid("not this one")) }
-                },
-            );
+    fn messages(wanted: &[ResourceChange]) -> Vec<Option<String>> {
+        let judged = validate_as_broker(1, wanted, |name, _| {
+            if name.is_empty() { Ok(()) } else { Err(invalid("not this one")) }
+        });
         let message =
-            |verdict: Verdict| verdict.err().and_then(|refusal| refusal.message).unwrap_or_default();
-        judged.into_iter().map(|verdict| verdict.map(message)).collect()
+            |result: ResourceResult| result.err().and_then(|refusal| refusal.message).unwrap_or_default();
+        judged.into_iter().map(|result| result.map(message)).collect()
     }
 
     #[test]
@@ -357,9 +361,9 @@ mod tests {
     }
 
     #[test]
-    fn brokers_judge_what_is_theirs_and_pass_on_the_rest() {
+    fn brokers_validate_their_own_configs_and_forward_the_rest() {
         let set: &[(&str, i8, Option<&str>)] = &[("k", 0, Some("v"))];
-        let judged = told(&[
+        let judged = messages(&[
             change(2, "t", set),
             change(4, "", set),
             change(4, "1", set),
@@ -382,27 +386,27 @@ mod tests {
 
     #[test]
     fn malformed_resources_go_no_further() {
-        let twice = told(&[change(2, "t", &[]), change(2, "u", &[]), change(2, "t", &[])]);
+        let twice = messages(&[change(2, "t", &[]), change(2, "u", &[]), change(2, "t", &[])]);
         let once = Some("Each resource must appear at most once.".to_owned());
         assert_eq!(twice, [once.clone(), None, once]);
-        let keys = told(&[change(2, "t", &[("k", 0, Some("a")), ("k", 1, None)])]);
+        let keys = messages(&[change(2, "t", &[("k", 0, Some("a")), ("k", 1, None)])]);
         assert_eq!(keys, [Some("Error due to duplicate config keys".to_owned())]);
-        let null = told(&[change(2, "t", &[("k", 0, None)])]);
+        let null = messages(&[change(2, "t", &[("k", 0, None)])]);
         assert_eq!(null, [Some("Null value not supported for : k".to_owned())]);
-        let replace = Wanted { kind: 8, name: "1".into(), values: Values::Replace(Vec::new()) };
-        assert_eq!(told(&[replace]), [Some("Unknown resource type 8".to_owned())]);
+        let replace = ResourceChange { kind: 8, name: "1".into(), values: Values::Replace(Vec::new()) };
+        assert_eq!(messages(&[replace]), [Some("Unknown resource type 8".to_owned())]);
     }
 
     #[test]
-    fn answers_keep_the_order_of_the_request() {
+    fn results_keep_the_request_order() {
         let wanted = [change(2, "a", &[]), change(2, "b", &[]), change(2, "c", &[])];
-        let here = || vec![None, Some(Err(invalid("here"))), None];
-        let there = Ok(Verdicts::from([((2, "a".to_owned()), Ok(()))]));
+        let local = || vec![None, Some(Err(invalid("here"))), None];
+        let remote = Ok(ResourceResults::from([((2, "a".to_owned()), Ok(()))]));
         let answers: Vec<_> =
-            assemble(&wanted, here(), &there).map(|(w, code, _)| (w.name.as_str(), code)).collect();
+            assemble(&wanted, local(), &remote).map(|(w, code, _)| (w.name.as_str(), code)).collect();
         assert_eq!(answers, [("a", 0), ("b", 42), ("c", -1)]);
         let gone = Err(Unavailable::NotController);
-        let codes: Vec<i16> = assemble(&wanted, here(), &gone).map(|(_, code, _)| code).collect();
+        let codes: Vec<i16> = assemble(&wanted, local(), &gone).map(|(_, code, _)| code).collect();
         let not_controller = ErrorCode::NotController.code();
         assert_eq!(codes, [not_controller, 42, not_controller]);
     }

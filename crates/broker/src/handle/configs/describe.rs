@@ -4,7 +4,7 @@ use ottla_config::describe::{Described, OPS_LISTENER, describe_client_metrics};
 use ottla_config::{BrokerConfigs, Resource};
 use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::{CLIENT_METRICS, GROUP};
-use ottla_metadata::{Image, Refusal as Refused};
+use ottla_metadata::{Image, Refusal as ApiError};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use ottla_protocol::messages::describe_configs_response::{
@@ -17,37 +17,37 @@ use ottla_protocol::messages::{
 
 use super::{in_flight, invalid, values};
 use crate::metadata::topic_names;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
 /// Kafka's default message for INVALID_REQUEST.
 const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or \
                                the message was sent to an incompatible broker. See the broker logs for more details.";
 
-pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn describe(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: DescribeConfigsRequest = call.owned()?;
     let services = call.services();
     let image = services.metadata.image();
     let configs = services.config.levels();
-    let shown = Shown {
+    let describer = Describer {
         image: &image,
         configs: &configs,
         node_id: services.config.node_id(),
         synonyms: request.include_synonyms,
         documentation: call.version() >= 3 && request.include_documentation,
     };
-    let asked: Vec<bool> = request.resources.iter().map(in_flight::is_asked).collect();
-    let mut results = shown.answer(request.resources);
+    let requested: Vec<bool> = request.resources.iter().map(in_flight::is_requested).collect();
+    let mut results = describer.describe_all(request.resources);
     for (result, _) in
-        results.iter_mut().zip(asked).filter(|(result, asked)| *asked && result.error_code == 0)
+        results.iter_mut().zip(requested).filter(|(result, requested)| *requested && result.error_code == 0)
     {
-        result.configs.extend(in_flight::told(call, &result.resource_name));
+        result.configs.extend(in_flight::config_entries(call, &result.resource_name));
     }
     call.reply(&DescribeConfigsResponse { results, ..Default::default() })
 }
 
 /// The state and options used to answer one request.
-struct Shown<'a> {
+struct Describer<'a> {
     image: &'a Image,
     configs: &'a BrokerConfigs,
     node_id: i32,
@@ -55,8 +55,8 @@ struct Shown<'a> {
     documentation: bool,
 }
 
-impl Shown<'_> {
-    fn answer(&self, resources: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResult> {
+impl Describer<'_> {
+    fn describe_all(&self, resources: Vec<DescribeConfigsResource>) -> Vec<DescribeConfigsResult> {
         if resources.iter().any(|resource| Resource::of_wire(resource.resource_type).is_none()) {
             let refusal = invalid(INVALID_REQUEST);
             return resources.into_iter().map(|resource| result(resource, Err(refusal.clone()))).collect();
@@ -68,16 +68,16 @@ impl Shown<'_> {
         resources.into_iter().map(one).collect()
     }
 
-    fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<Described>, Refused> {
+    fn describe(&self, resource: &DescribeConfigsResource) -> Result<Vec<Described>, ApiError> {
         let name = resource.resource_name.as_str();
         let own = || values(self.image, &ConfigResource::new(resource.resource_type, name));
         match Resource::of_wire(resource.resource_type) {
             Some(Resource::Topic) => {
                 topic_names::check(name)
-                    .map_err(|why| Refused::new(ErrorCode::InvalidTopicException, why))?;
+                    .map_err(|why| ApiError::new(ErrorCode::InvalidTopicException, why))?;
                 if self.image.topics.by_name(name).is_none() {
                     // Kafka's message is empty, not missing.
-                    return Err(Refused::new(ErrorCode::UnknownTopicOrPartition, ""));
+                    return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, ""));
                 }
                 Ok(self.configs.describe_topic(&own()))
             }
@@ -109,7 +109,7 @@ impl Shown<'_> {
         }
     }
 
-    fn check_own_id(&self, name: &str, or: &str) -> Result<(), Refused> {
+    fn check_own_id(&self, name: &str, or: &str) -> Result<(), ApiError> {
         let Ok(id) = name.parse::<i32>() else {
             return Err(invalid(format!("Broker id must be an integer, but it is: {name}")));
         };
@@ -153,7 +153,7 @@ impl Shown<'_> {
 
 fn result(
     resource: DescribeConfigsResource,
-    configs: Result<Vec<DescribeConfigsResourceResult>, Refused>,
+    configs: Result<Vec<DescribeConfigsResourceResult>, ApiError>,
 ) -> DescribeConfigsResult {
     let (error_code, error_message, configs) = match configs {
         Ok(configs) => (0, Some(String::new()), configs),
@@ -168,20 +168,20 @@ fn result(
     }
 }
 
-pub(crate) fn list_resources(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn list_resources(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: ListConfigResourcesRequest = call.owned()?;
     let image = call.services().metadata.image();
     call.reply(&list(&image, &call.context.listener_name, call.version(), &request.resource_types))
 }
 
-fn list(image: &Image, listener: &str, version: i16, asked: &[i8]) -> ListConfigResourcesResponse {
+fn list(image: &Image, listener: &str, version: i16, requested: &[i8]) -> ListConfigResourcesResponse {
     // Version 0 was ListClientMetricsResources.
     let known: &[Resource] = if version == 0 {
         &[Resource::ClientMetrics]
     } else {
         &[Resource::Group, Resource::ClientMetrics, Resource::BrokerLogger, Resource::Broker, Resource::Topic]
     };
-    if asked.iter().any(|kind| !known.iter().any(|known| known.wire() == *kind)) {
+    if requested.iter().any(|kind| !known.iter().any(|known| known.wire() == *kind)) {
         return ListConfigResourcesResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
@@ -196,7 +196,7 @@ fn list(image: &Image, listener: &str, version: i16, asked: &[i8]) -> ListConfig
         here.map(|broker| broker.id.to_string()).collect::<Vec<_>>()
     };
     let mut config_resources = Vec::new();
-    for kind in known.iter().filter(|kind| asked.is_empty() || asked.contains(&kind.wire())) {
+    for kind in known.iter().filter(|kind| requested.is_empty() || requested.contains(&kind.wire())) {
         let names = match kind {
             Resource::Group => configured(GROUP),
             Resource::ClientMetrics => configured(CLIENT_METRICS),
@@ -260,7 +260,7 @@ mod tests {
         configs
     }
 
-    fn ask(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResult {
+    fn describe_one(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResult {
         let image = image();
         let resource = DescribeConfigsResource {
             resource_type: kind,
@@ -268,14 +268,14 @@ mod tests {
             configuration_keys: keys.map(|keys| keys.iter().map(|key| (*key).to_owned()).collect()),
         };
         let configs = configs(&image);
-        let shown =
-            Shown { image: &image, configs: &configs, node_id: 1, synonyms: true, documentation: true };
-        shown.answer(vec![resource]).remove(0)
+        let describer =
+            Describer { image: &image, configs: &configs, node_id: 1, synonyms: true, documentation: true };
+        describer.describe_all(vec![resource]).remove(0)
     }
 
     #[test]
     fn a_topic_shows_its_own_values_over_the_clusters_over_defaults() {
-        let result = ask(2, "t", Some(&["retention.ms", "segment.bytes", "cleanup.policy"]));
+        let result = describe_one(2, "t", Some(&["retention.ms", "segment.bytes", "cleanup.policy"]));
         let found: Vec<_> = result
             .configs
             .iter()
@@ -288,26 +288,26 @@ mod tests {
         let segment = &result.configs[2];
         assert_eq!(segment.synonyms[0].name, "log.segment.bytes");
         assert!(segment.documentation.is_some() && segment.config_type == 3);
-        assert!(ask(2, "t", None).configs.len() > 20);
-        assert!(ask(2, "t", Some(&[])).configs.len() > 20, "an empty list of keys means all");
+        assert!(describe_one(2, "t", None).configs.len() > 20);
+        assert!(describe_one(2, "t", Some(&[])).configs.len() > 20, "an empty list of keys means all");
     }
 
     #[test]
     fn every_kind_of_resource_is_answered() {
-        assert!(ask(4, "1", None).configs.len() > 100);
-        let cluster = ask(4, "", None);
+        assert!(describe_one(4, "1", None).configs.len() > 100);
+        let cluster = describe_one(4, "", None);
         assert_eq!(cluster.configs.len(), 1);
-        assert_eq!((ask(8, "1", None).error_code, ask(8, "1", None).configs.len()), (0, 0));
-        let group = ask(32, "g", Some(&["consumer.session.timeout.ms"]));
+        assert_eq!((describe_one(8, "1", None).error_code, describe_one(8, "1", None).configs.len()), (0, 0));
+        let group = describe_one(32, "g", Some(&["consumer.session.timeout.ms"]));
         assert_eq!((group.configs[0].value.as_deref(), group.configs[0].config_source), (Some("46000"), 8));
-        let metrics = ask(16, "m", Some(&["interval.ms"]));
+        let metrics = describe_one(16, "m", Some(&["interval.ms"]));
         assert_eq!((metrics.configs[0].value.as_deref(), metrics.configs[0].config_source), (Some("200"), 7));
     }
 
     #[test]
-    fn refusals_are_kafkas() {
+    fn errors_match_kafka() {
         let refused = |kind, name: &str| {
-            let result = ask(kind, name, None);
+            let result = describe_one(kind, name, None);
             (result.error_code, result.error_message.expect("no message is null"))
         };
         assert_eq!(refused(2, "nothing"), (3, String::new()));
@@ -324,8 +324,8 @@ mod tests {
 
     #[test]
     fn resources_are_listed_by_kind() {
-        let listed = |version, asked: &[i8]| {
-            let response = list(&image(), "PLAINTEXT", version, asked);
+        let listed = |version, requested: &[i8]| {
+            let response = list(&image(), "PLAINTEXT", version, requested);
             assert_eq!(response.error_code, 0);
             let pair = |r: Listed| (r.resource_type, r.resource_name);
             response.config_resources.into_iter().map(pair).collect::<Vec<_>>()

@@ -12,14 +12,14 @@ use ottla_security::authorizer::{Operation, Resource};
 use crate::request::Call;
 
 /// Returns whether the resource requests the in-flight key.
-pub(super) fn is_asked(resource: &DescribeConfigsResource) -> bool {
+pub(super) fn is_requested(resource: &DescribeConfigsResource) -> bool {
     let mut keys = resource.configuration_keys.iter().flatten();
     resource.resource_type == GROUP && keys.any(|key| key == IN_FLIGHT)
 }
 
 /// Lists the group's in-flight records in the partitions that this node leads, limited to what the client may
 /// describe.
-pub(super) fn told(call: &Call<'_>, group: &str) -> Vec<DescribeConfigsResourceResult> {
+pub(super) fn config_entries(call: &Call<'_>, group: &str) -> Vec<DescribeConfigsResourceResult> {
     let (services, access) = (call.services(), call.access());
     let sees = |on: Resource<'_>| access.as_ref().is_none_or(|access| access.sees(Operation::Describe, on));
     let image = services.metadata.image();

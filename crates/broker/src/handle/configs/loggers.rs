@@ -20,8 +20,9 @@ pub(super) fn check(
         return Err(invalid(format!("Unexpected node id. Expected {node_id}, but received {id}")));
     }
     let Some((logger, operation, _)) = changes.first() else { return Ok(()) };
-    let not_allowed =
-        |what: String| Err(invalid(format!("{what} is not allowed for the BROKER_LOGGER resource")));
+    let not_allowed = |operation_name: String| {
+        Err(invalid(format!("{operation_name} is not allowed for the BROKER_LOGGER resource")))
+    };
     match Operation::of_wire(*operation) {
         Ok(Operation::Set | Operation::Delete) => {
             Err(Refusal::new(ErrorCode::InvalidConfig, format!("Logger {logger} does not exist!")))
@@ -39,13 +40,13 @@ mod tests {
     #[test]
     fn no_logger_exists() {
         let set = |operation| [("kafka.server".to_owned(), operation, Some("DEBUG".to_owned()))];
-        let told =
+        let message =
             |name: &str, operation| check(1, name, &set(operation)).unwrap_err().message.unwrap_or_default();
-        assert_eq!(told("1", 0), "Logger kafka.server does not exist!");
-        assert_eq!(told("1", 2), "APPEND operation is not allowed for the BROKER_LOGGER resource");
-        assert_eq!(told("2", 0), "Unexpected node id. Expected 1, but received 2");
-        assert_eq!(told("", 0), "Node id must be an integer, but it is: ");
-        assert!(told("1", 9).starts_with("Unknown operation type 9"));
+        assert_eq!(message("1", 0), "Logger kafka.server does not exist!");
+        assert_eq!(message("1", 2), "APPEND operation is not allowed for the BROKER_LOGGER resource");
+        assert_eq!(message("2", 0), "Unexpected node id. Expected 1, but received 2");
+        assert_eq!(message("", 0), "Node id must be an integer, but it is: ");
+        assert!(message("1", 9).starts_with("Unknown operation type 9"));
         assert_eq!(check(1, "1", &[]), Ok(()));
     }
 }

@@ -9,10 +9,10 @@ use ottla_protocol::messages::{
 use ottla_raft::message::{AddVoterRequest, RemoveVoterRequest, UpdateVoterRequest};
 use ottla_raft::{Endpoints, HostPort, ReplicaKey, Request, Response, VersionRange, Voter};
 
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
-pub(crate) fn add_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn add_voter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: AddRaftVoterRequest = call.owned()?;
     let listeners = request.listeners.into_iter().map(|at| (at.name, HostPort::new(at.host, at.port)));
     let request = Request::AddVoter(AddVoterRequest {
@@ -22,27 +22,27 @@ pub(crate) fn add_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
         endpoints: Endpoints::from_pairs(listeners),
         ack_when_committed: call.version() < 1 || request.ack_when_committed,
     });
-    super::ask(call, request, |answer, _| {
-        let (error_code, error_message) = changed(answer);
+    super::submit(call, request, |response, _| {
+        let (error_code, error_message) = changed(response);
         AddRaftVoterResponse { error_code, error_message, ..Default::default() }
     })
 }
 
-pub(crate) fn remove_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn remove_voter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: RemoveRaftVoterRequest = call.owned()?;
     let request = Request::RemoveVoter(RemoveVoterRequest {
         cluster_id: request.cluster_id,
         voter: ReplicaKey::new(request.voter_id, request.voter_directory_id),
     });
-    super::ask(call, request, |answer, _| {
-        let (error_code, error_message) = changed(answer);
+    super::submit(call, request, |response, _| {
+        let (error_code, error_message) = changed(response);
         RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
     })
 }
 
 /// Returns the error code and message of a voter change.
-fn changed(answer: Option<Response>) -> (i16, Option<String>) {
-    match answer {
+fn changed(response: Option<Response>) -> (i16, Option<String>) {
+    match response {
         Some(Response::AddVoter(change) | Response::RemoveVoter(change)) => {
             (change.error.code(), change.message)
         }
@@ -51,7 +51,7 @@ fn changed(answer: Option<Response>) -> (i16, Option<String>) {
     }
 }
 
-pub(crate) fn update_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
+pub(crate) fn update_voter(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let request: UpdateRaftVoterRequest = call.owned()?;
     let listeners = request.listeners.into_iter().map(|at| (at.name, HostPort::new(at.host, at.port)));
     let versions = request.kraft_version_feature;
@@ -67,12 +67,12 @@ pub(crate) fn update_voter(call: &Call<'_>) -> Result<Outcome, Refusal> {
             },
         },
     });
-    super::ask(call, request, |answer, _| updated(answer))
+    super::submit(call, request, |response, _| updated(response))
 }
 
-fn updated(answer: Option<Response>) -> UpdateRaftVoterResponse {
+fn updated(response: Option<Response>) -> UpdateRaftVoterResponse {
     let failed = |error_code| UpdateRaftVoterResponse { error_code, ..Default::default() };
-    match answer {
+    match response {
         Some(Response::UpdateVoter(update)) => {
             let at = update.leader.at.unwrap_or_else(|| HostPort::new("", 0));
             UpdateRaftVoterResponse {
@@ -97,7 +97,7 @@ mod tests {
     use ottla_raft::message::{ChangeResponse, Leader, UpdateVoterResponse};
 
     #[test]
-    fn errors_and_their_words_are_passed_on() {
+    fn error_codes_and_messages_are_preserved() {
         let change = ChangeResponse { error: Fault::DuplicateVoter, message: Some("there is one".into()) };
         assert_eq!(changed(Some(Response::AddVoter(change))), (126, Some("there is one".into())));
         assert_eq!(changed(Some(Response::Refused(Fault::InconsistentClusterId))), (104, None));
@@ -108,9 +108,13 @@ mod tests {
     fn updates_name_the_leader() {
         let at = Some(HostPort::new("h", 9));
         let leader = Leader { id: Some(3), epoch: 8, at };
-        let answer = updated(Some(Response::UpdateVoter(UpdateVoterResponse { error: Fault::None, leader })));
-        let told = answer.current_leader;
-        assert_eq!((told.leader_id, told.leader_epoch, told.host.as_str(), told.port), (3, 8, "h", 9));
+        let response =
+            updated(Some(Response::UpdateVoter(UpdateVoterResponse { error: Fault::None, leader })));
+        let actual = response.current_leader;
+        assert_eq!(
+            (actual.leader_id, actual.leader_epoch, actual.host.as_str(), actual.port),
+            (3, 8, "h", 9)
+        );
         assert_eq!(updated(None).error_code, -1);
     }
 }

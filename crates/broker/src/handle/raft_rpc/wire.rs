@@ -29,16 +29,16 @@ fn only<T>(list: Vec<T>, is_metadata: impl FnOnce(&T) -> bool) -> Option<T> {
 }
 
 /// Returns the top-level error code for a response without partitions.
-fn top_level(answer: &Option<Response>) -> i16 {
-    match answer {
+fn top_level(response: &Option<Response>) -> i16 {
+    match response {
         Some(Response::Refused(fault)) => fault.code(),
         _ => ErrorCode::UnknownServerError.code(),
     }
 }
 
 /// Returns the leader's id and endpoint if both are known and the version has fields for them.
-fn reachable(leader: &Leader, told: bool) -> Option<(i32, HostPort)> {
-    if !told {
+fn reachable(leader: &Leader, has_endpoints: bool) -> Option<(i32, HostPort)> {
+    if !has_endpoints {
         return None;
     }
     Some((leader.id?, leader.at.clone()?))
@@ -50,22 +50,23 @@ fn id(leader: &Leader) -> i32 {
 
 pub(crate) fn vote(request: VoteRequest) -> Option<message::VoteRequest> {
     let topic = only(request.topics, |topic| topic.topic_name == METADATA)?;
-    let asked = only(topic.partitions, |partition| partition.partition_index == 0)?;
-    let voter = (request.voter_id >= 0).then(|| ReplicaKey::new(request.voter_id, asked.voter_directory_id));
+    let requested = only(topic.partitions, |partition| partition.partition_index == 0)?;
+    let voter =
+        (request.voter_id >= 0).then(|| ReplicaKey::new(request.voter_id, requested.voter_directory_id));
     Some(message::VoteRequest {
         cluster_id: request.cluster_id,
         voter,
-        candidate: ReplicaKey::new(asked.replica_id, asked.replica_directory_id),
-        epoch: asked.replica_epoch,
-        last_epoch: asked.last_offset_epoch,
-        end_offset: asked.last_offset,
-        pre_vote: asked.pre_vote,
+        candidate: ReplicaKey::new(requested.replica_id, requested.replica_directory_id),
+        epoch: requested.replica_epoch,
+        last_epoch: requested.last_offset_epoch,
+        end_offset: requested.last_offset,
+        pre_vote: requested.pre_vote,
     })
 }
 
-pub(crate) fn voted(answer: Option<Response>, version: i16) -> VoteResponse {
-    let Some(Response::Vote(vote)) = answer else {
-        return VoteResponse { error_code: top_level(&answer), ..Default::default() };
+pub(crate) fn voted(response: Option<Response>, version: i16) -> VoteResponse {
+    let Some(Response::Vote(vote)) = response else {
+        return VoteResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = vote_out::PartitionData {
         partition_index: 0,
@@ -88,21 +89,22 @@ pub(crate) fn voted(answer: Option<Response>, version: i16) -> VoteResponse {
 
 pub(crate) fn begin_epoch(request: BeginQuorumEpochRequest) -> Option<message::BeginEpochRequest> {
     let topic = only(request.topics, |topic| topic.topic_name == METADATA)?;
-    let told = only(topic.partitions, |partition| partition.partition_index == 0)?;
-    let voter = (request.voter_id >= 0).then(|| ReplicaKey::new(request.voter_id, told.voter_directory_id));
+    let requested = only(topic.partitions, |partition| partition.partition_index == 0)?;
+    let voter =
+        (request.voter_id >= 0).then(|| ReplicaKey::new(request.voter_id, requested.voter_directory_id));
     let endpoints = request.leader_endpoints.into_iter().map(|at| (at.name, HostPort::new(at.host, at.port)));
     Some(message::BeginEpochRequest {
         cluster_id: request.cluster_id,
         voter,
-        leader_id: told.leader_id,
-        epoch: told.leader_epoch,
+        leader_id: requested.leader_id,
+        epoch: requested.leader_epoch,
         endpoints: Endpoints::from_pairs(endpoints),
     })
 }
 
-pub(crate) fn began(answer: Option<Response>, version: i16) -> BeginQuorumEpochResponse {
-    let Some(Response::BeginQuorumEpoch(epoch)) = answer else {
-        return BeginQuorumEpochResponse { error_code: top_level(&answer), ..Default::default() };
+pub(crate) fn began(response: Option<Response>, version: i16) -> BeginQuorumEpochResponse {
+    let Some(Response::BeginQuorumEpoch(epoch)) = response else {
+        return BeginQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = begin_out::PartitionData {
         partition_index: 0,
@@ -124,28 +126,28 @@ pub(crate) fn began(answer: Option<Response>, version: i16) -> BeginQuorumEpochR
 
 pub(crate) fn end_epoch(request: EndQuorumEpochRequest, version: i16) -> Option<message::EndEpochRequest> {
     let topic = only(request.topics, |topic| topic.topic_name == METADATA)?;
-    let told = only(topic.partitions, |partition| partition.partition_index == 0)?;
+    let requested = only(topic.partitions, |partition| partition.partition_index == 0)?;
     let successors = if version >= 1 {
         let key = |candidate: &ottla_protocol::messages::end_quorum_epoch_request::ReplicaInfo| {
             ReplicaKey::new(candidate.candidate_id, candidate.candidate_directory_id)
         };
-        told.preferred_candidates.iter().map(key).collect()
+        requested.preferred_candidates.iter().map(key).collect()
     } else {
-        told.preferred_successors.iter().map(|&id| ReplicaKey { id, directory: None }).collect()
+        requested.preferred_successors.iter().map(|&id| ReplicaKey { id, directory: None }).collect()
     };
     let endpoints = request.leader_endpoints.into_iter().map(|at| (at.name, HostPort::new(at.host, at.port)));
     Some(message::EndEpochRequest {
         cluster_id: request.cluster_id,
-        leader_id: told.leader_id,
-        epoch: told.leader_epoch,
+        leader_id: requested.leader_id,
+        epoch: requested.leader_epoch,
         successors,
         endpoints: Endpoints::from_pairs(endpoints),
     })
 }
 
-pub(crate) fn ended(answer: Option<Response>, version: i16) -> EndQuorumEpochResponse {
-    let Some(Response::EndQuorumEpoch(epoch)) = answer else {
-        return EndQuorumEpochResponse { error_code: top_level(&answer), ..Default::default() };
+pub(crate) fn ended(response: Option<Response>, version: i16) -> EndQuorumEpochResponse {
+    let Some(Response::EndQuorumEpoch(epoch)) = response else {
+        return EndQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };
     let partition = end_out::PartitionData {
         partition_index: 0,

@@ -38,10 +38,10 @@ fn bytes(count: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn everything_comes_whatever_room_there_is_for_it() {
+async fn reads_return_all_data_for_any_buffer_size() {
     let sent = bytes(700_000);
     for protocol in PROTOCOLS {
-        for room in [7, 1_000, 16_384, 50_000, 300_000] {
+        for space in [7, 1_000, 16_384, 50_000, 300_000] {
             let (mut ours, mut theirs) = pair(protocol).await;
             let send = async {
                 for (number, part) in sent.chunks(90_001).enumerate() {
@@ -54,33 +54,33 @@ async fn everything_comes_whatever_room_there_is_for_it() {
                 theirs.shutdown().await.unwrap();
             };
             let receive = async {
-                let (mut all, mut part) = (Vec::new(), vec![0; room]);
+                let (mut all, mut part) = (Vec::new(), vec![0; space]);
                 while let read @ 1.. = ours.read(&mut part).await.unwrap() {
                     all.extend_from_slice(&part[..read]);
                 }
                 all
             };
-            assert!(tokio::join!(send, receive).1 == sent, "{protocol}, {room} bytes at a time");
+            assert!(tokio::join!(send, receive).1 == sent, "{protocol}, {space} bytes at a time");
         }
     }
 }
 
 #[tokio::test]
-async fn records_that_came_together_are_handed_over_together() {
+async fn buffered_records_are_returned_in_one_read() {
     let (mut ours, mut theirs) = pair("TLSv1.3").await;
     theirs.write_all(&bytes(20_000)).await.unwrap();
     theirs.flush().await.unwrap();
-    let mut room = vec![0; 100_000];
-    while ours.socket.peek(&mut room).await.unwrap() < 20_044 {}
-    assert_eq!(ours.read(&mut room).await.unwrap(), 20_000);
+    let mut space = vec![0; 100_000];
+    while ours.socket.peek(&mut space).await.unwrap() < 20_044 {}
+    assert_eq!(ours.read(&mut space).await.unwrap(), 20_000);
 }
 
 #[tokio::test]
-async fn a_false_record_and_an_end_without_a_word_are_errors_behind_what_came_before() {
-    let false_record = [&[23, 3, 3, 0, 40][..], &[7; 40]].concat();
+async fn bad_record_and_unclean_eof_fail_after_earlier_data() {
+    let bad_record = [&[23, 3, 3, 0, 40][..], &[7; 40]].concat();
     for protocol in PROTOCOLS {
         for (last, kind) in
-            [(&false_record[..], io::ErrorKind::InvalidData), (&[][..], io::ErrorKind::UnexpectedEof)]
+            [(&bad_record[..], io::ErrorKind::InvalidData), (&[][..], io::ErrorKind::UnexpectedEof)]
         {
             let (mut ours, mut theirs) = pair(protocol).await;
             theirs.write_all(b"first").await.unwrap();
@@ -95,7 +95,7 @@ async fn a_false_record_and_an_end_without_a_word_are_errors_behind_what_came_be
 }
 
 #[tokio::test]
-async fn a_slow_client_gets_everything_and_no_more_than_a_piece_is_sealed_for_it() {
+async fn at_most_one_chunk_is_buffered_for_a_slow_client() {
     let sent = bytes(1_000_000);
     for protocol in PROTOCOLS {
         let (mut ours, mut theirs) = pair(protocol).await;
@@ -106,7 +106,7 @@ async fn a_slow_client_gets_everything_and_no_more_than_a_piece_is_sealed_for_it
         let send = poll_fn(|cx| {
             let sent = ours.poll_send(cx, &mut outbox, &|| ());
             let waiting = ours.session.process_new_packets().unwrap().tls_bytes_to_write();
-            assert!(waiting <= PIECE_BYTES + SEALS_BYTES, "{waiting}");
+            assert!(waiting <= CHUNK_BYTES + TLS_OVERHEAD_BYTES, "{waiting}");
             sent
         });
         let mut all = vec![0; sent.len()];
@@ -116,8 +116,8 @@ async fn a_slow_client_gets_everything_and_no_more_than_a_piece_is_sealed_for_it
 }
 
 #[test]
-fn a_piece_lies_in_the_middle_of_a_page() {
-    with_piece(|piece| {
-        assert_eq!((piece.as_ptr().addr() % PAGE_BYTES, piece.len()), (PIECE_AT, PIECE_BYTES))
+fn chunk_starts_in_the_middle_of_a_page() {
+    with_chunk(|chunk| {
+        assert_eq!((chunk.as_ptr().addr() % PAGE_BYTES, chunk.len()), (CHUNK_PAGE_OFFSET, CHUNK_BYTES))
     });
 }

@@ -20,22 +20,22 @@ pub(crate) fn fetch(request: FetchRequest, version: i16) -> Option<message::Fetc
     // Kafka identifies the metadata topic only by id, so versions that carry only the name are rejected.
     let topic =
         only(request.topics, |topic| version >= FETCH_BY_ID_FROM && topic.topic_id == METADATA_TOPIC_ID)?;
-    let asked = only(topic.partitions, |partition| partition.partition == 0)?;
+    let requested = only(topic.partitions, |partition| partition.partition == 0)?;
     Some(message::FetchRequest {
         cluster_id: request.cluster_id,
-        replica: ReplicaKey::new(replica_id, asked.replica_directory_id),
-        epoch: asked.current_leader_epoch,
-        offset: asked.fetch_offset,
-        last_epoch: asked.last_fetched_epoch,
-        high_watermark: asked.high_watermark,
+        replica: ReplicaKey::new(replica_id, requested.replica_directory_id),
+        epoch: requested.current_leader_epoch,
+        offset: requested.fetch_offset,
+        last_epoch: requested.last_fetched_epoch,
+        high_watermark: requested.high_watermark,
         max_wait_ms: request.max_wait_ms,
         max_bytes: request.max_bytes,
     })
 }
 
-pub(crate) fn fetched(answer: Option<Response>, version: i16) -> FetchResponse {
-    let Some(Response::Fetch(fetch)) = answer else {
-        return FetchResponse { error_code: top_level(&answer), ..Default::default() };
+pub(crate) fn fetched(response: Option<Response>, version: i16) -> FetchResponse {
+    let Some(Response::Fetch(fetch)) = response else {
+        return FetchResponse { error_code: top_level(&response), ..Default::default() };
     };
     let mut partition = fetch_out::PartitionData {
         partition_index: 0,
@@ -62,8 +62,8 @@ pub(crate) fn fetched(answer: Option<Response>, version: i16) -> FetchResponse {
         topic_id: if by_id { METADATA_TOPIC_ID } else { uuid::Uuid::nil() },
         partitions: vec![partition],
     };
-    let told = version >= FETCH_ENDPOINTS_FROM;
-    let endpoint = reachable(&fetch.leader, told).map(|(node_id, at)| fetch_out::NodeEndpoint {
+    let has_endpoints = version >= FETCH_ENDPOINTS_FROM;
+    let endpoint = reachable(&fetch.leader, has_endpoints).map(|(node_id, at)| fetch_out::NodeEndpoint {
         node_id,
         host: at.host,
         port: at.port.into(),

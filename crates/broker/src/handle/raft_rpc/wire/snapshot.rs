@@ -20,16 +20,19 @@ pub(crate) fn fetch_snapshot(
         [topic] if topic.name == METADATA
             && matches!(&topic.partitions[..], [partition] if partition.partition == 0)
     );
-    let Some(asked) =
+    let Some(requested) =
         request.topics.first().and_then(|topic| topic.partitions.first()).filter(|_| is_metadata)
     else {
         return Err(unknown_snapshots(request));
     };
     Ok(message::FetchSnapshotRequest {
-        replica: ReplicaKey::new(request.replica_id, asked.replica_directory_id),
-        epoch: asked.current_leader_epoch,
-        snapshot: SnapshotId { end_offset: asked.snapshot_id.end_offset, epoch: asked.snapshot_id.epoch },
-        position: asked.position,
+        replica: ReplicaKey::new(request.replica_id, requested.replica_directory_id),
+        epoch: requested.current_leader_epoch,
+        snapshot: SnapshotId {
+            end_offset: requested.snapshot_id.end_offset,
+            epoch: requested.snapshot_id.epoch,
+        },
+        position: requested.position,
         max_bytes: request.max_bytes,
         cluster_id: request.cluster_id,
     })
@@ -48,9 +51,9 @@ fn unknown_snapshots(request: FetchSnapshotRequest) -> FetchSnapshotResponse {
     FetchSnapshotResponse { topics: topics.collect(), ..Default::default() }
 }
 
-pub(crate) fn fetched_snapshot(answer: Option<Response>, version: i16) -> FetchSnapshotResponse {
-    let Some(Response::FetchSnapshot(fetch)) = answer else {
-        return FetchSnapshotResponse { error_code: top_level(&answer), ..Default::default() };
+pub(crate) fn fetched_snapshot(response: Option<Response>, version: i16) -> FetchSnapshotResponse {
+    let Some(Response::FetchSnapshot(fetch)) = response else {
+        return FetchSnapshotResponse { error_code: top_level(&response), ..Default::default() };
     };
     let id_of = fetch.snapshot.map_or_else(snapshot_out::SnapshotId::default, |id| {
         snapshot_out::SnapshotId { end_offset: id.end_offset, epoch: id.epoch }

@@ -16,14 +16,14 @@ fn leader() -> Leader {
 }
 
 /// Asserts that the response encodes in every version.
-fn fits<M: Message>(answer: impl Fn(i16) -> M, from: i16) {
+fn fits<M: Message>(response: impl Fn(i16) -> M, from: i16) {
     for version in from.max(M::MIN_VERSION)..=M::MAX_VERSION {
-        answer(version).to_vec(version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME));
+        response(version).to_vec(version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME));
     }
 }
 
 #[test]
-fn every_version_carries_the_answers() {
+fn responses_encode_in_every_version() {
     let vote = || message::VoteResponse { error: Fault::None, leader: leader(), granted: true };
     fits(|version| voted(Some(Response::Vote(vote())), version), 0);
     let epoch = || message::EpochResponse { error: Fault::FencedLeaderEpoch, leader: leader() };
@@ -49,16 +49,16 @@ fn every_version_carries_the_answers() {
         bytes: Bytes::from_static(b"bytes"),
     };
     fits(|version| fetched_snapshot(Some(Response::FetchSnapshot(snapshot())), version), 0);
-    let told = fetched(Some(Response::Fetch(fetch())), 17);
-    let partition = &told.responses[0].partitions[0];
+    let actual = fetched(Some(Response::Fetch(fetch())), 17);
+    let partition = &actual.responses[0].partitions[0];
     assert_eq!((partition.diverging_epoch.epoch, partition.snapshot_id.end_offset), (4, 3));
-    assert_eq!((told.node_endpoints[0].node_id, told.node_endpoints[0].port), (2, 9093));
+    assert_eq!((actual.node_endpoints[0].node_id, actual.node_endpoints[0].port), (2, 9093));
     assert_eq!(voted(None, 2).error_code, -1);
     assert_eq!(voted(Some(INVALID), 2).error_code, 42);
 }
 
 #[test]
-fn only_the_metadata_partition_is_meant() {
+fn only_the_metadata_partition_is_accepted() {
     let request = |topic: &str, index: i32| VoteRequest {
         voter_id: 1,
         topics: vec![vote_request::TopicData {

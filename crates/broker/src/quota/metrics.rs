@@ -1,13 +1,13 @@
 //! Quota metrics, named as the usual JMX exporter rules name Apache Kafka's.
 
-use super::clients::{ClientQuotas, Holder};
+use super::clients::{ClientQuotas, QuotaEntity};
 use super::limits::QuotaType;
 use crate::metrics::{Family, Tell, gauge};
 
 impl ClientQuotas {
     /// Reports the listeners' connection metrics and the usage of every client that has a quota.
     pub(crate) fn tell(&self, tell: &mut Tell<'_>) {
-        self.arrivals.tell(self.now_ms(), tell);
+        self.listener_metrics.tell(self.now_ms(), tell);
         use QuotaType::{ControllerMutation, Fetch, Produce, Request};
         const FAMILIES: [(Family, &[QuotaType], usize); 5] = [
             (
@@ -44,13 +44,13 @@ impl ClientQuotas {
         ];
         let usages = if self.generation() == 0 { Vec::new() } else { self.usages() };
         for (family, kinds, at) in &FAMILIES {
-            for (Holder { kind, user, client }, figures) in &usages {
+            for (QuotaEntity { kind, user, client }, values) in &usages {
                 if kinds.contains(kind) {
                     let resource = format!("{kind:?}");
                     let (user, client) =
                         (user.as_deref().unwrap_or_default(), client.as_deref().unwrap_or_default());
                     let labels = [("resource", resource.as_str()), ("user", user), ("clientId", client)];
-                    tell(family, &labels, figures[*at]);
+                    tell(family, &labels, values[*at]);
                 }
             }
         }

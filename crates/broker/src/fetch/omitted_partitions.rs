@@ -7,15 +7,19 @@ use super::params::TopicRef;
 use crate::partition::ReplicaManager;
 
 /// How long a follower may omit a partition. After an error it backs off for `replica.fetch.backoff.ms`.
-const RETURN: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Checks after a grace period whether the follower has resumed fetching these partitions. If it has not, the
 /// cause may be permanent, so the leader stops waiting for it.
-pub(crate) fn watch_for_return(replicas: &Arc<ReplicaManager>, replica: i32, left_out: Vec<(TopicRef, i32)>) {
+pub(crate) fn watch_omitted_partitions(
+    replicas: &Arc<ReplicaManager>,
+    replica: i32,
+    omitted: Vec<(TopicRef, i32)>,
+) {
     let (replicas, since_ms) = (replicas.clone(), replicas.brokers().now_ms());
     tokio::spawn(async move {
-        tokio::time::sleep(RETURN).await;
-        for (topic, index) in left_out {
+        tokio::time::sleep(GRACE_PERIOD).await;
+        for (topic, index) in omitted {
             let partition = match topic {
                 TopicRef::Id(id) => replicas.partitions().by_id(id, index),
                 TopicRef::Name(name) => replicas.partitions().by_name(&name, index),

@@ -5,9 +5,9 @@ use uuid::Uuid;
 
 /// A 512-bit set of numbers modulo 512, with false positives but no false negatives.
 #[derive(Default)]
-pub(super) struct Marks([u64; 8]);
+pub(super) struct DuplicateFilter([u64; 8]);
 
-impl Marks {
+impl DuplicateFilter {
     /// Inserts the number and returns whether it may already have been present.
     #[inline]
     pub(super) fn has(&mut self, number: u64) -> bool {
@@ -17,7 +17,7 @@ impl Marks {
         known
     }
 
-    /// Like [`Marks::has`], for a topic identified by name or id.
+    /// Like [`DuplicateFilter::has`], for a topic identified by name or id.
     #[inline]
     pub(super) fn has_topic(&mut self, name: &str, id: Uuid) -> bool {
         let tail = name.bytes().rev().take(8).fold(name.len() as u64, |sum, byte| sum << 8 ^ u64::from(byte));
@@ -30,11 +30,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_known_never_looks_new() {
-        let mut marks = Marks::default();
+    fn filter_has_no_false_negatives() {
+        let mut marks = DuplicateFilter::default();
         assert!((0..512).all(|number| !marks.has(number)));
         assert!((0..5_000).all(|number| marks.has(number)));
-        let mut topics = Marks::default();
+        let mut topics = DuplicateFilter::default();
         let names = ["", "t", "orders-1", "orders-2", "a-much-longer-name"];
         assert!(names.iter().all(|name| !topics.has_topic(name, Uuid::nil())));
         assert!(names.iter().all(|name| topics.has_topic(name, Uuid::nil())));

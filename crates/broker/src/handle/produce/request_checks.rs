@@ -9,7 +9,7 @@ use ottla_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use ottla_records::BatchHeader;
 
 use super::partition;
-use crate::handle::marks::Marks;
+use crate::handle::duplicate_filter::DuplicateFilter;
 use crate::request::Call;
 
 /// The byte offset and mask of the transactional flag in a batch header.
@@ -17,7 +17,7 @@ const TRANSACTIONAL_AT: (usize, u8) = (22, 0x10);
 
 /// Returns the error that fails the whole request, with Kafka's message if it has one: transactional records
 /// without a transactional id, or from more than one producer.
-pub(super) fn refusal(
+pub(super) fn request_error(
     call: &Call<'_>,
     request: &ProduceRequestView<'_>,
 ) -> Option<(ErrorCode, Option<&'static str>)> {
@@ -54,17 +54,17 @@ fn transactional(records: &[u8]) -> Option<BatchHeader> {
 }
 
 /// Builds the response that fails every partition with `error`.
-pub(super) fn refused(
+pub(super) fn error_responses(
     request: &ProduceRequestView<'_>,
     error: ErrorCode,
     text: Option<&str>,
 ) -> Vec<TopicProduceResponse> {
-    let replaced = replaced(request).unwrap_or_default();
+    let overridden = overridden(request).unwrap_or_default();
     let mut responses = Vec::new();
     for (at, topic) in request.topic_data.iter().enumerate() {
-        let place = place_of(&mut responses, &topic);
+        let place = topic_index(&mut responses, &topic);
         for (index_at, data) in topic.partition_data.iter().enumerate() {
-            if !replaced.contains(&(at, index_at)) {
+            if !overridden.contains(&(at, index_at)) {
                 responses[place].partition_responses.push(PartitionProduceResponse {
                     index: data.index,
                     error_code: error.code(),
@@ -79,13 +79,16 @@ pub(super) fn refused(
 }
 
 /// Returns the index of the topic's response, adding one if needed.
-pub(super) fn place_of(responses: &mut Vec<TopicProduceResponse>, topic: &TopicProduceDataView<'_>) -> usize {
+pub(super) fn topic_index(
+    responses: &mut Vec<TopicProduceResponse>,
+    topic: &TopicProduceDataView<'_>,
+) -> usize {
     let known = responses.iter().position(|r| r.topic_id == topic.topic_id && r.name == topic.name);
-    known.unwrap_or_else(|| new_place(responses, topic))
+    known.unwrap_or_else(|| push_topic(responses, topic))
 }
 
-/// Like [`place_of`], for a topic that is known to appear only once.
-pub(super) fn new_place(
+/// Like [`topic_index`], for a topic that is known to appear only once.
+pub(super) fn push_topic(
     responses: &mut Vec<TopicProduceResponse>,
     topic: &TopicProduceDataView<'_>,
 ) -> usize {
@@ -99,27 +102,27 @@ pub(super) fn new_place(
 
 /// Returns the positions of entries that a later entry for the same partition overrides; as in Kafka, the
 /// last one wins. Returns `None` if no topic or partition is repeated.
-pub(super) fn replaced(request: &ProduceRequestView<'_>) -> Option<HashSet<(usize, usize)>> {
+pub(super) fn overridden(request: &ProduceRequestView<'_>) -> Option<HashSet<(usize, usize)>> {
     if !may_repeat(request) {
         return None;
     }
-    let (mut topics, mut last, mut replaced) = (HashSet::new(), HashMap::new(), HashSet::new());
+    let (mut topics, mut last, mut overridden) = (HashSet::new(), HashMap::new(), HashSet::new());
     let mut repeats = false;
     for (at, topic) in request.topic_data.iter().enumerate() {
         repeats |= !topics.insert((topic.name, topic.topic_id));
         for (index_at, data) in topic.partition_data.iter().enumerate() {
             let key = (topic.name, topic.topic_id, data.index);
-            replaced.extend(last.insert(key, (at, index_at)));
+            overridden.extend(last.insert(key, (at, index_at)));
         }
     }
-    (repeats || !replaced.is_empty()).then_some(replaced)
+    (repeats || !overridden.is_empty()).then_some(overridden)
 }
 
 /// Checks quickly for duplicates, with false positives but no false negatives.
 fn may_repeat(request: &ProduceRequestView<'_>) -> bool {
-    let mut topics = Marks::default();
+    let mut topics = DuplicateFilter::default();
     request.topic_data.iter().any(|topic| {
-        let mut partitions = Marks::default();
+        let mut partitions = DuplicateFilter::default();
         topics.has_topic(topic.name, topic.topic_id)
             || topic.partition_data.iter().any(|data| partitions.has(data.index as u64))
     })

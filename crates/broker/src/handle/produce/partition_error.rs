@@ -21,34 +21,34 @@ const LEADER_FROM: i16 = 10;
 const STORAGE_ERROR_FROM: i16 = 4;
 
 /// The reason why one partition's records were not appended.
-pub(super) struct Refused {
+pub(super) struct PartitionError {
     why: AppendRefusal,
     log_start_offset: i64,
 }
 
-impl Refused {
+impl PartitionError {
     /// Creates an error that was detected before the append.
-    pub(super) fn before(error: ErrorCode) -> Refused {
-        Refused { why: AppendRefusal::Code(error), log_start_offset: -1 }
+    pub(super) fn before(error: ErrorCode) -> PartitionError {
+        PartitionError { why: AppendRefusal::Code(error), log_start_offset: -1 }
     }
 
     /// Creates an error for a failed transaction verification.
-    pub(super) fn unverified(error: ErrorCode, why: String) -> Refused {
-        Refused { why: AppendRefusal::Sequence(error, why), log_start_offset: -1 }
+    pub(super) fn unverified(error: ErrorCode, why: String) -> PartitionError {
+        PartitionError { why: AppendRefusal::Sequence(error, why), log_start_offset: -1 }
     }
 
     /// Creates an error for a failed append and updates the partition's metrics.
-    pub(super) fn by(partition: &Partition, why: AppendRefusal) -> Refused {
+    pub(super) fn by(partition: &Partition, why: AppendRefusal) -> PartitionError {
         let mut log_start_offset = -1;
         if is_failure(&why) {
             partition.traffic().failed_produce_requests.add(1);
             log_start_offset = partition.figures().map_or(-1, |figures| figures.log_start);
         }
-        Refused { why, log_start_offset }
+        PartitionError { why, log_start_offset }
     }
 
     /// Builds the partition's response. If the leader has moved, adds its endpoint to `endpoints`.
-    pub(super) fn told(
+    pub(super) fn into_response(
         self,
         call: &Call<'_>,
         index: i32,
@@ -58,7 +58,8 @@ impl Refused {
         let log_start_offset = self.log_start_offset;
         let mut response =
             PartitionProduceResponse { index, base_offset: -1, log_start_offset, ..Default::default() };
-        let shown = || shown(&call.services().metadata.image(), topic.name, topic.topic_id, index);
+        let display_name =
+            || display_name(&call.services().metadata.image(), topic.name, topic.topic_id, index);
         match self.why {
             AppendRefusal::Code(error) => {
                 response.error_code = error.code();
@@ -68,7 +69,7 @@ impl Refused {
             }
             AppendRefusal::Rejected(rejected) => {
                 let error = crate::handle::errors::of_rejected(&rejected);
-                let at = shown();
+                let at = display_name();
                 let message = rejected.message_in(&at);
                 response.error_code = error.code();
                 if let Rejected::Records { window, records, .. } = &rejected {
@@ -81,10 +82,10 @@ impl Refused {
                         .collect();
                 }
                 // Log oversized batches at INFO, so that the topic's owner sees them and not only the client.
-                let leave =
+                let suppressed =
                     (error == ErrorCode::MessageTooLarge).then(|| call.services().lines.spend(call.now_ms()));
-                match leave.flatten() {
-                    Some(leave) => info!("rejected a batch for {at}: {message}{leave}"),
+                match suppressed.flatten() {
+                    Some(suppressed) => info!("rejected a batch for {at}: {message}{suppressed}"),
                     None => debug!("rejected a batch for {at}: {message}"),
                 }
                 response.error_message = Some(message);
@@ -95,8 +96,8 @@ impl Refused {
             }
             AppendRefusal::Storage(message) => {
                 // Rate-limited: producers keep retrying, and the log lines must not fill the disk.
-                if let Some(leave) = call.services().lines.spend(call.now_ms()) {
-                    error!("failed to append to {}: {message}{leave}", shown());
+                if let Some(suppressed) = call.services().lines.spend(call.now_ms()) {
+                    error!("failed to append to {}: {message}{suppressed}", display_name());
                 }
                 response.error_code = storage_error(call.version()).code();
             }
@@ -165,7 +166,7 @@ fn current_leader(
 }
 
 /// Formats a partition as `topic-0` for a log line, even if the client sent only the topic id.
-fn shown(image: &Image, name: &str, id: Uuid, index: i32) -> String {
+fn display_name(image: &Image, name: &str, id: Uuid, index: i32) -> String {
     match image.topics.by_id(id).filter(|_| name.is_empty()) {
         Some(topic) => format!("{}-{index}", topic.name),
         None if name.is_empty() => {
@@ -186,8 +187,11 @@ mod tests {
         let id = Uuid::from_u128(7);
         let mut delta = ottla_metadata::Delta::default();
         delta.replay(&TopicRecord { name: "t".into(), topic_id: id }.into()).unwrap();
-        let shown = |name, id| shown(delta.after(), name, id, 3);
-        assert_eq!((shown("", id), shown("t", Uuid::nil())), ("t-3".to_owned(), "t-3".to_owned()));
-        assert!(shown("", Uuid::from_u128(8)).starts_with("partition 3 of the topic with id AAAA"));
+        let display_name = |name, id| display_name(delta.after(), name, id, 3);
+        assert_eq!(
+            (display_name("", id), display_name("t", Uuid::nil())),
+            ("t-3".to_owned(), "t-3".to_owned())
+        );
+        assert!(display_name("", Uuid::from_u128(8)).starts_with("partition 3 of the topic with id AAAA"));
     }
 }

@@ -21,7 +21,7 @@ use tokio_rustls::server::TlsStream;
 use super::transport::Transport;
 use crate::dispatch::forwarding;
 use crate::reply::Outcome;
-use crate::request::session::{Login, Session, note_failure, react};
+use crate::request::session::{Login, Session, log_auth_failure, sasl_step};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
 use crate::security::{ListenerSecurity, Rules, Sasl};
@@ -29,30 +29,30 @@ use crate::security::{ListenerSecurity, Rules, Sasl};
 /// The first byte of every TLS connection: a handshake record.
 const HANDSHAKE: u8 = 0x16;
 /// How long a SCRAM authentication waits for a starting broker to load the credentials.
-const PATIENCE: Duration = Duration::from_secs(1);
+const METADATA_WAIT: Duration = Duration::from_secs(1);
 
 /// The minimum read size. Most SASL messages are shorter and need one read.
 const FRAME_BYTES: usize = 512;
 
 /// The reason why a connection was not established.
-enum Denied {
+enum HandshakeError {
     /// The connection failed or was closed.
-    Gone,
+    Disconnected,
     /// Authentication failed for this reason, which is still to be logged.
-    Because(String),
+    Failed(String),
     /// Authentication failed, and the reason has been logged.
-    Noted,
+    AlreadyLogged,
 }
 
-impl From<io::Error> for Denied {
-    fn from(_: io::Error) -> Denied {
-        Denied::Gone
+impl From<io::Error> for HandshakeError {
+    fn from(_: io::Error) -> HandshakeError {
+        HandshakeError::Disconnected
     }
 }
 
 /// Runs the TLS handshake and SASL exchange. Returns the transport, the authenticated context and any bytes
 /// read past the exchange. On failure, logs the reason and returns `None`.
-pub(crate) async fn enter(
+pub(crate) async fn establish(
     thread: &Rc<NetThread>,
     stream: TcpStream,
     security: &Arc<ListenerSecurity>,
@@ -61,45 +61,48 @@ pub(crate) async fn enter(
     let peer = Rc::new(context);
     let rules = security.now.load_full();
     let mut ahead = Vec::new();
-    match pass(thread, (stream, &mut ahead), &rules, &peer).await {
+    match negotiate(thread, (stream, &mut ahead), &rules, &peer).await {
         Ok((stream, principal, login)) => {
-            thread.services.quotas.arrivals.authenticated(&peer.listener_name, true);
+            thread.services.quotas.listener_metrics.authenticated(&peer.listener_name, true);
             let session = login.map(|login| Session::new(security.clone(), login, thread.now_ms()));
             ahead.shrink_to_fit();
-            return Some((stream, peer.known_as(&principal, session), ahead));
+            return Some((stream, peer.authenticated_as(&principal, session), ahead));
         }
-        Err(Denied::Gone | Denied::Noted) => {}
-        Err(Denied::Because(why)) => note_failure((&thread.services, thread.now_ms()), &peer, &why),
+        Err(HandshakeError::Disconnected | HandshakeError::AlreadyLogged) => {}
+        Err(HandshakeError::Failed(why)) => {
+            log_auth_failure((&thread.services, thread.now_ms()), &peer, &why)
+        }
     }
     None
 }
 
-async fn pass(
+async fn negotiate(
     thread: &Rc<NetThread>,
     (mut stream, ahead): (TcpStream, &mut Vec<u8>),
     rules: &Rules,
     peer: &Rc<RequestContext>,
-) -> Result<(Transport, Principal, Option<Login>), Denied> {
+) -> Result<(Transport, Principal, Option<Login>), HandshakeError> {
     let Some(tls) = &rules.tls else {
         let Some(sasl) = &rules.sasl else {
             return Ok((Transport::Plain(stream), Principal::anonymous(), None));
         };
-        let (principal, login) = log_in(thread, (&mut stream, ahead), sasl, peer).await?;
+        let (principal, login) = sasl_authenticate(thread, (&mut stream, ahead), sasl, peer).await?;
         return Ok((Transport::Plain(stream), principal, Some(login)));
     };
     let mut first = [0];
     if stream.peek(&mut first).await? == 0 {
-        return Err(Denied::Gone);
+        return Err(HandshakeError::Disconnected);
     }
     // Send no TLS alert: a plaintext client would read it as a response length of hundreds of megabytes.
     if first[0] != HANDSHAKE {
         let why = "SSL handshake failed: the client is not using TLS; check its security.protocol";
-        return Err(Denied::Because(why.to_owned()));
+        return Err(HandshakeError::Failed(why.to_owned()));
     }
-    let shaken = shake(tls, stream).await;
-    let mut stream = shaken.map_err(|error| Denied::Because(format!("SSL handshake failed: {error}")))?;
+    let shaken = tls_handshake(tls, stream).await;
+    let mut stream =
+        shaken.map_err(|error| HandshakeError::Failed(format!("SSL handshake failed: {error}")))?;
     if let Some(sasl) = &rules.sasl {
-        let (principal, login) = log_in(thread, (&mut stream, ahead), sasl, peer).await?;
+        let (principal, login) = sasl_authenticate(thread, (&mut stream, ahead), sasl, peer).await?;
         return Ok((Transport::Tls(Box::new(stream.into())), principal, Some(login)));
     }
     let own = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
@@ -107,28 +110,29 @@ async fn pass(
         None => Principal::anonymous(),
         Some(certificate) => {
             let name = distinguished_name(certificate).unwrap_or_default();
-            let failed =
-                |error| Denied::Because(format!("ssl.principal.mapping.rules failed for {name}: {error}"));
+            let failed = |error| {
+                HandshakeError::Failed(format!("ssl.principal.mapping.rules failed for {name}: {error}"))
+            };
             let user = rules.mapping.try_name(&name).map_err(failed)?.filter(|user| !user.is_empty());
-            Principal::user(&user.ok_or_else(|| Denied::Because(format!("No rules apply to {name}")))?)
+            Principal::user(&user.ok_or_else(|| HandshakeError::Failed(format!("No rules apply to {name}")))?)
         }
     };
     Ok((Transport::Tls(Box::new(stream.into())), principal, None))
 }
 
 /// Runs the TLS handshake with the server configuration that matches the ClientHello.
-async fn shake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+async fn tls_handshake(tls: &tls::Server, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
     let config = tls.for_client(&hello.client_hello()).clone();
     hello.into_stream(config).await
 }
 
-async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
+async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     thread: &Rc<NetThread>,
     (stream, ahead): (&mut S, &mut Vec<u8>),
     sasl: &Sasl,
     peer: &Rc<RequestContext>,
-) -> Result<(Principal, Login), Denied> {
+) -> Result<(Principal, Login), HandshakeError> {
     let services = &thread.services;
     let mut login = Authenticator::default();
     loop {
@@ -139,9 +143,9 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
             && !services.life.is_serving()
         {
             let mut serving = services.life.serving();
-            let there = timeout(PATIENCE, serving.wait_for(|serves| *serves)).await;
-            if !there.is_ok_and(|there| there.is_ok()) {
-                return Err(Denied::Gone);
+            let ready = timeout(METADATA_WAIT, serving.wait_for(|serves| *serves)).await;
+            if !ready.is_ok_and(|ready| ready.is_ok()) {
+                return Err(HandshakeError::Disconnected);
             }
         }
         if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer)
@@ -149,12 +153,12 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
         {
             bearer.prepare(&frame).await;
         }
-        match react(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {
+        match sasl_step(&mut login, &frame, (services, thread.now_ms()), sasl, peer) {
             Reaction::Versions => {
                 let call = Call::read(thread, peer, &frame);
-                let answered = call.and_then(|call| forwarding::serve(&call));
-                let Ok(Outcome::Reply(reply)) = answered else {
-                    return Err(Denied::Because("malformed ApiVersions request".to_owned()));
+                let outcome = call.and_then(|call| forwarding::serve(&call));
+                let Ok(Outcome::Reply(reply)) = outcome else {
+                    return Err(HandshakeError::Failed("malformed ApiVersions request".to_owned()));
                 };
                 // ApiVersions always uses response header version 0, and the error code is the first field.
                 login.versions_told(reply.bytes.get(8..10) != Some(&[0, 0]));
@@ -172,7 +176,7 @@ async fn log_in<S: AsyncRead + AsyncWrite + Unpin>(
                 }
                 send(stream, &answer).await?;
                 stream.shutdown().await?;
-                return Err(Denied::Noted);
+                return Err(HandshakeError::AlreadyLogged);
             }
         }
     }
@@ -188,29 +192,31 @@ async fn send<S: AsyncWrite + Unpin>(stream: &mut S, bytes: &[u8]) -> io::Result
 async fn frame<S: AsyncRead + Unpin>(
     stream: &mut S,
     ahead: &mut Vec<u8>,
-    most: usize,
-) -> Result<Vec<u8>, Denied> {
+    max_bytes: usize,
+) -> Result<Vec<u8>, HandshakeError> {
     loop {
         if let Some((length, rest)) = ahead.split_first_chunk()
-            && let Some(frame) = rest.get(..size(i32::from_be_bytes(*length), most)?)
+            && let Some(frame) = rest.get(..size(i32::from_be_bytes(*length), max_bytes)?)
         {
             let frame = frame.to_vec();
             ahead.drain(..4 + frame.len());
             return Ok(frame);
         }
         if ahead.len() == ahead.capacity() {
-            ahead.reserve_exact(ahead.len().min(most.saturating_sub(ahead.len())).max(FRAME_BYTES));
+            ahead.reserve_exact(ahead.len().min(max_bytes.saturating_sub(ahead.len())).max(FRAME_BYTES));
         }
         if stream.read_buf(ahead).await? == 0 {
-            return Err(Denied::Gone);
+            return Err(HandshakeError::Disconnected);
         }
     }
 }
 
-fn size(length: i32, most: usize) -> Result<usize, Denied> {
-    usize::try_from(length).ok().filter(|size| *size <= most).ok_or_else(|| {
+fn size(length: i32, max_bytes: usize) -> Result<usize, HandshakeError> {
+    usize::try_from(length).ok().filter(|size| *size <= max_bytes).ok_or_else(|| {
         let looks_like_tls = length >> 16 == 0x1603;
         let hint = if looks_like_tls { ": the client is using TLS, but this listener is not" } else { "" };
-        Denied::Because(format!("Failing SASL authentication due to invalid receive size {length}{hint}"))
+        HandshakeError::Failed(format!(
+            "Failing SASL authentication due to invalid receive size {length}{hint}"
+        ))
     })
 }

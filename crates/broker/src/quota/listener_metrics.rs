@@ -11,102 +11,102 @@ use crate::metrics::{Family, Tell, counter, gauge};
 
 /// The connection metrics of all listeners.
 #[derive(Debug)]
-pub(crate) struct Arrivals {
+pub(crate) struct ListenerMetrics {
     windows: Windows,
-    of: Mutex<BTreeMap<Arc<str>, Arrival>>,
+    of: Mutex<BTreeMap<Arc<str>, ListenerStats>>,
 }
 
 #[derive(Debug, Default)]
-struct Arrival {
+struct ListenerStats {
     accepted: Rate,
     /// Delays caused by the broker-wide and listener rate limits.
     waits_ms: Mean,
     /// Delays caused by per-IP quotas.
-    rests_ms: Mean,
-    let_in: u64,
-    refused: u64,
+    throttle_times_ms: Mean,
+    succeeded: u64,
+    failed: u64,
 }
 
-impl Arrivals {
-    pub(super) fn new(windows: Windows) -> Arrivals {
-        Arrivals { windows, of: Mutex::default() }
+impl ListenerMetrics {
+    pub(super) fn new(windows: Windows) -> ListenerMetrics {
+        ListenerMetrics { windows, of: Mutex::default() }
     }
 
-    fn at(&self, listener: &Arc<str>, note: impl FnOnce(&mut Arrival, Windows)) {
+    fn at(&self, listener: &Arc<str>, note: impl FnOnce(&mut ListenerStats, Windows)) {
         let mut of = self.of.lock();
         match of.get_mut(listener) {
-            Some(arrival) => note(arrival, self.windows),
+            Some(stats) => note(stats, self.windows),
             None => note(of.entry(listener.clone()).or_default(), self.windows),
         }
     }
 
     /// Records a connection that was accepted after a delay of `wait_ms`.
     pub(crate) fn accepted(&self, listener: &Arc<str>, wait_ms: f64, now_ms: i64) {
-        self.at(listener, |arrival, windows| {
-            arrival.accepted.record(1.0, windows, now_ms);
+        self.at(listener, |stats, windows| {
+            stats.accepted.record(1.0, windows, now_ms);
             if wait_ms > 0.0 {
-                arrival.waits_ms.record(wait_ms, windows, now_ms);
+                stats.waits_ms.record(wait_ms, windows, now_ms);
             }
         });
     }
 
     /// Records a connection that exceeded its per-IP quota and is closed after the throttle time.
-    pub(crate) fn turned_away(&self, listener: &Arc<str>, rest_ms: f64, now_ms: i64) {
-        self.at(listener, |arrival, windows| arrival.rests_ms.record(rest_ms, windows, now_ms));
+    pub(crate) fn throttled(&self, listener: &Arc<str>, throttle_ms: f64, now_ms: i64) {
+        self.at(listener, |stats, windows| stats.throttle_times_ms.record(throttle_ms, windows, now_ms));
     }
 
     /// Records a successful or failed authentication.
-    pub(crate) fn authenticated(&self, listener: &Arc<str>, is_in: bool) {
-        self.at(listener, |arrival, _| {
-            arrival.let_in += u64::from(is_in);
-            arrival.refused += u64::from(!is_in);
+    pub(crate) fn authenticated(&self, listener: &Arc<str>, is_success: bool) {
+        self.at(listener, |stats, _| {
+            stats.succeeded += u64::from(is_success);
+            stats.failed += u64::from(!is_success);
         });
     }
 
     /// Reports the metrics, grouped by family.
     pub(super) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
-        type Read = fn(&mut Arrival, Windows, i64) -> f64;
+        type Read = fn(&mut ListenerStats, Windows, i64) -> f64;
         const FAMILIES: [(Family, Read); 5] = [
             (
                 gauge(
                     "kafka_server_socket_server_metrics_connection_accept_rate",
                     "Connections accepted per second.",
                 ),
-                |arrival, windows, now_ms| arrival.accepted.measure(windows, now_ms).0,
+                |stats, windows, now_ms| stats.accepted.measure(windows, now_ms).0,
             ),
             (
                 gauge(
                     "kafka_server_socket_server_metrics_connection_accept_throttle_time",
                     "Average delay of connections by the broker-wide and listener rate limits, in milliseconds.",
                 ),
-                |arrival, windows, now_ms| arrival.waits_ms.measure(windows, now_ms),
+                |stats, windows, now_ms| stats.waits_ms.measure(windows, now_ms),
             ),
             (
                 gauge(
                     "kafka_server_socket_server_metrics_ip_connection_accept_throttle_time",
                     "Average delay before a connection over its per-IP quota is closed, in milliseconds.",
                 ),
-                |arrival, windows, now_ms| arrival.rests_ms.measure(windows, now_ms),
+                |stats, windows, now_ms| stats.throttle_times_ms.measure(windows, now_ms),
             ),
             (
                 counter(
                     "kafka_server_socket_server_metrics_successful_authentication_total",
                     "Connections that completed SASL authentication or a TLS handshake.",
                 ),
-                |arrival, _, _| arrival.let_in as f64,
+                |stats, _, _| stats.succeeded as f64,
             ),
             (
                 counter(
                     "kafka_server_socket_server_metrics_failed_authentication_total",
                     "Connections that failed to authenticate: wrong credentials, an untrusted certificate or the wrong protocol.",
                 ),
-                |arrival, _, _| arrival.refused as f64,
+                |stats, _, _| stats.failed as f64,
             ),
         ];
         let mut of = self.of.lock();
         for (family, read) in &FAMILIES {
-            for (listener, arrival) in of.iter_mut() {
-                tell(family, &[("listener", listener)], read(arrival, self.windows, now_ms));
+            for (listener, stats) in of.iter_mut() {
+                tell(family, &[("listener", listener)], read(stats, self.windows, now_ms));
             }
         }
     }
@@ -117,21 +117,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_listener_tells_what_came_to_it() {
-        let arrivals = Arrivals::new(Windows::new(11, 1));
+    fn metrics_are_reported_per_listener() {
+        let listener_metrics = ListenerMetrics::new(Windows::new(11, 1));
         let [open, login]: [Arc<str>; 2] = ["OPEN".into(), "LOGIN".into()];
         for now_ms in (0..10_000).step_by(100) {
-            arrivals.accepted(&open, if now_ms < 5_000 { 0.0 } else { 40.0 }, now_ms);
+            listener_metrics.accepted(&open, if now_ms < 5_000 { 0.0 } else { 40.0 }, now_ms);
         }
-        arrivals.turned_away(&login, 700.0, 9_000);
-        arrivals.turned_away(&login, 900.0, 9_000);
-        [true, false, false].into_iter().for_each(|is_in| arrivals.authenticated(&login, is_in));
-        let mut told = BTreeMap::new();
-        arrivals.tell(10_000, &mut |family, labels, value| {
+        listener_metrics.throttled(&login, 700.0, 9_000);
+        listener_metrics.throttled(&login, 900.0, 9_000);
+        [true, false, false]
+            .into_iter()
+            .for_each(|is_success| listener_metrics.authenticated(&login, is_success));
+        let mut samples = BTreeMap::new();
+        listener_metrics.tell(10_000, &mut |family, labels, value| {
             let name = family.name.rsplit("metrics_").next().unwrap_or_default();
-            told.insert((name, labels[0].1.to_owned()), value);
+            samples.insert((name, labels[0].1.to_owned()), value);
         });
-        let of = |name, listener: &str| told[&(name, listener.to_owned())];
+        let of = |name, listener: &str| samples[&(name, listener.to_owned())];
         assert_eq!(of("connection_accept_rate", "OPEN"), 10.0);
         assert_eq!(
             of("connection_accept_throttle_time", "OPEN"),
