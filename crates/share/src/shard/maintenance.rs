@@ -34,7 +34,10 @@ impl Shard {
             match timer {
                 Timer::Write(id) => {
                     // The append's outcome still applies when it arrives.
-                    let replies = self.writes.get_mut(&id).map(|write| std::mem::take(&mut write.replies));
+                    let replies = self.writes.get_mut(&id).map(|write| {
+                        write.has_timed_out = true;
+                        std::mem::take(&mut write.replies)
+                    });
                     for (token, _) in replies.unwrap_or_default() {
                         self.reply(token, Err(map_write_error(ErrorCode::RequestTimedOut)));
                     }

@@ -176,6 +176,8 @@ struct Write {
     undo: Vec<(SharePartitionKey, Option<PartitionState>)>,
     /// The snapshots in it, by the positions of their records.
     snapshots: Vec<(SharePartitionKey, usize)>,
+    /// Whether its timer has fired. A response that starts to wait for it afterwards gets a new timeout.
+    has_timed_out: bool,
 }
 
 /// The share coordinator's shard of one partition of `__share_group_state`.
@@ -241,9 +243,11 @@ impl Shard {
 
     /// Sends the response once all earlier appends are committed.
     fn reply_in_order(&mut self, token: Token, response: Response) {
-        match self.writes.last_entry() {
-            Some(mut last) => last.get_mut().replies.push((token, response)),
-            None => self.reply(token, response),
+        let Some((id, last)) = self.writes.iter_mut().next_back() else { return self.reply(token, response) };
+        last.replies.push((token, response));
+        if std::mem::take(&mut last.has_timed_out) {
+            let deadline = self.now.running_ms.saturating_add(self.config.write_timeout_ms);
+            self.timers.set(Timer::Write(*id), deadline);
         }
     }
 

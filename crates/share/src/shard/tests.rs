@@ -99,6 +99,25 @@ fn begun() -> World {
 }
 
 #[test]
+fn a_response_that_waits_for_a_timed_out_write_times_out_too() {
+    let mut world = begun();
+    let timeout_ms = world.shard.config.write_timeout_ms;
+    let mut now = NOW;
+    // The write never commits. The read appends nothing, so it waits for that write.
+    for (token, request) in
+        [(101, write(0, 1, &[batch(0, 0, 2, 1)])), (102, Request::Read { leader_epoch: 3 })]
+    {
+        world.shard.handle(now, token, &key(0), request);
+        while let Some(effect) = world.shard.next_effect() {
+            assert!(matches!(effect, Effect::Append(_)) && token == 101);
+        }
+        now.running_ms += timeout_ms;
+        world.shard.on_timer(now);
+        assert_eq!(world.settle(now), [(token, Err(ErrorCode::CoordinatorNotAvailable))]);
+    }
+}
+
+#[test]
 fn a_group_begins_with_a_snapshot_and_goes_on_with_updates() {
     let mut world = begun();
     let stored = [batch(0, 1, 2, 1), batch(2, 2, 0, 1), batch(3, 3, 4, 1)];
