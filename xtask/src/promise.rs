@@ -3,6 +3,7 @@
 //! The tool compares what rustdoc writes about two versions of a crate. That is made here, for all crates of a tree at once: the
 //! tool itself would build everything once more for each of them.
 
+mod exhaustive;
 mod kept;
 mod names;
 
@@ -40,6 +41,9 @@ pub fn run() -> Result<()> {
         check_out(commit, &tree)?;
         let crates = packages::libraries(&tree)?;
         ensure!(!crates.is_empty(), "commit {release} has no library crates");
+        if commit == RELEASES[RELEASES.len() - 1].0 {
+            tally.check("new public types can grow", || exhaustive::check(&tree, &process::root()));
+        }
         // A release never changes, but the JSON format depends on the compiler.
         install::once(&baseline, &compiler, || describe(&tree, &crates, &baseline))?;
         for name in &crates {
