@@ -26,7 +26,6 @@ use std::sync::Arc;
 use ottla_records::Decompressor;
 use ottla_records::builder::NewRecord;
 use ottla_records::ids::{Offset, TimestampMs};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::dir::CheckpointKind;
 use crate::error::Error;
@@ -77,16 +76,10 @@ pub struct CommitLog {
     shared: Arc<Handle>,
 }
 
-/// The coarse clock, which is cheap enough to read for every record.
-#[cfg(target_os = "linux")]
-const CLOCK: ClockId = ClockId::RealtimeCoarse;
-#[cfg(not(target_os = "linux"))]
-const CLOCK: ClockId = ClockId::Realtime;
-
+/// Reads the coarse clock, which is cheap enough to read for every record.
 #[inline]
 fn now_ms() -> TimestampMs {
-    let now = clock_gettime(CLOCK);
-    now.tv_sec * 1000 + now.tv_nsec / 1_000_000
+    ottla_platform::coarse_time_ms()
 }
 
 impl CommitLog {

@@ -168,7 +168,10 @@ mod tests {
 
             fail(u32::MAX);
             assert!(write(&dir).unwrap_err().is_out_of_descriptors());
-            dir.sync_dir(dir.path()).expect("the open directory is enough for a sync");
+            // The fallback needs `syncfs`, which only Linux has.
+            if !ottla_platform::IS_PORTABLE {
+                dir.sync_dir(dir.path()).expect("the open directory is enough for a sync");
+            }
 
             fail(3 * ATTEMPTS);
             write(&dir.blocking_when_full()).expect("the metadata log waits as long as it takes");

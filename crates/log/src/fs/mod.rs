@@ -104,7 +104,7 @@ pub trait Disk: Send + Sync + Debug {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes all writes to the file system that holds `dir` durable.
+    /// Makes all writes in and below `dir` durable. On Linux, the real disk syncs the whole file system that holds `dir`.
     fn sync_all(&self, dir: &Path) -> io::Result<()>;
     /// Takes an exclusive lock on a file without blocking, creating the file if needed.
     fn lock(&self, path: &Path) -> Result<LockGuard, LockError>;
