@@ -153,11 +153,11 @@ fn server_stop_prints_the_servers_it_stops() -> Result<()> {
         let output = Command::new(OTTLA).args(words).output()?;
         Ok((output.status.code(), String::from_utf8(output.stdout)?))
     };
-    let mut server = Command::new("sh")
-        .args(["-c", "read line", "kafka.Kafka"])
-        .arg(&file)
-        .stdin(Stdio::piped())
-        .spawn()?;
+    // A file, because on macOS the words after `sh -c` are taken to be a part of the script.
+    let script = file.with_extension("sh");
+    std::fs::write(&script, "read line")?;
+    let mut server =
+        Command::new("sh").arg(script).arg("kafka.Kafka").arg(&file).stdin(Stdio::piped()).spawn()?;
     // Retry until the shell has been executed and has its command line.
     let start = Instant::now();
     let mut reported = stop("broker")?;
@@ -247,7 +247,7 @@ fn misspelled_names_get_a_suggestion(dev: &Dev) -> Result<()> {
         (&["consume", "-t", "ordres", "-e"], "did you mean: orders?"),
         (&["rebalance", "-t", "ordres"], "did you mean: orders?"),
         (&["config", "explain", "min.insync"], "min.insync.replicas"),
-        (&["topic", "list", "-b", "localhost"], "-b takes HOST:PORT"),
+        (&["topic", "list", "-b", "localhost"], "-b takes a comma-separated list of HOST:PORT"),
         (&["produce", "-t", "orders", "-p", "9"], "orders has no partition 9: it has 6 partitions, 0 to 5"),
     ] {
         let output_text = dev.refused(words)?;

@@ -51,7 +51,10 @@ fn unstable_levels_are_described_as_in_apache_kafka() -> Result<()> {
             let (done, said) = features(&["--bootstrap-server", &at, "upgrade", "--release-version", "4.4"])?;
             ensure!(done && said.contains("metadata.version was upgraded to 33."), "{said}");
             ensure!(said.contains("share.version was upgraded to 2."), "{said}");
-            ensure!(metadata_version("--bootstrap-server", port)?.1 == "4.4-IV2", "it is told at once");
+            ensure!(
+                metadata_version("--bootstrap-server", port)?.1 == "4.4-IV2",
+                "the upgrade must be visible immediately"
+            );
             let (done, said) = features(&["--bootstrap-server", &at, "downgrade", "--metadata", "4.3-IV0"])?;
             ensure!(!done && said.contains("Refusing to perform the requested downgrade"), "{said}");
         }
