@@ -1,8 +1,9 @@
-//! What a change of the metadata means here: partitions are opened, led, re-configured and deleted (Kafka's
-//! `BrokerMetadataPublisher`).
+//! Applies metadata changes to this broker: opens, deletes and reconfigures partitions and changes their
+//! roles (Kafka's `BrokerMetadataPublisher`).
 //!
-//! Called with one change after the other, in the log's order, before the new image is shown to clients: whoever sees a
-//! partition in the image finds it in the table.
+//! Changes are applied in log order, before the new image is published. A client that sees a partition in the
+//! image therefore
+//! finds it in the partition table.
 
 mod coordinators;
 mod local_logs;
@@ -32,7 +33,7 @@ use crate::telemetry::ClientTelemetry;
 pub(crate) use coordinators::Coordinators;
 pub(crate) use local_logs::LocalLogs;
 
-/// The feature that says how transactions are written and ended (KIP-890).
+/// The feature that selects the transaction protocol (KIP-890).
 const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Applies changes of the metadata to the parts of this node.
@@ -52,7 +53,7 @@ pub(crate) struct BrokerMetadataPublisher {
 }
 
 impl BrokerMetadataPublisher {
-    /// Applies a change of the metadata, then shows the new image.
+    /// Applies a metadata delta, then publishes the new image.
     pub(crate) fn publish(&self, delta: Delta) {
         let image = Arc::new(delta.after().clone());
         let life = &self.life;
@@ -67,7 +68,7 @@ impl BrokerMetadataPublisher {
         if level(&image) != level(&self.metadata.image()) {
             self.coordinators.transactions.set_transaction_version(self.config.file(), level(&image));
         }
-        // Groups that are led from now on know the topics.
+        // Update the group coordinator first, so that newly elected shards see the topics.
         self.coordinators.groups.publish(&delta, &image, &self.config.current());
         for (topic, topic_id, index, topic_is_gone) in &roles.deletes {
             self.delete(topic, *topic_id, *index, *topic_is_gone);
@@ -91,8 +92,8 @@ impl BrokerMetadataPublisher {
             share::has_dead_letters(&image) != share::has_dead_letters(&self.metadata.image());
         let gone: Vec<(&str, Uuid)> =
             delta.changes().deleted_topics().map(|topic| (topic.name.as_ref(), topic.id)).collect();
-        // There is nobody whom clients could be sent to. What they would be told would outlive this broker in them: a new
-        // cluster at the same address begins with older epochs.
+        // The last broker to stop has no other leader to offer. Clients would cache its final epochs, and
+        // then reject the lower epochs of a new cluster at the same address.
         if leaves_last {
             self.metadata.withhold(&image)
         } else {
@@ -112,13 +113,13 @@ impl BrokerMetadataPublisher {
         }
     }
 
-    /// Whether this node is about to stop, and no other broker serves.
+    /// Returns whether this node is shutting down and no other broker is active.
     fn leaves_last(&self, image: &Image) -> bool {
         let is_other = |broker: &Arc<Broker>| broker.id != self.config.node_id() && broker.is_active();
         self.life.phase() >= Phase::Leaving && !image.brokers.values().any(is_other)
     }
 
-    /// Leads, follows or holds these partitions from now on, opening or making those that are new.
+    /// Applies the partitions' new roles, opening or creating their logs as needed.
     fn take_roles(&self, image: &Arc<Image>, partitions: Vec<(LocalPartition, LocalRole)>) {
         for (local, role) in &partitions {
             if matches!(role, LocalRole::Follows { .. } | LocalRole::Rests { .. }) {
@@ -144,12 +145,12 @@ impl BrokerMetadataPublisher {
         let Some(partition) = self.logs.replicas.partitions().remove(topic_id, index) else { return };
         match partition.delete(wall_ms()) {
             Ok(()) if topic_is_gone => info!("deleted partition {topic}-{index}"),
-            Ok(()) => info!("partition {topic}-{index} has moved away; its files are deleted"),
+            Ok(()) => info!("deleted partition {topic}-{index}: it was reassigned to other brokers"),
             Err(error) => error!("cannot delete {topic}-{index}: {error}"),
         }
     }
 
-    /// Dynamic configurations of brokers have changed.
+    /// Applies changed dynamic broker configs.
     fn reconfigure_broker(&self, image: &Arc<Image>) {
         let (config, held) = (self.config.apply(image), &self.logs.replicas);
         stores::renew(&self.config, &self.secured);
@@ -164,7 +165,7 @@ impl BrokerMetadataPublisher {
         self.fetchers.resize(held);
     }
 
-    /// New configurations of topics, or of this broker, for the partitions they concern.
+    /// Applies changed topic and broker configs to the affected partitions.
     fn reconfigure(&self, delta: &Delta, image: &Arc<Image>) {
         let changed = &delta.changes().configs;
         if changed.is_empty() {

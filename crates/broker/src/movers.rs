@@ -1,8 +1,10 @@
-//! Who moves partitions from one directory of this node to another (KIP-113): `num.replica.alter.log.dirs.threads`
-//! threads while there is something to move, each with one partition at a time until that is through, or finds no room.
+//! Moves partitions between this node's log directories (KIP-113, Kafka's `ReplicaAlterLogDirsManager`).
 //!
-//! The controller hears of the new directory before the copy takes the log's place: whatever happens in between, the
-//! metadata names a directory in which there is a copy.
+//! Up to `num.replica.alter.log.dirs.threads` threads run while there is work. Each copies one partition
+//! until it is done or
+//! the destination is full. The controller learns of the new directory before the future log replaces the
+//! current one, so
+//! even after a crash the metadata names a directory that has a copy.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,35 +21,35 @@ use crate::log_manager::pace::Pace;
 use crate::partition::ReplicaManager;
 use crate::partition::{Copied, Partition, Relocation};
 
-/// Between two attempts where there is no room, or no controller.
+/// The retry backoff when the destination is full or the controller is unavailable.
 const AGAIN: Duration = Duration::from_secs(1);
-/// How often who waits looks whether there is still something to wait for.
+/// The interval at which a waiting thread checks for cancellation.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A partition that is to move. Its copy is on the disk.
+/// A pending move. Its future log exists on disk.
 struct Job {
     partition: Arc<Partition>,
     relocation: Arc<Relocation>,
     /// The copy, once it is open.
     copy: Option<Log>,
-    /// Not before this.
+    /// The earliest time of the next attempt.
     due: Instant,
 }
 
-/// Why a thread lets go of a job.
+/// The outcome of working on a job.
 enum Turn {
     Moved,
-    /// The partition is gone, or is to stay where it is.
+    /// The partition was deleted or the move was cancelled.
     Over,
-    /// The disk that it goes to is full, or the node stops.
+    /// The destination is full, or the node is stopping.
     Later,
 }
 
-/// What is next once the copy has everything.
+/// The next step once the future log has caught up.
 #[derive(Clone, Copy)]
 enum Stage {
     Ask,
-    /// What came while the controller was asked, so that little is left for when appends wait.
+    /// Flush what arrived during AssignReplicasToDirs, so that the swap blocks appends only briefly.
     Flush,
     Swap,
 }
@@ -59,15 +61,15 @@ struct Queue {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// The moves of a node.
+/// The queue and threads for moves between log directories.
 #[derive(Default)]
 pub(crate) struct Movers {
     queue: Arc<Mutex<Queue>>,
-    /// Of all threads together.
+    /// The throttler that all threads share.
     pace: Arc<Pace>,
 }
 
-/// What one thread works with.
+/// One thread that moves partitions.
 struct Mover {
     queue: Arc<Mutex<Queue>>,
     pace: Arc<Pace>,
@@ -76,7 +78,7 @@ struct Mover {
 }
 
 impl Movers {
-    /// Moves the partition, whose copy is made, when it is its turn; a move that it makes already ends.
+    /// Queues a move whose future log has been created, and cancels the partition's earlier move.
     pub(crate) fn begin(
         &self,
         (replicas, controller): (&Arc<ReplicaManager>, &Arc<ControllerHost>),
@@ -101,12 +103,14 @@ impl Movers {
                 queue.running += 1;
                 queue.threads.push(thread);
             }
-            Err(error) => error!("no thread to move partitions: {error}"),
+            Err(error) => {
+                error!("failed to start a thread to move partitions between log directories: {error}")
+            }
         }
     }
 
-    /// Removes the copies of moves that have ended while they waited for a thread: a start would go on with them. Those that
-    /// the controller has heard of are left to the threads, which tell it first.
+    /// Removes the future logs of cancelled moves that are still queued, so that a restart does not resume
+    /// them. Moves that the controller knows of are left to the threads, which correct the assignment first.
     pub(crate) fn clear_away(&self, replicas: &ReplicaManager) {
         let is_over = |job: &Job| job.relocation.is_cancelled() && !job.relocation.is_assigned();
         let over = {
@@ -118,7 +122,7 @@ impl Movers {
         over.into_iter().for_each(|job| job.discard(replicas));
     }
 
-    /// Ends the threads, and leaves the copies as they are: the next start goes on with them.
+    /// Joins the threads and closes the future logs. Their moves resume after a restart.
     pub(crate) fn stop(&self, replicas: &ReplicaManager) {
         let threads = std::mem::take(&mut self.queue.lock().threads);
         for thread in threads {
@@ -146,7 +150,10 @@ impl Job {
     fn close(self, replicas: &ReplicaManager) {
         let dir = &replicas.dirs()[self.relocation.to];
         if let Some(Err(error)) = self.copy.map(|copy| dir.close_copy(&self.relocation.name, copy)) {
-            warn!("cannot close the copy of {:?}: {error}; the next start checks it", self.partition);
+            warn!(
+                "failed to close the future log of {:?}: {error}; it will be recovered at the next startup",
+                self.partition
+            );
         }
     }
 }
@@ -157,7 +164,7 @@ impl Mover {
         while let Some(mut job) = self.next() {
             match self.relocate(&mut job) {
                 Ok(Turn::Moved) => {}
-                // Others may get through meanwhile, and make the room.
+                // Other moves may finish meanwhile and free space.
                 Ok(Turn::Later) => self.retry_later(job),
                 Err(AppendError::Storage(error)) if error.is_transient() => self.retry_later(job),
                 Ok(Turn::Over) => {
@@ -166,7 +173,10 @@ impl Mover {
                 }
                 Err(why) => {
                     let to = dirs[job.relocation.to].path().display();
-                    error!("{:?} is not moved to {to}: {why}; it stays where it is", job.partition);
+                    error!(
+                        "failed to move {:?} to {to}: {why}; it stays in its current directory",
+                        job.partition
+                    );
                     self.give_up(&job);
                     if dirs[job.partition.dir()].is_online() {
                         job.discard(&self.replicas);
@@ -184,7 +194,8 @@ impl Mover {
         self.queue.lock().jobs.push_back(job);
     }
 
-    /// A move that has ended, else the first that is due, for which it waits. Nothing ends the thread.
+    /// Waits for the next job: a cancelled one first, otherwise the first that is due. `None` ends the
+    /// thread.
     fn next(&self) -> Option<Job> {
         loop {
             let mut queue = self.queue.lock();
@@ -220,10 +231,12 @@ impl Mover {
             let Some(copy) = held.as_mut() else {
                 let (name, to) = (&relocation.name, dir.path().display());
                 let Some(copy) = partition.open_copy(relocation, dir)? else {
-                    warn!("{name} in {to} is the copy of an earlier topic of this name; it is removed");
+                    warn!(
+                        "removing the future log {name} in {to}: it belongs to an earlier topic with the same name"
+                    );
                     return Ok(Turn::Over);
                 };
-                info!("{partition:?} moves to {to}, from offset {} on", copy.log_end());
+                info!("moving {partition:?} to {to}, starting at offset {}", copy.log_end());
                 *held = Some(copy);
                 continue;
             };
@@ -236,12 +249,15 @@ impl Mover {
                 (Copied::NoRoom, _) => return Ok(Turn::Later),
                 (Copied::All, Stage::Ask) => {
                     copy.flush(wall_ms())?;
-                    // Said first: when the metadata shows it, nobody here is to object.
+                    // Set the flag first, so that the new directory is not corrected when it appears in the
+                    // metadata.
                     relocation.assign();
                     match assign_directory(&self.controller, partition, dir.id()) {
                         Ok(()) => stage = Stage::Flush,
                         Err(why) => {
-                            warn!("the controller does not know yet that {partition:?} moves: {why}");
+                            warn!(
+                                "AssignReplicasToDirs failed for the move of {partition:?}: {why}; retrying"
+                            );
                             pause(replicas, relocation, AGAIN);
                         }
                     }
@@ -255,7 +271,7 @@ impl Mover {
                         *held = partition.move_in(relocation, copy, dir)?;
                     }
                     if held.is_none() {
-                        info!("{partition:?} lies in {} now", dir.path().display());
+                        info!("moved {partition:?} to {}", dir.path().display());
                         return Ok(Turn::Moved);
                     }
                 }
@@ -263,7 +279,7 @@ impl Mover {
         }
     }
 
-    /// Ends the move, and tells the controller where the partition lies if it was told otherwise.
+    /// Cancels the move, and reverts the directory assignment at the controller if it was changed.
     fn give_up(&self, job: &Job) {
         job.partition.end_relocation(&job.relocation);
         let replicas = &self.replicas;
@@ -272,17 +288,17 @@ impl Mover {
             && replicas.partitions().by_id(job.partition.topic_id(), job.partition.index()).is_some()
             && let Err(why) = assign_directory(&self.controller, &job.partition, dir.id())
         {
-            warn!("the controller does not know yet that {:?} stays: {why}", job.partition);
+            warn!("AssignReplicasToDirs failed for the cancelled move of {:?}: {why}", job.partition);
         }
     }
 }
 
-/// Bytes a second that all moves together may copy.
+/// Returns the byte rate limit for all moves together.
 fn limit(replicas: &ReplicaManager) -> f64 {
     replicas.config().settings().long("replica.alter.log.dirs.io.max.bytes.per.second") as f64
 }
 
-/// Waits, but not for a move that is taken back.
+/// Sleeps for `time`, or until the move is cancelled or the node stops.
 fn pause(replicas: &ReplicaManager, relocation: &Relocation, time: Duration) {
     let until = Instant::now() + time;
     while !replicas.is_stopping() && !relocation.is_cancelled() {

@@ -1,4 +1,4 @@
-//! A running node: puts its parts together, starts them in order, and stops them.
+//! The [`Node`] type: assembles a node's components, starts them in order and stops them.
 
 mod parts;
 
@@ -32,27 +32,42 @@ use crate::services::Services;
 use crate::start_error::StartError;
 use crate::storage::dirs;
 
-/// A running node.
+/// A running broker, controller or combined node (Kafka's `KafkaRaftServer`).
+///
+/// # Calling contract
+/// 1. Format the log directories, then call [`Node::start`], [`Node::start_unless`] or [`Node::start_on`].
+/// 2. Watch [`Node::failed`]. A node that hits a fatal error does not stop itself.
+/// 3. Call [`Node::stop`], then check [`Node::failure`]. Dropping a `Node` does not perform a controlled
+///    shutdown.
+///
+/// The node runs on its own threads and needs no tokio runtime from the caller. Starting and stopping block,
+/// so call them
+/// outside of async code, or through `spawn_blocking`. The other methods may be called from any thread.
+/// Several nodes can share
+/// a process if their directories and ports differ.
+///
+/// A panic on one of the node's essential threads is not caught: it runs the process's panic hook and fails
+/// the node.
 pub struct Node {
     services: Arc<Services>,
     threads: Mutex<Vec<network::Handle>>,
     acceptor: Mutex<Option<Acceptor>>,
     main: Mutex<Option<MainThread>>,
-    /// How far a test has moved its time.
+    /// The total by which [`Node::advance_time`] has advanced the clock.
     ahead_ms: AtomicI64,
 }
 
-/// The thread that runs what happens by the clock.
+/// The thread that runs the node's timers and background tasks.
 struct MainThread {
     tasks: mpsc::UnboundedSender<Tasks>,
     join: std::thread::JoinHandle<()>,
 }
 
-/// What the main thread takes on.
+/// A group of background tasks for the main thread to start.
 enum Tasks {
-    /// What a node does from its start on.
+    /// The tasks that every node runs from startup.
     First,
-    /// What a broker does once it is one of the cluster's.
+    /// The tasks that a broker runs once it has joined the cluster.
     OfBroker,
 }
 
@@ -66,21 +81,22 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Starts a node: returns once it serves what its roles are for. A broker then answers clients; a controller
-    /// takes part in the quorum, whoever else is there.
+    /// Starts a node and blocks until it is ready: a broker is then serving clients, and a controller is
+    /// taking part in the quorum. Use [`Node::start_unless`] to be able to abort the wait for other nodes.
     ///
     /// # Errors
-    /// Everything that keeps it from serving; then nothing runs any more, and nothing was changed on the disk but
-    /// what recovery repairs.
+    /// Any [`StartError`]. The node is then fully stopped, and nothing on disk has changed apart from repairs
+    /// by log recovery.
     pub fn start(config: NodeConfig) -> Result<Arc<Node>, StartError> {
         Node::start_unless(config, Arc::default(), |_| ())
     }
 
-    /// [`Node::start`] on sockets that listen already, each with the name of its listener; other listeners are bound as they are
-    /// configured. Who connects meanwhile waits instead of being refused: nodes that start together find each other at once.
+    /// Like [`Node::start_unless`], but uses sockets that are already listening, each paired with its
+    /// listener name. The other listeners are bound as configured. Early connections wait in the backlog
+    /// instead of being refused, so nodes that start together connect without retries.
     ///
     /// # Errors
-    /// As [`Node::start_unless`]; and [`StartError::Bind`] for a socket that no listener is named for.
+    /// As [`Node::start_unless`], and [`StartError::Bind`] if a socket's name matches no listener.
     pub fn start_on(
         config: NodeConfig,
         sockets: Vec<(String, TcpListener)>,
@@ -89,8 +105,11 @@ impl Node {
         Node::start_with(config, sockets, interrupt, |_| ())
     }
 
-    /// [`Node::start`], which may take as long as other nodes are not there; setting `interrupt` ends it. `meet` is shown
-    /// the node as soon as it can be observed, long before it serves.
+    /// Like [`Node::start`], but setting `interrupt` aborts the wait for other nodes.
+    ///
+    /// `meet` is called with the node before it is ready, so that the caller can serve [`Node::observe`] and
+    /// [`Node::measure`] during
+    /// startup. Do not stop or pause the node until this function has returned.
     ///
     /// # Errors
     /// As [`Node::start`], and [`StartError::Interrupted`].
@@ -127,8 +146,8 @@ impl Node {
             ahead_ms: AtomicI64::new(0),
         });
         meet(&node);
-        // What the files and sockets themselves refuse is behind us: from here on a crash is a crash. What is
-        // refused later stops the node in order, which leaves the markers again.
+        // The directories and sockets have passed their checks. From here on, a crash counts as an unclean
+        // shutdown. A later startup error stops the node cleanly, which restores the markers.
         dirs.begin()?;
         if let Err(error) = node.start_controller(plan) {
             node.services.volumes.stop();
@@ -144,7 +163,7 @@ impl Node {
 
     fn start_controller(&self, plan: Plan) -> Result<(), StartError> {
         let Services { volumes, replicas, config, life, controller, .. } = &*self.services;
-        // Before the quorum's log is opened, which may have to wait for room.
+        // Start the disk space monitor first: opening the metadata log may wait for free space.
         let watched = volumes.watch((config, life, replicas.disk()), &self.services);
         watched.map_err(StartError::Thread)?;
         let started = ControllerHost::start(replicas, plan)?;
@@ -152,8 +171,9 @@ impl Node {
         Ok(())
     }
 
-    /// Controllers must hear each other before there is a quorum; clients are answered once this broker is one of
-    /// the cluster's, and until then told what it waits for.
+    /// Opens the listeners, waits for a quorum and joins the cluster. The listeners come first because
+    /// controllers need them to elect a leader. Until the broker has joined, clients get an error that names
+    /// what it is waiting for.
     fn serve(&self, sockets: Vec<Accepting>) -> Result<(), StartError> {
         let (services, controller) = (&self.services, self.services.controller());
         let publisher = parts::publisher(services);
@@ -179,7 +199,7 @@ impl Node {
         }
     }
 
-    /// Network threads, the one that accepts, and the one for what happens by the clock.
+    /// Starts the network threads, the acceptor and the main thread.
     fn start_threads(&self, sockets: Vec<Accepting>) -> Result<(), StartError> {
         let services = &self.services;
         let config = services.config.current();
@@ -204,7 +224,7 @@ impl Node {
             .name("node".into())
             .spawn(move || {
                 runtime.block_on(async move {
-                    // Ends when the node stops: it has the other end.
+                    // The channel closes when the node stops.
                     while let Some(tasks) = taken_on.recv().await {
                         match tasks {
                             Tasks::First => {
@@ -228,7 +248,10 @@ impl Node {
         Ok(())
     }
 
-    /// Stops the node: controlled shutdown, connections closed, everything flushed and marked as clean.
+    /// Performs a controlled shutdown: transfers leadership, closes the connections, flushes the logs and
+    /// writes the clean shutdown markers. Blocks until done. A second call returns immediately.
+    ///
+    /// If the logs could not be closed, [`Node::failure`] returns the reason.
     pub fn stop(&self) {
         let services = &*self.services;
         let (life, controller) = (&services.life, services.controller());
@@ -241,19 +264,19 @@ impl Node {
         life.enter(Phase::Stopping);
         services.fetchers.stop();
         services.movers.stop(&services.replicas);
-        // From here on nobody waits for room on a full disk.
+        // Abort writes that are waiting for disk space.
         services.volumes.stop();
-        // While the connections live: a leader that resigns hears on them who follows it.
+        // Before the connections close: a resigning quorum leader learns of its successor through them.
         controller.stop();
         self.end_threads();
         self.end_services();
-        // The quorum's log lies in one of these directories.
+        // Last, because the metadata log is in one of these directories.
         housekeeping::close_all(&services.replicas, life.broker_epoch());
         info!("shutdown of node {} completed", services.config.node_id());
     }
 
-    /// Ends the node as its process's death would: its connections break, and nothing is handed over, flushed or marked as clean.
-    /// What it had written is there at the next start, which recovers it. For tests, in which nodes share a process.
+    /// Simulates a crash, for tests that run several nodes in one process. Connections break, and there is no
+    /// controlled shutdown, flush or clean shutdown marker. The next startup recovers what was written.
     pub fn kill(&self) {
         let services = &*self.services;
         if !services.life.begin_stop() {
@@ -261,7 +284,7 @@ impl Node {
         }
         services.life.pause().end();
         services.life.enter(Phase::Stopping);
-        // From here on nobody waits for room on a full disk.
+        // Abort writes that are waiting for disk space.
         services.volumes.stop();
         self.end_threads();
         services.fetchers.stop();
@@ -271,9 +294,12 @@ impl Node {
         housekeeping::abandon_all(&services.replicas);
     }
 
-    /// As if so much time had passed since anybody was heard. Members of groups whose session is over by then are out, transactions
-    /// that ran out of time are aborted, offsets expire, and records that are past their retention by then are deleted when
-    /// this returns. Members that live join again. For tests.
+    /// Advances the coordinators' and retention's clock, for tests.
+    ///
+    /// Group sessions, transactions and committed offsets expire as if no request had arrived for that long;
+    /// live members rejoin.
+    /// Records that are then past their retention are deleted before this returns, or on [`Node::resume`] if
+    /// the node is paused.
     pub fn advance_time(&self, by: Duration) {
         let services = &self.services;
         let ms = i64::try_from(by.as_millis()).unwrap_or(i64::MAX / 4);
@@ -286,9 +312,9 @@ impl Node {
         }
     }
 
-    /// The node stands still when this returns, as a process does after `SIGSTOP`: its connections stay open, the system takes what
-    /// is sent to it, nothing is answered, and no timer of its own runs out. [`Node::stop`] and [`Node::kill`] let it go on
-    /// for the moment that they take. For tests, in which nodes share a process.
+    /// Freezes the node like `SIGSTOP`, for tests that run several nodes in one process. Its connections stay
+    /// open and the kernel buffers incoming data, but it sends no responses and fires no timers.
+    /// [`Node::stop`] and [`Node::kill`] resume it first.
     pub fn pause(&self) {
         let services = &self.services;
         if services.life.pause().begin() {
@@ -298,7 +324,7 @@ impl Node {
         }
     }
 
-    /// A paused node goes on, as after `SIGCONT`: with what has come in meanwhile, and all that is due by now.
+    /// Resumes a paused node like `SIGCONT`. It then handles the buffered requests and expired timers.
     pub fn resume(&self) {
         self.services.life.pause().end();
         let ahead_ms = self.ahead_ms.load(Ordering::SeqCst);
@@ -307,24 +333,24 @@ impl Node {
         }
     }
 
-    /// Whether it is paused.
+    /// Returns whether the node is paused.
     pub fn is_paused(&self) -> bool {
         self.services.life.pause().is_paused()
     }
 
-    /// Takes this node's disks for full to the last byte, or for as full as they are, and does what follows: nothing but what the
-    /// file system says is made up. For tests.
+    /// Simulates full disks, or ends the simulation, for tests. Only the free space that the file system
+    /// reports is faked; the node's reaction is real.
     pub fn take_disks_for_full(&self, are_full: bool) {
         self.services.volumes.take_for_full(are_full, &self.services.config.current());
     }
 
-    /// Cuts the node off from everybody, clients and nodes, or connects it again. Its connections end, none is made, and it goes on
-    /// for itself. For tests.
+    /// Simulates a network partition from all clients and nodes, or heals it, for tests. The node keeps
+    /// running, but its connections close and no new ones are made.
     pub fn cut_off(&self, is_cut: bool) {
         self.services.config.ways().gate.open(!is_cut);
     }
 
-    /// Ends what happens by the clock, and every connection that came in.
+    /// Stops the main thread, the acceptor and the network threads.
     fn end_threads(&self) {
         if let Some(main) = self.main.lock().take() {
             drop(main.tasks);
@@ -340,7 +366,7 @@ impl Node {
         }
     }
 
-    /// Ends the coordinators, the cleaners and the disks' threads.
+    /// Stops the coordinators, the log cleaner and the disk threads.
     fn end_services(&self) {
         let services = &self.services;
         for index in services.groups.led() {
@@ -356,75 +382,84 @@ impl Node {
         services.replicas.disk().stop();
     }
 
-    /// Waits until the node cannot go on: every log directory failed, or the metadata quorum did.
+    /// Waits for a fatal error: all log directories failed, the metadata quorum failed, or an essential
+    /// thread panicked. The caller should then stop the node. Only one task should wait at a time, because a
+    /// failure wakes only one.
     pub async fn failed(&self) {
         self.services.life.failed().await;
     }
 
-    /// Why the node has failed, if it has: while it ran, or while [`Node::stop`] closed its logs.
+    /// Returns the first fatal error, whether it occurred while running or while [`Node::stop`] closed the
+    /// logs.
     pub fn failure(&self) -> Option<&str> {
         self.services.life.failure()
     }
 
-    /// The cluster's id.
+    /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
         self.services.life.cluster_id()
     }
 
-    /// The addresses that listeners are bound to, by listener name.
+    /// Returns each listener's name and bound address. Use it to find a port that was configured as 0.
     pub fn bound(&self) -> &[(String, SocketAddr)] {
         self.services.life.bound()
     }
 
-    /// Where a client in this process reaches the node: its first listener for clients, or where it has none, the
-    /// first for controllers. The flag says which.
+    /// Returns the address at which an in-process client can connect without credentials, and whether it is a
+    /// controller listener. Prefers the first plaintext client listener. Returns `None` if
+    /// [`Node::asks_people`] is true.
     pub fn way_in(&self) -> Option<(SocketAddr, bool)> {
         self.services.way_in()
     }
 
-    /// Whether people who look at the node have to log in, because clients have to.
+    /// Returns whether console users must authenticate, which is the case if a client listener uses TLS or
+    /// SASL. On a controller-only node, the controller listeners count instead.
     pub fn asks_people(&self) -> bool {
         self.services.asks_people()
     }
 
-    /// The listeners where `user` may prove a password: those that know the name, else any one.
+    /// Returns the SASL listeners on which to check `user`'s password: up to four that know the user, or else
+    /// the first that accepts passwords.
     pub fn doors(&self, user: &str) -> Vec<Door> {
         self.services.doors(user)
     }
 
-    /// The listeners where people may show a token of an issuer.
+    /// Returns up to four listeners that accept signed OAUTHBEARER tokens.
     pub fn doors_for_tokens(&self) -> Vec<Door> {
         self.services.doors_for_tokens()
     }
 
-    /// Whom a token vouches for at one of them.
+    /// Verifies a signed OAUTHBEARER token against the listeners' issuers and returns its user.
     pub fn holder_of(&self, token: &str) -> Option<String> {
         self.services.holder_of(token)
     }
 
-    /// Whether ACLs that name hosts give `user` (`None`: the anonymous one) less at `address` than elsewhere. If so, this node
-    /// must not send requests on that client's behalf: brokers would authorize them by the node's own address.
+    /// Returns whether host-specific ACLs give `user` (`None` for `ANONYMOUS`) fewer permissions at `address`
+    /// than elsewhere. If so, this node must not send requests on that client's behalf: brokers would
+    /// authorize them by the node's own address.
     pub fn restricts_host(&self, user: Option<&str>, address: std::net::IpAddr) -> bool {
         self.services.restricts_host(user, address)
     }
 
-    /// By which people with browsers can be sure of this node, if it has a certificate.
+    /// Returns the TLS configuration for the console's HTTPS port, from the first listener that has a
+    /// certificate.
     pub fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
         self.services.tls_for_people()
     }
 
-    /// How this node is. Cheap; asks nobody else.
+    /// Returns the node's readiness and quorum state. Cheap, and contacts no other node.
     pub fn observe(&self) -> Observation {
         self.services.observe()
     }
 
-    /// Tells every figure of this node. The figures of a family come one after the other.
+    /// Calls `tell` with every metric sample of this node. The samples of a family are consecutive.
     pub fn measure(&self, tell: &mut Tell<'_>) {
         self.services.measure(tell);
     }
 
-    /// Gives `take` whatever metrics clients push here (KIP-714), as `MetricsData` of OpenTelemetry whose resources say which client it
-    /// was. It must not wait; false says that it has no room, and the push counts as lost.
+    /// Passes the metrics that clients push (KIP-714) to `take`, as encoded OpenTelemetry `MetricsData` whose
+    /// resource attributes identify the client. `take` must not block. If it returns false, the push is
+    /// counted as dropped.
     pub fn forward_client_metrics(&self, take: impl Fn(Vec<u8>) -> bool + Send + Sync + 'static) {
         self.services.telemetry.forward_to(Box::new(take));
     }

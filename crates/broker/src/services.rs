@@ -1,4 +1,4 @@
-//! The parts of a node that answer requests: what handlers are given.
+//! The components of a node that request handlers use.
 
 use std::sync::{Arc, OnceLock};
 
@@ -27,7 +27,7 @@ use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
 use crate::storage::dirs::{DiskEvents, Volumes};
 use crate::telemetry::ClientTelemetry;
 
-/// The parts. They know one another where they need to, and nothing of this.
+/// The node's components. They may refer to each other, but never to this struct.
 pub(crate) struct Services {
     pub(crate) config: Arc<DynamicConfig>,
     pub(crate) metadata: Arc<MetadataCache>,
@@ -36,36 +36,36 @@ pub(crate) struct Services {
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) share_coordinator: Arc<ShareCoordinator>,
-    /// The way to share coordinators.
+    /// The client of the share coordinators.
     pub(crate) persister: Arc<Persister>,
-    /// What share groups read here.
+    /// The share partitions that this node leads.
     pub(crate) share: Arc<SharePartitionManager>,
-    /// What was made lately for Kafka Streams applications.
+    /// Recent attempts to create internal topics for Kafka Streams applications.
     pub(crate) internal_topics: Arc<InternalTopics>,
-    /// The way to other brokers, about transactions and share groups.
+    /// The channel for transaction and share group requests to other brokers.
     pub(crate) inter_broker: Arc<InterBrokerChannel>,
     pub(crate) producer_ids: ProducerIdManager,
     pub(crate) fetch_sessions: FetchSessionCache,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) movers: Arc<Movers>,
     pub(crate) cleaners: Arc<Cleaners>,
-    /// The disks that the directories lie on.
+    /// The disk space monitor of the log directories.
     pub(crate) volumes: Arc<Volumes>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) quotas: Arc<ClientQuotas>,
-    /// What clients tell of themselves.
+    /// Client metrics (KIP-714).
     pub(crate) telemetry: Arc<ClientTelemetry>,
-    /// The budget of log lines that clients may cause.
+    /// The rate limit on log lines that clients can trigger.
     pub(crate) lines: Arc<LineBudget>,
-    /// What is counted by API.
+    /// Request counts by API.
     pub(crate) requests: Requests,
-    /// Who decides what a client may do; nobody where everybody may do everything.
+    /// The ACL authorizer, or `None` if every request is allowed.
     pub(crate) authorization: Option<Authorization>,
     /// Delegation tokens; none without a secret key.
     pub(crate) tokens: Option<Arc<DelegationTokens>>,
-    /// The listeners that ask for TLS or a login.
+    /// The listeners that use TLS or SASL.
     pub(crate) secured: Vec<Arc<ListenerSecurity>>,
-    /// There once its log is open.
+    /// Set once the metadata log is open.
     pub(crate) controller: OnceLock<Arc<ControllerHost>>,
 }
 
@@ -74,18 +74,18 @@ impl Services {
         self.controller.get().expect("NODE-2 the controller host is there before anything is served")
     }
 
-    /// Moves a partition into another directory of this node, where its copy is made.
+    /// Starts moving a partition to another log directory. The future log must already exist.
     pub(crate) fn begin_move(&self, partition: Arc<Partition>, relocation: Relocation) {
         self.movers.begin((&self.replicas, self.controller()), partition, relocation);
     }
 
-    /// The partition of `__consumer_offsets` that has a group.
+    /// Returns the partition of `__consumer_offsets` that stores a group.
     pub(crate) fn group_partition(&self, group_id: &str) -> i32 {
         let configured = self.config.file().groups.offsets_partitions;
         partition_for(&self.metadata.image(), topic_names::OFFSETS, group_id, configured)
     }
 
-    /// The partition of `__transaction_state` that has a transactional id.
+    /// Returns the partition of `__transaction_state` that stores a transactional id.
     pub(crate) fn transaction_partition(&self, transactional_id: &str) -> i32 {
         let configured = self.config.file().transactions.state_partitions;
         partition_for(&self.metadata.image(), topic_names::TRANSACTIONS, transactional_id, configured)

@@ -1,5 +1,5 @@
-//! Why a node does not start: what, where, and what to type next. [`StartError::told_of`] names the configuration file; the
-//! error itself calls it `FILE`.
+//! Startup errors. Each message names the problem, its location and the next step. `Display` writes `FILE`
+//! for the configuration file; [`StartError::told_of`] substitutes its real name.
 
 mod remedies;
 
@@ -15,20 +15,22 @@ use uuid::Uuid;
 
 pub(crate) use remedies::{Remedies, VOTER_CHANGE};
 
-/// A directory that could not be taken into use when the node started. It stays out until the next start.
+/// A log directory that failed at startup. It stays offline until the next restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedDir {
-    /// Where it should be.
+    /// The configured path.
     pub path: PathBuf,
-    /// What was tried, and what came of it.
+    /// The failed operation and its error.
     pub why: String,
 }
 
-/// What messages call a configuration file whose name they do not know.
+/// The placeholder for the configuration file's name.
 const FILE: &str = "FILE";
 const ANOTHER_CLUSTER: &str = "answers for another cluster (INCONSISTENT_CLUSTER_ID)";
 
-/// Why a node does not start. Nothing was changed on the disk.
+/// The reason why a node failed to start. Nothing on disk has changed, apart from repairs by log recovery.
+///
+/// [`StartError::told_of`] gives a fuller message than `Display`.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// A directory was never formatted.
@@ -37,15 +39,15 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
-    /// A directory cannot be used.
+    /// A directory cannot be opened, for example because another process has locked it.
     #[error("{0}")]
     Dir(ottla_log::DirError),
-    /// The identity of a directory cannot be read.
+    /// A directory's `meta.properties` is invalid.
     #[error("{}/meta.properties: {why}\n    next: if the data is not needed, remove the directory and format it again", path.display())]
     MetaProperties {
         /// The directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The problem with the file.
         why: String,
     },
     /// None of the directories can be used.
@@ -54,16 +56,16 @@ pub enum StartError {
         listed(failed)
     )]
     NoDirectory {
-        /// All of them.
+        /// Every directory, with its error.
         failed: Vec<FailedDir>,
     },
-    /// The directory of the metadata log cannot be used: a node cannot do without.
+    /// The metadata log directory cannot be used. A node cannot run without it.
     #[error(
         "Encountered I/O error in metadata log directory {}. Cannot continue.\n    {}\n    nothing was changed; next: look at its disk, or put back a copy of this directory, or, if its data is not needed, format it again",
         .0.path.display(), .0.why
     )]
     MetadataDirectory(FailedDir),
-    /// There is a metadata log in a directory that is not the metadata's.
+    /// A metadata log was found outside `metadata.log.dir`.
     #[error(
         "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}).\n    next: set metadata.log.dir to the directory that the metadata log lies in",
         path.display(), configured.display()
@@ -71,7 +73,7 @@ pub enum StartError {
     MetadataElsewhere {
         /// The log that was found.
         path: PathBuf,
-        /// Where it should be.
+        /// The configured metadata log directory.
         configured: PathBuf,
     },
     /// A directory belongs to another node.
@@ -87,16 +89,16 @@ pub enum StartError {
     /// Two directories belong to different clusters.
     #[error("Mismatched cluster IDs between storage directories: {id} in {}, {other} in {}", path.display(), at.display())]
     ClusterIds {
-        /// A directory.
+        /// The first directory.
         path: PathBuf,
-        /// Its cluster.
+        /// The first directory's cluster id.
         id: String,
-        /// The other cluster.
+        /// The second directory's cluster id.
         other: String,
-        /// The other directory.
+        /// The second directory.
         at: PathBuf,
     },
-    /// Two directories have one id: one is a copy of the other.
+    /// Two directories have the same `directory.id`, so one is a copy of the other.
     #[error("{}: another log directory has the same directory.id {id}; one is a copy of the other", path.display())]
     DuplicateDirectoryId {
         /// The directory.
@@ -104,15 +106,15 @@ pub enum StartError {
         /// The id.
         id: Uuid,
     },
-    /// Files of a directory cannot be read; or what the configuration file says of TLS, logins or access control cannot be done.
+    /// A directory's files cannot be read, or the TLS, SASL or authorizer configuration is invalid.
     #[error("{}: {why}", path.display())]
     Storage {
-        /// The directory, or `FILE`.
+        /// The directory, or the placeholder `FILE` for a configuration error.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         why: String,
     },
-    /// A listener's host has no address.
+    /// A listener's host name cannot be resolved.
     #[error(
         "cannot resolve {host} of listener {listener}: {source}\n    next: use {listener}://:{port} to listen on all addresses"
     )]
@@ -123,29 +125,29 @@ pub enum StartError {
         host: String,
         /// The port.
         port: u16,
-        /// What the resolver says.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// A listener's address is taken, or not one of this machine.
+    /// A listener's address is in use or does not belong to this machine.
     #[error("Socket server failed to bind to {address} (listener {listener}): {source}")]
     Bind {
         /// The listener.
         listener: String,
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Ended from outside while it waited for other nodes.
+    /// The caller interrupted startup while the node was waiting for other nodes.
     #[error("the start was interrupted while it waited for other nodes")]
     Interrupted,
     /// The metadata quorum cannot start.
     #[error("the metadata quorum cannot start: {0}")]
     Quorum(String),
-    /// The broker was not taken in by the controller.
+    /// The controller rejected this broker's registration.
     #[error("the controller refuses this broker: {0}")]
     Registration(String),
-    /// `controller.quorum.voters` is not the list under which this controller has voted.
+    /// `controller.quorum.voters` differs from the voter set in this controller's quorum state file.
     #[error("{}", other_voters(configured, stored, path, remedies))]
     Voters {
         /// The ids in the configuration.
@@ -154,7 +156,7 @@ pub enum StartError {
         stored: Vec<i32>,
         /// The state file.
         path: PathBuf,
-        /// The ways out, with the commands.
+        /// The possible fixes, with their commands.
         remedies: String,
     },
     /// A thread cannot be started.
@@ -166,8 +168,8 @@ fn listed(failed: &[FailedDir]) -> String {
     failed.iter().map(|failed| format!("\n    {}: {}", failed.path.display(), failed.why)).collect()
 }
 
-/// The others are directories of the same node that are formatted: for which cluster, and with which flags the tool formats one
-/// more.
+/// Formats the error for an unformatted directory. If the node has formatted directories too, `others` holds
+/// their cluster id and the flags that `kafka-storage.sh` needs to add one.
 fn not_formatted(path: &Path, others: Option<(&str, &str)>, file: &str) -> String {
     let next = match others {
         None => {
@@ -198,8 +200,11 @@ fn other_voters(configured: &[i32], stored: &[i32], path: &Path, remedies: &str)
 }
 
 impl StartError {
-    /// The message for a node of this configuration, which `file` names: where only some of its directories are formatted, as
-    /// after a disk was replaced, these say for which cluster the others are to be.
+    /// Returns the message for an operator, with `file` as the configuration file's name.
+    ///
+    /// If only some log directories are formatted, as after a disk replacement, this reads the cluster id
+    /// from those and includes
+    /// it in the suggested `format` command.
     #[must_use]
     pub fn told_of(&self, config: &NodeConfig, file: &str) -> String {
         match self {
@@ -207,7 +212,7 @@ impl StartError {
                 let cluster_of =
                     |dir: &str| MetaProperties::read(&RealDisk, Path::new(dir)).ok().flatten()?.cluster_id;
                 let id = config.dirs.all().into_iter().find_map(cluster_of);
-                // Else the tool asks a controller for the first voters, which a cluster that is there has.
+                // Without `-N` the tool demands initial controllers, which an existing cluster already has.
                 let has_voters_elsewhere = config.roles.controller && config.quorum.voters.is_empty();
                 let flags = if has_voters_elsewhere { "-g -N" } else { "-g" };
                 not_formatted(path, id.as_deref().map(|id| (id, flags)), file)
@@ -221,14 +226,14 @@ impl StartError {
         }
     }
 
-    /// The same where the file's name is not known.
+    /// Like [`StartError::told_of`], with `FILE` in place of the configuration file's name.
     #[must_use]
     pub fn told(&self, config: &NodeConfig) -> String {
         self.told_of(config, FILE)
     }
 
-    /// Where the controllers that answer belong to another cluster, names it: they do not say its id when they refuse a node,
-    /// so `ask` has to find it out.
+    /// Adds the controllers' cluster id to an `INCONSISTENT_CLUSTER_ID` error. Their response does not
+    /// include it, so `ask` must look it up. For any other error, `ask` is not called.
     pub fn name_other_cluster(&mut self, ask: impl FnOnce() -> Option<String>) {
         if let StartError::Quorum(why) = self
             && let Some(at) = why.find(ANOTHER_CLUSTER)
@@ -238,14 +243,15 @@ impl StartError {
         }
     }
 
-    /// No majority is left without `who`, which `key` names.
+    /// Builds the error for when the controllers `who`, configured in `key`, belong to another cluster and no
+    /// majority remains.
     pub(crate) fn another_cluster(own: &str, who: &str, key: &str) -> StartError {
         StartError::Quorum(format!(
             "this node was formatted for cluster {own}, but {who} {ANOTHER_CLUSTER}\n    next: fix {key}, or format this node with the id of that cluster (kafka-storage.sh format -t ID ...; what it has is lost then)"
         ))
     }
 
-    /// What the configuration file says cannot be done. No secret is in `why`.
+    /// Builds an error for an invalid setting. `why` must not contain secrets.
     pub(crate) fn setting(why: String) -> StartError {
         StartError::Storage { path: FILE.into(), why }
     }

@@ -1,6 +1,6 @@
-//! The table of APIs in `docs/STATUS.md`, made from the dispatch table, so that it cannot say what is not so.
+//! Generates the API table in `docs/STATUS.md` from the dispatch table, so that the two cannot disagree.
 //!
-//! `UPDATE_DOCS=1 cargo test -p ottla-broker status_doc` writes it anew.
+//! `UPDATE_DOCS=1 cargo test -p ottla-broker status_doc` regenerates it.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ fn cell(api: &ApiInfo, listener: Listener) -> String {
     } else if dispatch::is_served(api, listener) {
         "works".to_owned()
     } else {
-        panic!("{:?} is not served on a listener of Kafka's: say here what it waits for", api.key)
+        panic!("{:?} is not served on a listener where Kafka serves it: add its status here", api.key)
     }
 }
 
@@ -27,7 +27,7 @@ fn versions(api: &ApiInfo) -> String {
     if api.unstable_max { format!("{told} ({} unstable)", api.max_version) } else { told }
 }
 
-/// The block between the marks.
+/// Returns the text between the markers.
 fn table() -> String {
     let mut out = String::new();
     for (listener, name) in [(Listener::Broker, "client"), (Listener::Controller, "controller")] {

@@ -1,4 +1,4 @@
-//! How this node connects to others: the times and buffers of its configuration, for each kind of connection.
+//! Security settings, timeouts and buffer sizes for this node's outgoing connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::security::principal::named;
 use crate::security::{outgoing, own_certificate, renewed};
 use crate::start_error::StartError;
 
-/// What protects the connections to other nodes; read once, when a node starts.
+/// The TLS and SASL settings of connections to other nodes, built once at startup.
 #[derive(Debug, Clone)]
 pub(crate) struct Ways {
     pub(crate) to_brokers: Security,
     pub(crate) to_controllers: Security,
-    /// Who this node is to controllers.
+    /// This node's principal, as controllers see it.
     pub(crate) own: Arc<DefaultPrincipalData>,
-    /// What all of them go through, and those that come in.
+    /// The gate that all outgoing and incoming connections pass through; closed while the node is paused.
     pub(crate) gate: Gate,
 }
 
@@ -59,7 +59,7 @@ impl Ways {
     }
 }
 
-/// Where brokers and controllers are reached: at listeners like this node's own.
+/// Returns the name and security protocol of the inter-broker listener and of the controller listener.
 pub(super) fn listeners(config: &NodeConfig) -> [(&str, SecurityProtocol); 2] {
     let all = &config.listeners;
     [
@@ -68,7 +68,7 @@ pub(super) fn listeners(config: &NodeConfig) -> [(&str, SecurityProtocol); 2] {
     ]
 }
 
-/// A connection that asks for what may take `silence_ms`: longer than that nobody waits for an answer.
+/// Returns connection options with a request timeout of `silence_ms`.
 fn options(config: &NodeConfig, client_id: String, silence_ms: i32) -> Options {
     let sockets = &config.sockets;
     let millis = |ms: i64| Duration::from_millis(ms.max(1).unsigned_abs());
@@ -81,17 +81,18 @@ fn options(config: &NodeConfig, client_id: String, silence_ms: i32) -> Options {
     }
 }
 
-/// To the active controller.
+/// Returns the options for connections to the active controller.
 pub(crate) fn controller(config: &NodeConfig) -> Options {
     options(config, config.node_id.to_string(), config.broker.controller_socket_timeout_ms)
 }
 
-/// To another broker, about transactions.
+/// Returns the options for coordinator requests to another broker, such as transaction markers.
 pub(crate) fn broker(config: &NodeConfig) -> Options {
     options(config, format!("broker-{}", config.node_id), config.requests.timeout_ms)
 }
 
-/// To a leader, for replicas that follow it; the connecting before this one failed so often in a row.
+/// Returns the options for a replica fetcher's connection, after `failures` consecutive failed attempts to
+/// connect.
 pub(crate) fn leader(config: &NodeConfig, failures: u32) -> Options {
     let replication = &config.replication;
     let client_id = format!("broker-{}-fetcher-0", config.node_id);
@@ -103,7 +104,8 @@ pub(crate) fn leader(config: &NodeConfig, failures: u32) -> Options {
     }
 }
 
-/// To another controller, for the quorum, whose elections do not wait for a connection longer than for an answer.
+/// Returns the options for Raft connections. Connecting takes at most the request timeout, so that it cannot
+/// delay an election.
 pub(crate) fn voter(config: &NodeConfig) -> Options {
     let client_id = format!("raft-client-{}", config.node_id);
     let options = options(config, client_id, config.quorum.request_timeout_ms);

@@ -1,4 +1,4 @@
-//! The configuration of this node: that of its file, and what was set dynamically over it (Kafka's `DynamicBrokerConfig`).
+//! The node's configuration: its properties file plus dynamic overrides (Kafka's `DynamicBrokerConfig`).
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use tracing::warn;
 
 use crate::config::connections::Ways;
 
-/// The levels of the configuration, and what they come to.
+/// The static, cluster-wide and per-broker configuration levels, and the effective configuration.
 pub(crate) struct DynamicConfig {
     file: NodeConfig,
     levels: Mutex<BrokerConfigs>,
     current: ArcSwap<NodeConfig>,
-    /// `unstable.api.versions.enable`, which every request asks for.
+    /// `unstable.api.versions.enable`, cached because every request checks it.
     unstable_api_versions: bool,
     offer: Offer,
     ways: Ways,
@@ -40,22 +40,22 @@ impl DynamicConfig {
         self.file.node_id
     }
 
-    /// How other nodes are reached.
+    /// Returns the security settings for connections to other nodes.
     pub(crate) fn ways(&self) -> &Ways {
         &self.ways
     }
 
-    /// What holds now.
+    /// Returns the effective configuration.
     pub(crate) fn current(&self) -> Arc<NodeConfig> {
         self.current.load_full()
     }
 
-    /// What the file says.
+    /// Returns the static configuration from the properties file.
     pub(crate) fn file(&self) -> &NodeConfig {
         &self.file
     }
 
-    /// The levels, to be described and checked against.
+    /// Locks the configuration levels, for DescribeConfigs and for validating changes.
     pub(crate) fn levels(&self) -> MutexGuard<'_, BrokerConfigs> {
         self.levels.lock()
     }
@@ -64,22 +64,23 @@ impl DynamicConfig {
         self.unstable_api_versions
     }
 
-    /// Which feature levels this node offers.
+    /// Returns the feature levels that this node supports.
     pub(crate) fn offer(&self) -> Offer {
         self.offer
     }
 
-    /// Takes what the metadata says of this broker and of all; gives what holds now.
+    /// Applies the cluster-wide and per-broker configs in `image` and returns the new effective
+    /// configuration.
     pub(crate) fn apply(&self, image: &Image) -> Arc<NodeConfig> {
         let values = |resource| image.configs.of(&resource).map(|v| (**v).clone()).unwrap_or_default();
         let cluster = values(ConfigResource::cluster());
         let own = values(ConfigResource::broker(self.node_id()));
         let mut levels = self.levels.lock();
         for problem in levels.set_dynamic(&cluster, &own) {
-            warn!("a dynamic broker configuration is not applied: {problem}");
+            warn!("ignoring a dynamic broker configuration: {problem}");
         }
         let config = Arc::new(levels.current().clone());
-        // Under the lock, so that the last one that was made is the one that holds.
+        // Store under the lock, so that the latest update wins.
         self.current.store(config.clone());
         config
     }

@@ -1,5 +1,5 @@
-//! The configuration of a node: the levels that it has while it runs, the controller's rules for it, and what follows from it
-//! for connections to other nodes.
+//! Node configuration: dynamic updates, the controller's validation rules, outgoing connections and key store
+//! reloading.
 
 pub(crate) mod connections;
 pub(crate) mod dynamic;

@@ -1,4 +1,4 @@
-//! What the controller asks about configurations, answered by the table of keys.
+//! Config validation and defaults for the controller, backed by the key definitions in `ottla-config`.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use ottla_metadata::image::ConfigResource;
 use ottla_metadata::image::config::ConfigMap;
 use ottla_protocol::ErrorCode;
 
-/// The rules of one node. Defaults of topics and groups come from its configuration.
+/// This node's [`ConfigRules`]. Topic and group defaults come from its configuration.
 pub(crate) struct Rules {
-    /// What the file says: the level below what is set while the node runs.
+    /// The static configuration, which dynamic configs override.
     file: Arc<NodeConfig>,
-    /// What counts now.
+    /// Returns the effective configuration.
     current: Box<dyn Fn() -> Arc<NodeConfig> + Send + Sync>,
 }
 
@@ -28,7 +28,7 @@ impl Rules {
     }
 }
 
-/// The controller's refusal for one of the table.
+/// Converts a config validation error into the controller's API error.
 pub(crate) fn refusal(refusal: &ottla_config::Refusal) -> Refusal {
     let code = match refusal {
         ottla_config::Refusal::Config(_) => ErrorCode::InvalidConfig,

@@ -1,5 +1,5 @@
-//! Controllers that are missing: who, why and since when. For a node that waits for the quorum, and for clients that
-//! want something of a controller while there is none.
+//! Describes which controllers are unreachable, why and since when. Used in the startup log and in errors for
+//! clients.
 
 use std::time::{Instant, SystemTime};
 
@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 
 use super::transport::PeerStates;
 
-/// The voters as this node reaches them.
+/// The reachability of the voters from this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Absence {
     voters: usize,
@@ -17,7 +17,7 @@ pub(super) struct Absence {
     missing: Vec<Missing>,
 }
 
-/// A voter that is not reached.
+/// An unreachable voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Missing {
     /// `id@host:port`
@@ -27,7 +27,7 @@ struct Missing {
 }
 
 impl Absence {
-    /// What the transport knows of the voters. `listener` is that of the controllers.
+    /// Reads each voter's connection state. `listener` is the controller listener's name.
     pub(super) fn of(status: &Status, peers: &PeerStates, own: i32, listener: &str) -> Absence {
         let (mut reachable, mut missing) = (0, Vec::new());
         for voter in status.voters.iter() {
@@ -51,7 +51,8 @@ impl Absence {
         Absence { voters: status.voters.len(), majority: status.voters.majority(), reachable, missing }
     }
 
-    /// What a node waits for that has no quorum; with `now` it says for how long each voter has been missing.
+    /// Returns the log line of a node that is waiting for a quorum. With `now`, it includes how long each
+    /// voter has been unreachable.
     pub(super) fn waiting(&self, now: Option<Instant>) -> String {
         if self.voters == 0 {
             return "Waiting for a controller that knows the voters".to_owned();
@@ -72,7 +73,7 @@ impl Absence {
         format!("{head} Missing: {}", each.collect::<Vec<_>>().join(", "))
     }
 
-    /// What clients are told whose request needs a controller, when none has answered since `silent`.
+    /// Returns the error message for clients when no controller has responded since `silent`.
     pub(super) fn nobody(&self, silent: Instant) -> String {
         if self.missing.is_empty() {
             return format!("no controller: none of the {} voters leads since {}", self.voters, wall(silent));
@@ -84,7 +85,8 @@ impl Absence {
     }
 }
 
-/// When that was, by the clock. In UTC: a process with threads does not learn its time zone.
+/// Formats `at` as wall-clock time. Uses UTC, because a multi-threaded process cannot safely read the local
+/// time zone.
 fn wall(at: Instant) -> String {
     let ago = Instant::now().saturating_duration_since(at);
     shown(SystemTime::now().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH))

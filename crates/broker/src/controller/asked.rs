@@ -1,5 +1,5 @@
-//! What brokers and controllers ask the active controller, and how that decides on it: the same whether it comes
-//! from this process or over the wire.
+//! Requests from brokers and controllers to the active controller. They are handled the same way in process
+//! and over the network.
 
 use ottla_metadata::Decision;
 use ottla_metadata::decide::RegistrationContext;
@@ -15,27 +15,27 @@ use tracing::info;
 
 use super::{Turn, Unavailable};
 
-/// Where a question comes from.
+/// The origin of a controller request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin {
     /// The version of the request.
     pub(crate) version: i16,
-    /// It comes from the broker in the controller's own process.
+    /// Whether the sender is the broker in the controller's own process (combined mode).
     pub(crate) own_process: bool,
 }
 
-/// A request that the active controller decides on.
+/// A request that the active controller handles.
 pub(crate) trait Asked: Request<Response: Send> + Send + Sync + 'static {
     /// The newest version whose fields this node fills in.
     const VERSION: i16;
 
-    /// The records and the answer.
+    /// Handles the request, returning the metadata records to append and the response.
     fn decide(&self, turn: &mut Turn<'_>, origin: Origin) -> Decision<Self::Response>;
 
-    /// The answer when there is no decision.
+    /// Builds the error response for when the controller is unavailable.
     fn failed(why: Unavailable) -> Self::Response;
 
-    /// The error of an answer.
+    /// Returns the response's top-level error code.
     fn code(response: &Self::Response) -> i16;
 }
 
@@ -55,8 +55,8 @@ impl Asked for BrokerRegistrationRequest {
             .sessions()
             .and_then(|sessions| turn.controller.view().registration_refusal(self, sessions, context));
         if let Some(refusal) = refusal {
-            // The response has no room for the reason.
-            info!("[QuorumController] broker {} is not registered: {refusal}", self.broker_id);
+            // The response has no field for the reason, so log it.
+            info!("[QuorumController] rejected the registration of broker {}: {refusal}", self.broker_id);
         }
         turn.controller.register_broker(self, context)
     }

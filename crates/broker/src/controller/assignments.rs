@@ -1,5 +1,5 @@
-//! Tells the controller in which directory each replica of this broker lies (KIP-858, Kafka's `AssignmentsManager`):
-//! when a directory fails, the controller knows what was in it.
+//! Reports each replica's log directory with AssignReplicasToDirs (KIP-858, Kafka's `AssignmentsManager`), so
+//! that the controller knows which replicas go offline when a directory fails.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,23 +16,24 @@ use super::channel::Channel;
 use crate::partition::Partition;
 use crate::partition::ReplicaManager;
 
-/// How long the controller may be away.
+/// How long a background request is retried.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// How long who waits for the answer does.
+/// The timeout of a blocking request.
 const SHORT: Duration = Duration::from_secs(5);
 
-/// A replica: its topic and its index.
+/// A topic id and partition index.
 type Replica = (Uuid, i32);
 
-/// The replicas among these whose directory the metadata does not say, as a request; nothing if it says all.
+/// Builds a request for the replicas whose directory differs from the one in the metadata. Returns `None` if
+/// there are none.
 pub(super) fn missing(
     held: &ReplicaManager,
     image: &Image,
     replicas: impl Iterator<Item = Replica>,
 ) -> Option<AssignReplicasToDirsRequest> {
     let (own, broker_epoch) = (held.node_id(), held.life().broker_epoch());
-    // Brokers from before directories are known not to have any.
+    // Older metadata versions do not record directories.
     if broker_epoch < 0 || !image.metadata_version().has_directories() {
         return None;
     }
@@ -48,7 +49,7 @@ pub(super) fn missing(
     request(own, broker_epoch, misplaced)
 }
 
-/// Tells the controller that a replica lies in this directory, or will soon. Waits for the answer.
+/// Assigns a replica to its current or future directory. Blocks until the controller responds.
 pub(crate) fn assign_directory(
     controller: &ControllerHost,
     partition: &Partition,
@@ -95,7 +96,7 @@ fn request(
     Some(AssignReplicasToDirsRequest { broker_id, broker_epoch, directories: directories.collect() })
 }
 
-/// Hands the request to the controller; nobody waits for the answer.
+/// Sends the request in the background and logs the result.
 pub(super) fn hand_over(channel: &Channel, request: AssignReplicasToDirsRequest) {
     let count: usize =
         request.directories.iter().flat_map(|d| &d.topics).map(|topic| topic.partitions.len()).sum();
@@ -103,10 +104,12 @@ pub(super) fn hand_over(channel: &Channel, request: AssignReplicasToDirsRequest)
     channel.spawn(async move {
         match answer.await {
             Ok(response) if response.error_code != 0 => {
-                warn!("the directories of {count} replicas were not taken: error {}", response.error_code);
+                let error =
+                    ErrorCode::from_i16(response.error_code).map_or("an unknown error", ErrorCode::name);
+                warn!("AssignReplicasToDirs failed for {count} replicas: {error}");
             }
-            Ok(_) => info!("the directories of {count} replicas are known to the controller"),
-            Err(error) => warn!("the directories of {count} replicas were not taken: {error}"),
+            Ok(_) => info!("reported the log directories of {count} replicas to the controller"),
+            Err(error) => warn!("AssignReplicasToDirs failed for {count} replicas: {error}"),
         }
     });
 }

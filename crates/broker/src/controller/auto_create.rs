@@ -1,4 +1,4 @@
-//! Topics that come into being because a client asks for them (Kafka's `AutoTopicCreationManager`).
+//! Automatic topic creation (`auto.create.topics.enable`, Kafka's `AutoTopicCreationManager`).
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::{Client, ControllerHost, Turn, Unavailable};
 use crate::metadata::topic_names;
 use crate::partition::ReplicaManager;
 
-/// How long a client's Metadata request waits for its topics at most.
+/// The longest that a Metadata request waits for topics to be created.
 const LONGEST_MS: i32 = 5_000;
 
 impl ControllerHost {
-    /// Creates topics that clients ask for, if they may come into being this way, and waits until this node's image shows
-    /// them. Gives back, for each name, why it is not there.
+    /// Auto-creates `topics` and waits until they appear in this node's metadata image. Returns each name
+    /// with its error, if any.
     pub(crate) async fn auto_create(&self, topics: Vec<String>) -> Vec<(String, Option<ErrorCode>)> {
         let config = self.replicas.config();
         let mut created = Vec::with_capacity(topics.len());
@@ -44,13 +44,12 @@ impl ControllerHost {
                 for topic in response.topics {
                     let error = outcome(topic.error_code);
                     if topic.error_code == 0 {
-                        info!("topic {} was created for a client that asked for it", topic.name);
+                        info!("auto-created topic {} on a client's request", topic.name);
                     } else if error.is_some() {
                         let message = topic.error_message.unwrap_or_default();
-                        warn!(
-                            "auto topic creation failed for {} with error {}: {message}",
-                            topic.name, topic.error_code
-                        );
+                        let code =
+                            ErrorCode::from_i16(topic.error_code).map_or("an unknown error", ErrorCode::name);
+                        warn!("auto topic creation failed for {} with {code}: {message}", topic.name);
                     }
                     outcomes.insert(topic.name, error);
                 }
@@ -67,13 +66,14 @@ impl ControllerHost {
         created
     }
 
-    /// How long topics that a client needs may take.
+    /// Returns the timeout for auto-creating topics.
     fn patience(&self) -> Duration {
         let timeout_ms = self.replicas.config().requests.timeout_ms.clamp(1, LONGEST_MS);
         Duration::from_millis(timeout_ms as u64)
     }
 
-    /// Has the active controller create topics in the name of a client, whose rights were checked.
+    /// Creates topics through the active controller on behalf of `client`. The caller has already authorized
+    /// the request.
     pub(super) async fn create_topics_for(
         &self,
         client: &Client,
@@ -92,7 +92,7 @@ impl ControllerHost {
     }
 }
 
-/// Waits until this node's image has all of these topics, or the time is over.
+/// Waits until this node's metadata image contains all of these topics, or `timeout` expires.
 async fn await_shown(replicas: &ReplicaManager, names: &[&String], timeout: Duration) {
     let mut changes = replicas.image_changes();
     let all = changes.wait_for(|_| {
@@ -102,7 +102,7 @@ async fn await_shown(replicas: &ReplicaManager, names: &[&String], timeout: Dura
     let _ = tokio::time::timeout(timeout, all).await;
 }
 
-/// What a client is told of a topic that could not be created: to ask again, unless asking again is no use.
+/// Maps a CreateTopics error to the error for the client: a retriable one, unless the name is invalid.
 fn outcome(error_code: i16) -> Option<ErrorCode> {
     match ErrorCode::from_i16(error_code) {
         // Another client's request came first.
@@ -112,7 +112,7 @@ fn outcome(error_code: i16) -> Option<ErrorCode> {
     }
 }
 
-/// The topic that comes into being under this name. The cluster's own topics have settings of their own.
+/// Builds the CreateTopics entry for `name`. Internal topics have their own settings.
 fn creatable(config: &NodeConfig, name: &str) -> CreatableTopic {
     let settings = config.settings();
     let topic = |num_partitions: i32, replication_factor: i16, configs: &[(&str, String)]| CreatableTopic {
@@ -157,7 +157,7 @@ fn creatable(config: &NodeConfig, name: &str) -> CreatableTopic {
                 ("retention.ms", "-1".to_owned()),
             ],
         ),
-        // What the file does not say is the controller's choice.
+        // -1 selects the controller's default for keys that this node does not set.
         _ => topic(
             if settings.is_set("num.partitions") { config.topics.partitions } else { -1 },
             if settings.is_set("default.replication.factor") {

@@ -1,17 +1,32 @@
-//! Looks out for brokers that died. Every controller keeps one connection to each unfenced broker, on the listener that
-//! brokers use among themselves. A broker counts as dead when all that the end of a process causes is seen: that connection
-//! was closed in order (a firewall or a NAT resets it instead), the listener refuses another, and the connection that carried
-//! the broker's heartbeats is closed too (a proxy that fails in front of the listener leaves it open). The
-//! active controller then has others lead at once instead of after `broker.session.timeout.ms`. Clients go on seeing the broker
-//! until then, as with Kafka: some forget what they had asked of a broker that vanishes.
+//! Early fencing: detects a crashed broker without waiting for `broker.session.timeout.ms`.
 //!
-//! A broker that is killed and started again at once may answer before it is missed. So its session is doubted as soon as
-//! the connection breaks, and its next life, which holds the same directories, is let in at once.
+//! Every controller keeps one connection to each unfenced broker's inter-broker listener. A broker counts as
+//! dead only when
+//! all three signs of a process exit are present:
 //!
-//! This is a decision about liveness only: a broker that lives all the same comes back with its next heartbeat. A
-//! broker that this controller never reached is left to its session: its address may be for others than controllers. So
-//! are silent hosts. Standby controllers look out as well, so that the next active one knows whom it has seen alive.
-//! `ottla.early.fencing.enable=false` turns it off.
+//! 1. That connection was closed with a FIN (a firewall or NAT sends a reset instead).
+//! 2. The listener refuses new connections.
+//! 3. The connection that carried the broker's heartbeats is closed too (it stays open if only a proxy in
+//!    front of the
+//!    listener has failed).
+//!
+//! The active controller then moves the broker's leaderships immediately. As in Kafka, the broker stays in
+//! Metadata responses
+//! until its session expires, because some clients drop the requests that they have queued for a broker that
+//! disappears.
+//!
+//! A broker that is killed and restarted quickly may accept connections again before it is found dead. Its
+//! session is therefore
+//! marked as suspect as soon as the connection breaks, so that a new incarnation with the same log
+//! directories can register
+//! immediately.
+//!
+//! This affects only liveness: a broker that is in fact alive returns with its next heartbeat. The session
+//! timeout still covers
+//! hosts that go silent, and brokers that this controller has never reached (their address may not be meant
+//! for controllers).
+//! Standby controllers watch too, so that the next active controller knows which brokers it has reached.
+//! `ottla.early.fencing.enable=false` disables all of this.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -27,17 +42,17 @@ use tracing::{debug, info};
 use super::ControllerHost;
 use crate::partition::ReplicaManager;
 
-/// Between a connection that broke and the next one, and between two that are refused.
+/// The backoff after a broken or refused connection.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How many connections in a row have to be refused.
 const REFUSALS: u32 = 2;
-/// Between two that are refused by a broker whose loss the active controller knows.
+/// The backoff once the active controller has taken the broker out of service.
 const KNOWN_PAUSE: Duration = Duration::from_millis(500);
-/// Before a broker is tried again that this controller cannot reach for other reasons.
+/// The backoff after any other failure to connect.
 const LATER: Duration = Duration::from_secs(5);
-/// Time for a connection.
+/// The connect timeout.
 const CONNECT: Duration = Duration::from_secs(2);
-/// Time for the decision.
+/// The timeout for committing the fencing decision.
 const TIMEOUT_MS: i32 = 1_000;
 
 /// For each broker, a token that lives as long as the connection that carried its latest heartbeat.
@@ -50,7 +65,7 @@ impl HeartbeatConnections {
     }
 }
 
-/// A broker that is looked out for.
+/// The task that watches one broker epoch.
 struct Watched {
     epoch: i64,
     task: JoinHandle<()>,
@@ -62,7 +77,7 @@ impl Drop for Watched {
     }
 }
 
-/// Looks out until the node stops.
+/// Watches every unfenced broker until the node stops.
 pub(crate) async fn run(controller: Arc<ControllerHost>) {
     let held = &controller.replicas;
     let config = held.config();
@@ -91,7 +106,7 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
     image.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
 }
 
-/// Watches one life of a broker.
+/// Watches one broker for the duration of one broker epoch.
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
     let mut was_closed_in_order = false;
     let mut refusals = 0_u32;
@@ -101,7 +116,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                 let reason = connection.closed().await;
                 (was_closed_in_order, refusals) = (matches!(reason, CloseReason::Ended), 0);
                 debug!("the connection to broker {id} ended: {reason}");
-                // Perhaps it is there again before anybody finds that it was away.
+                // The broker may restart before a connection is refused.
                 controller.doubt_broker(id, epoch);
                 sleep(PAUSE).await;
             }
@@ -110,7 +125,7 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                 let is_dead = refusals >= REFUSALS && !controller.heartbeat_connections.is_open(id);
                 if is_dead && controller.fence_lost_broker(id, epoch).await {
                     info!(
-                        "[QuorumController id={}] broker {id} is taken out early: its connection broke, and {at} refuses another",
+                        "[QuorumController id={}] early fencing of broker {id}: its connection closed and {at} refuses new connections",
                         controller.replicas.node_id()
                     );
                 }
@@ -152,7 +167,7 @@ impl ControllerHost {
         tokens.insert(id, Arc::downgrade(token));
     }
 
-    /// Tells this node's controller that a life of a broker may have ended.
+    /// Marks the session of this broker epoch as suspect in the local controller.
     fn doubt_broker(&self, id: i32, epoch: i64) {
         let doubt = move |turn: &mut super::Turn<'_>| {
             turn.controller.doubt(id, epoch);
@@ -161,8 +176,8 @@ impl ControllerHost {
         self.submit(doubt, |_| {});
     }
 
-    /// Has this node's controller take out a broker that is gone, in the life that has this epoch. False where this node
-    /// is not the active controller, or that has been done.
+    /// Fences a dead broker at `epoch`. Returns false if this node is not the active controller or it was
+    /// already done.
     async fn fence_lost_broker(&self, id: i32, epoch: i64) -> bool {
         let fenced = self.committed(TIMEOUT_MS, move |turn| turn.controller.fence_lost_broker(id, epoch));
         fenced.await.is_ok_and(|(fenced, _)| fenced)

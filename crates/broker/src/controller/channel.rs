@@ -1,9 +1,10 @@
-//! The way to the active controller (Kafka's `NodeToControllerChannelManager`): this node's own while that
-//! leads, else the controller that leads, over its listener.
+//! The channel to the active controller (Kafka's `NodeToControllerChannelManager`). Requests go to the local
+//! controller while it is active, and otherwise over the leader's controller listener.
 //!
-//! Whoever asks says how long it may take. Until then a question goes on: a controller that turns out not to lead,
-//! a broken connection or a quorum without a leader only make it wait, and it tries again at once when the leader
-//! changes. Connections live on a thread of their own, so threads without a runtime can ask too.
+//! A request is retried until the caller's timeout: after `NOT_CONTROLLER`, after a broken connection and
+//! while the quorum has
+//! no leader. A leader change triggers an immediate retry. The connections run on a dedicated thread, so
+//! callers need no runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +27,14 @@ use super::transport::PeerStates;
 use super::{Committed, Turn, Unavailable};
 use crate::metadata::cache::MetadataCache;
 
-/// Pauses between attempts that nothing else wakes (`retry.backoff.ms` and its maximum in Kafka).
+/// The bounds of the retry backoff (`retry.backoff.ms` and `retry.backoff.max.ms` in Kafka).
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// When no controller has answered for this long, clients are told so instead of being kept waiting: an election is
-/// over by then, and so is the restart of an only controller.
+/// After this long without a response from any controller, client requests fail fast. It is long enough for
+/// an election, or for the restart of a single controller.
 const NOBODY: Duration = Duration::from_secs(10);
 
-/// Asks the active controller. Clones share the connections.
+/// Sends requests to the active controller. Clones share the connections.
 #[derive(Clone)]
 pub(crate) struct Channel(Arc<Shared>);
 
@@ -42,20 +43,20 @@ struct Shared {
     quorum: Handle,
     lead: Lead,
     peers: Peers,
-    /// A controller that is silent for this long is asked again (`controller.socket.timeout.ms`).
+    /// The timeout of one attempt (`controller.socket.timeout.ms`).
     silence: Duration,
     runtime: tokio::runtime::Handle,
-    /// The listener at which controllers are reached.
+    /// The controller listener's name.
     listener: String,
     own_id: i32,
     metadata: Arc<MetadataCache>,
-    /// How the controllers are found.
+    /// The state of the Raft connections to the controllers.
     states: PeerStates,
-    /// Since when no controller has answered.
+    /// The time of the first failed attempt since the last response.
     silent: Mutex<Option<Instant>>,
 }
 
-/// The thread on which a channel's connections live.
+/// The thread that runs a channel's connections.
 #[derive(Debug)]
 pub(super) struct ChannelThread {
     stop: oneshot::Sender<()>,
@@ -63,7 +64,7 @@ pub(super) struct ChannelThread {
 }
 
 impl ChannelThread {
-    /// Ends the connections; whoever still asks is told that the node stops.
+    /// Closes the connections. Pending requests fail with [`Unavailable::Stopped`].
     pub(super) fn stop(self) -> std::thread::Result<()> {
         let _ = self.stop.send(());
         self.join.join()
@@ -77,8 +78,7 @@ impl std::fmt::Debug for Channel {
 }
 
 impl Channel {
-    /// Starts the thread of the connections, which are made as `options` say. `listener` is the name of the controllers'
-    /// listener.
+    /// Starts the channel's thread. `listener` is the controller listener's name.
     pub(super) fn start(
         events: Sender<Event>,
         quorum: Handle,
@@ -92,7 +92,7 @@ impl Channel {
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel::<()>();
         let join = std::thread::Builder::new().name("controller-channel".into()).spawn(move || {
-            // Either way it is time to go.
+            // A dropped sender also means stop.
             let _ = runtime.block_on(stopped);
             runtime.shutdown_background();
         })?;
@@ -117,9 +117,8 @@ impl Channel {
         Ok((Channel(Arc::new(shared)), ChannelThread { stop, join }))
     }
 
-    /// Asks the active controller, again and again until `timeout`.
-    ///
-    /// The future needs no runtime of its own.
+    /// Sends `request` to the active controller, retrying until `timeout`. The future can be polled without a
+    /// tokio runtime.
     pub(crate) fn ask<R: Asked>(
         &self,
         request: R,
@@ -129,7 +128,7 @@ impl Channel {
         async move { receiver.await.unwrap_or(Err(Unavailable::Stopped)) }
     }
 
-    /// [`Channel::ask`], for threads that may wait.
+    /// The blocking version of [`Channel::ask`].
     pub(crate) fn ask_blocking<R: Asked>(
         &self,
         request: R,
@@ -148,7 +147,7 @@ impl Channel {
         self.spawn(async move {
             let answer = tokio::select! {
                 answer = channel.persist(Arc::new(request), timeout) => answer,
-                // Nobody waits any more.
+                // The caller has given up.
                 () = sender.closed() => return,
             };
             let _ = sender.send(answer);
@@ -156,12 +155,12 @@ impl Channel {
         receiver
     }
 
-    /// Runs `work` beside the connections.
+    /// Spawns `work` on the channel's thread.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.0.runtime.spawn(work);
     }
 
-    /// Runs `work` beside the connections and waits for what comes of it.
+    /// Runs `work` on the channel's thread and returns its result.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Unavailable>> + Send + 'static,
@@ -174,12 +173,12 @@ impl Channel {
         self.0.lead.is_active()
     }
 
-    /// Who leads; changes with every change of it.
+    /// Subscribes to changes of the quorum leader.
     pub(super) fn leading(&self) -> watch::Receiver<Leading> {
         self.0.lead.changes()
     }
 
-    /// The listener at which controllers are reached.
+    /// Returns the controller listener's name.
     pub(super) fn listener(&self) -> &str {
         &self.0.listener
     }
@@ -188,12 +187,12 @@ impl Channel {
         self.0.own_id
     }
 
-    /// Attempts that may take `timeout` together.
+    /// Starts a retry loop with an overall `timeout`.
     pub(super) fn attempts(&self, timeout: Duration) -> Attempts {
         Attempts { until: Instant::now() + timeout, changes: self.leading(), pause: FIRST_PAUSE }
     }
 
-    /// Notes whether an attempt had an answer of the active controller.
+    /// Records whether the active controller responded to an attempt.
     pub(super) fn heard(&self, answered: bool) {
         let mut silent = self.0.silent.lock();
         match answered {
@@ -202,7 +201,7 @@ impl Channel {
         }
     }
 
-    /// Why a client need not wait any longer: no controller has answered for [`NOBODY`].
+    /// Returns the error for clients if no controller has responded for [`NOBODY`].
     pub(super) fn nobody(&self) -> Option<Unavailable> {
         let silent = self.0.silent.lock().filter(|since| since.elapsed() >= NOBODY)?;
         let (status, listener) = (self.0.quorum.status(), &self.0.listener);
@@ -248,7 +247,7 @@ impl Channel {
         attempts.call(self, &**request, R::VERSION).await
     }
 
-    /// Has this node's own controller decide.
+    /// Runs `decide` on the local controller and waits for its records to commit.
     pub(super) async fn decide<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut Turn<'_>) -> ottla_metadata::Decision<T> + Send + 'static,
@@ -260,7 +259,7 @@ impl Channel {
         receiver.await.unwrap_or(Err(Unavailable::Stopped))
     }
 
-    /// The controller that leads and is another node.
+    /// Returns the quorum leader's address, unless it is unknown or this node is the leader.
     fn leader(&self) -> Option<Peer> {
         let status = self.0.quorum.status();
         let id = status.leader.filter(|&id| id != self.0.own_id)?;
@@ -272,7 +271,7 @@ impl Channel {
         Some(Peer { id, host: at.host.clone(), port: at.port })
     }
 
-    /// One call of another node's controller. Must run beside the connections.
+    /// Sends one request to a remote controller. Must run on the channel's thread.
     async fn call_leader<R: Request>(
         &self,
         request: &R,
@@ -294,7 +293,7 @@ impl Channel {
             debug!("[NodeToControllerChannelManager id={}] {}: {error}", self.0.own_id, R::NAME);
             match error {
                 ottla_client::CallError::Timeout(_) => {
-                    // What comes later belongs to nobody.
+                    // Drop the connection, so that a late response is discarded.
                     self.0.peers.forget(&leader);
                     Unavailable::TimedOut
                 }
@@ -304,7 +303,7 @@ impl Channel {
     }
 }
 
-/// Attempts at the same question.
+/// The retry state of one request.
 pub(crate) struct Attempts {
     until: Instant,
     changes: watch::Receiver<Leading>,
@@ -312,17 +311,17 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// Begins one: changes of the leader from here on end it.
+    /// Starts an attempt. A leader change from now on aborts it.
     pub(super) fn begin(&mut self) {
         self.changes.borrow_and_update();
     }
 
-    /// The time that is left for all of them.
+    /// Returns the time until the overall deadline.
     pub(super) fn left(&self) -> Duration {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Calls another node's controller; given up when the leader changes meanwhile.
+    /// Sends the request to a remote controller, and aborts if the leader changes.
     pub(super) async fn call<R: Request>(
         &mut self,
         channel: &Channel,
@@ -340,7 +339,7 @@ impl Attempts {
         }
     }
 
-    /// Waits for the next attempt: a while, or until the leader changes. False when the time is over.
+    /// Waits for the backoff or a leader change. Returns false once the deadline has passed.
     pub(super) async fn pause(&mut self) -> bool {
         let left = self.left();
         if left.is_zero() {
@@ -354,7 +353,7 @@ impl Attempts {
     }
 }
 
-/// Tells the log about connections to controllers: one line per change.
+/// Logs the state of connections to controllers, once per change.
 struct News {
     own_id: i32,
     last: Mutex<String>,
@@ -368,7 +367,7 @@ impl News {
             PeerEvent::Broken(why) => {
                 format!("the connection to controller {id} at {host}:{port} broke: {why}")
             }
-            PeerEvent::Failed(why) => format!("no connection to controller {id}: {why}"),
+            PeerEvent::Failed(why) => format!("failed to connect to controller {id}: {why}"),
         };
         let mut last = self.last.lock();
         if *last != line {

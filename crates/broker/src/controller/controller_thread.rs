@@ -1,5 +1,5 @@
-//! The thread of the controller: requests, the quorum's news and the clock come in, one at a time, and what the
-//! [`QuorumController`] wants done is done.
+//! The controller's event loop. Feeds requests, quorum events and timeouts to the [`QuorumController`] one at
+//! a time, and executes its effects.
 
 use std::time::{Duration, Instant};
 
@@ -11,17 +11,17 @@ use ottla_quorum::{Handle, ProposeError};
 use super::lead::Lead;
 use super::{Committed, Turn, Unavailable};
 
-/// Something for the controller to do.
+/// A closure to run on the controller thread.
 pub(super) type Job = Box<dyn FnOnce(&mut ControllerThread) + Send>;
 
-/// An answer and where it goes: called with the offset at which it is true.
+/// A completion callback, called with the metadata offset at which the response is valid.
 pub(super) type Done = Box<dyn FnOnce(Result<i64, NotCommitted>) + Send>;
 
-/// What comes in.
+/// An input to the controller thread.
 pub(super) enum Event {
     Job(Job),
     Quorum(QuorumEvent),
-    /// A batch of this epoch was not appended, or its fate is not known.
+    /// A batch of this epoch was not appended, or its outcome is unknown.
     Refused {
         epoch: i32,
         why: Option<ProposeError>,
@@ -29,7 +29,7 @@ pub(super) enum Event {
     Stop,
 }
 
-/// The controller and what it needs to do its work.
+/// The state of the controller thread.
 pub(super) struct ControllerThread {
     controller: QuorumController<Done>,
     quorum: Handle,
@@ -48,10 +48,10 @@ impl ControllerThread {
         ControllerThread { controller, quorum, events, clock: Instant::now(), lead }
     }
 
-    /// Works until it is told to stop.
+    /// Processes events until [`Event::Stop`].
     pub(super) fn run(mut self, inbox: &Receiver<Event>) {
         loop {
-            // Standby there is nothing to do by the clock.
+            // A standby controller has no timers, hence the cap.
             let wait_ms = self.controller.next_timeout().saturating_sub(self.now_ms()).clamp(0, 3_600_000);
             match inbox.recv_timeout(Duration::from_millis(wait_ms as u64)) {
                 Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => break,
@@ -87,7 +87,7 @@ impl ControllerThread {
         self.carry_out();
     }
 
-    /// Decides, and answers when the records are committed.
+    /// Runs `decide`, appends its records and calls `done` once they are committed.
     pub(super) fn decide<R: Send + 'static>(
         &mut self,
         decide: impl FnOnce(&mut Turn<'_>) -> Decision<R>,
@@ -120,7 +120,7 @@ impl ControllerThread {
     }
 }
 
-/// Tells the controller of a proposal that failed, also if the quorum ended without a word about it.
+/// Reports a failed proposal to the controller, also when the quorum drops the callback without calling it.
 struct Ticket {
     events: Sender<Event>,
     epoch: i32,

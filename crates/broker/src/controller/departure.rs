@@ -1,14 +1,18 @@
-//! The way out: controlled shutdown, and when there is nobody left who could grant it.
+//! Controlled shutdown of a broker, and the resignation of a stopping quorum leader.
 //!
-//! A node that stops hands over what it leads, and a controller that stops hands over the quorum. Both need a majority of
-//! the voters. When so many of them refuse connections that there is none, as when all nodes are told to stop together,
-//! nothing can be handed over any more: the node stops after [`ALONE_LOOKS`] looks that found it so, which takes about
-//! 100 ms. Voters that only do not answer are waited for.
+//! Both need a majority of the voters. If so many voters refuse connections that no majority remains (as when
+//! the whole cluster
+//! is stopped at once), the node gives up after [`ALONE_LOOKS`] consecutive probes, about 100 ms. Voters that
+//! are merely
+//! unresponsive are waited for.
 //!
-//! A broker's controlled shutdown has Apache Kafka's order. Its leaderships move. It stays listed, and keeps responding, for one
-//! heartbeat interval: librdkafka drops the requests that it has queued for a broker that vanishes from Metadata, and its
-//! transactions then never end, so clients need time to find the new leaders and coordinators first. Then it is fenced, and it
-//! exits when no other broker lists it.
+//! The steps follow Apache Kafka's order. First the broker's leaderships move. It then stays in Metadata
+//! responses, and keeps
+//! serving, for one heartbeat interval: librdkafka drops the requests that it has queued for a broker that
+//! vanishes from
+//! Metadata, and its transactions then never end, so clients need time to find the new leaders and
+//! coordinators. Finally the
+//! broker is fenced, and it exits when no other broker lists it.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -28,22 +32,23 @@ use super::registration::passes_by_itself;
 use super::{ControllerHost, STOP_MS};
 use crate::partition::ReplicaManager;
 
-/// How long a controlled shutdown may take; the rest is left to the next start.
+/// The time limit of a controlled shutdown. The broker stops after it regardless.
 const LEAVE: Duration = Duration::from_secs(5);
 /// The last part of that time, in which the broker asks to be fenced although other brokers have not seen the new leaders.
 const INSIST: Duration = Duration::from_secs(1);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST: Duration = Duration::from_secs(1);
-/// Between two looks for the other voters.
+/// The interval between probes of the other voters.
 const LOOK: Duration = Duration::from_millis(40);
-/// How long a voter may take to accept before it counts as there but silent.
+/// The connect timeout of a probe. A voter that times out counts as running.
 const PROBE: Duration = Duration::from_millis(250);
-/// How many looks in a row have to find no majority.
+/// The number of consecutive probes that must find no majority.
 const ALONE_LOOKS: u32 = 3;
 
 impl ControllerHost {
-    /// Controlled shutdown: hands over what this broker leads, then is fenced. Gives up after a few seconds, when no
-    /// majority of the controllers is left, and at once where `controlled.shutdown.enable` is off.
+    /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for a few
+    /// seconds at most. Returns early if no majority of controllers is left or `controlled.shutdown.enable`
+    /// is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
         let held = &self.replicas;
         if !held.config().broker.controlled_shutdown || held.life().broker_epoch() < 0 {
@@ -59,33 +64,32 @@ impl ControllerHost {
                     Ok(true) => _ = timeout(UNLIST, unlisted(&leaving.replicas)).await,
                     Ok(false) => {}
                     Err(_) => warn!(
-                        "controlled shutdown did not end within {} s; the node stops all the same",
+                        "controlled shutdown did not complete within {} s; stopping anyway",
                         LEAVE.as_secs()
                     ),
                 },
                 () = others.are_gone() => {
-                    info!("[BrokerLifecycleManager id={id}] no majority of the controllers is left: stopping at once");
+                    info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
                 }
             }
             drop(leaving);
             let _ = done.send(());
         });
-        // A channel that is gone asks nobody any more.
+        // An error means that the channel has already stopped.
         let _ = outcome.blocking_recv();
     }
 
-    /// Stops the quorum. A leader hands over first, as long as there is anybody to hand over to.
+    /// Stops the quorum. A leader first transfers leadership, unless no majority is left.
     pub(super) fn stop_quorum(&self) {
-        // Only a leader has something to hand over.
         let hand_over_ms = if self.quorum.status().role == "Leader" { STOP_MS } else { 0 };
         let (quorum, others) = (self.quorum.clone(), self.others());
         self.channel.spawn(async move {
             others.are_gone().await;
-            // The quorum's thread answers when it ends: not on this one, which others wait for.
+            // `shutdown` blocks until the quorum thread exits, so keep it off the channel's thread.
             let _ = tokio::task::spawn_blocking(move || quorum.shutdown(0)).await;
         });
         if self.quorum.shutdown(hand_over_ms).is_err() {
-            warn!("the metadata quorum had stopped before");
+            warn!("failed to shut down the metadata quorum: it had already stopped");
         }
     }
 
@@ -110,7 +114,7 @@ async fn hand_over(host: &ControllerHost) -> bool {
         match host.channel.ask(request, left).await {
             Ok(response) => match refusal(&response) {
                 None if response.should_shut_down => {
-                    info!("[BrokerLifecycleManager id={}] controlled shutdown is through", held.node_id());
+                    info!("[BrokerLifecycleManager id={}] controlled shutdown completed", held.node_id());
                     return true;
                 }
                 None => {
@@ -122,12 +126,12 @@ async fn hand_over(host: &ControllerHost) -> bool {
                 }
                 Some(code) if passes_by_itself(code) => {}
                 Some(code) => {
-                    warn!("controlled shutdown was refused: {code}");
+                    warn!("the controller rejected the controlled shutdown: {code}");
                     return false;
                 }
             },
             Err(error) => {
-                warn!("controlled shutdown was not possible: {error}");
+                warn!("controlled shutdown failed: {error}");
                 return false;
             }
         }
@@ -146,13 +150,13 @@ fn active_peers(held: &ReplicaManager) -> Vec<i32> {
     active.map(|broker| broker.id).collect()
 }
 
-/// Ends when no other broker is active.
+/// Completes when no other broker is active.
 async fn is_last(held: &ReplicaManager) {
     let mut changes = held.image_changes();
     while !active_peers(held).is_empty() && changes.changed().await.is_ok() {}
 }
 
-/// Ends when every other broker has dropped this one from its Metadata responses, or cannot be asked.
+/// Completes when every other broker has dropped this one from its Metadata responses or is unreachable.
 async fn unlisted(held: &Arc<ReplicaManager>) {
     let mut checks = JoinSet::new();
     for peer in active_peers(held) {
@@ -171,7 +175,7 @@ async fn unlisted(held: &Arc<ReplicaManager>) {
     checks.join_all().await;
 }
 
-/// The other voters, as a stopping node sees them.
+/// Probes the other voters during shutdown.
 struct Others {
     quorum: Handle,
     listener: String,
@@ -179,7 +183,7 @@ struct Others {
 }
 
 impl Others {
-    /// Ends when so many of the voters are gone that the rest is no majority.
+    /// Completes when the voters that are still running no longer form a majority.
     async fn are_gone(self) {
         let mut alone = 0;
         while alone < ALONE_LOOKS {
@@ -192,7 +196,7 @@ impl Others {
         }
     }
 
-    /// Where the other voters are, and how many make a majority.
+    /// Returns the other voters' addresses and the size of a majority.
     fn addresses(&self, status: &Status) -> (Vec<HostPort>, usize) {
         let others = status.voters.iter().filter(|voter| voter.key.id != self.own);
         let addresses = others.filter_map(|voter| voter.endpoints.get(&self.listener).cloned());
@@ -200,7 +204,7 @@ impl Others {
     }
 }
 
-/// How many of these addresses refuse a connection.
+/// Counts the addresses that refuse a connection.
 async fn refusing(addresses: Vec<HostPort>) -> usize {
     let until = Instant::now() + PROBE;
     let mut probes = JoinSet::new();

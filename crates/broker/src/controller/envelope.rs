@@ -1,5 +1,5 @@
-//! What an Envelope (KIP-590) says of the client whose request is in it: the address, and the principal as Kafka's
-//! `DefaultKafkaPrincipalBuilder` writes it.
+//! The client address and principal in an Envelope request (KIP-590). The principal is serialized as by
+//! Kafka's `DefaultKafkaPrincipalBuilder`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
 use ottla_protocol::wire::Message;
 
-/// The version of the principal's bytes.
+/// The version of the serialized principal.
 const PRINCIPAL_VERSION: i16 = 0;
 
-/// A client, as the active controller is told of it.
+/// The identity of the client whose request is forwarded.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Client {
     pub(crate) address: IpAddr,
@@ -20,12 +20,12 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// This node itself.
+    /// Returns the identity for requests that this node makes itself.
     pub(crate) fn own(principal: Arc<DefaultPrincipalData>) -> Client {
         Client { address: IpAddr::from([127, 0, 0, 1]), principal }
     }
 
-    /// Puts a request of this client into an envelope.
+    /// Wraps a request of this client in an Envelope.
     pub(crate) fn envelope(&self, request_data: Bytes) -> EnvelopeRequest {
         EnvelopeRequest {
             request_data,
@@ -34,10 +34,10 @@ impl Client {
         }
     }
 
-    /// Who asks.
+    /// Reads the client's identity from an Envelope.
     ///
     /// # Errors
-    /// What the envelope is answered with when it does not say so.
+    /// The error code for the response, if the address or the principal is malformed.
     pub(crate) fn of(envelope: &EnvelopeRequest) -> Result<Client, ErrorCode> {
         let address = address(&envelope.client_host_address).ok_or(ErrorCode::InvalidRequest)?;
         let principal = principal(envelope.request_principal.as_deref());

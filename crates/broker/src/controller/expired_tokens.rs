@@ -1,4 +1,4 @@
-//! Delegation tokens whose time is over are taken out of the metadata, by the controller that is active.
+//! Periodic removal of expired delegation tokens by the active controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
 
-/// A sweep is decided at once.
+/// The timeout for committing one sweep.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Sweeps once in `every_ms`.
+/// Removes expired tokens every `every_ms` while this node is the active controller.
 pub(crate) async fn run(host: Arc<ControllerHost>, every_ms: u64) {
     loop {
         tokio::time::sleep(Duration::from_millis(every_ms)).await;

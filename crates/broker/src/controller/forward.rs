@@ -1,5 +1,5 @@
-//! Requests on their way to the active controller (KIP-590): decided here while this node's own controller is active,
-//! else carried to the one that is in an Envelope, with the client's principal and address.
+//! Request forwarding (KIP-590). If the local controller is active, it handles the request. Otherwise the
+//! request goes to the active controller in an Envelope, with the client's principal and address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,12 @@ use super::envelope::Client;
 use super::{ControllerHost, Turn, Unavailable};
 
 impl Channel {
-    /// Finds the active controller, again and again until one decides: `here` is asked while that is this node's own, `there`
-    /// else. Both are given what is left of `timeout`.
+    /// Retries until an active controller handles the request. Calls `here` while the local controller is
+    /// active and `there` otherwise, each with the remainder of `timeout`.
     ///
     /// # Errors
-    /// The first that is no question of who leads; when no controller has answered for long, or none in time.
+    /// Any error that a retry cannot fix; [`Unavailable::NoController`] after a long outage;
+    /// [`Unavailable::TimedOut`].
     pub(crate) async fn settle<T>(
         &self,
         timeout: Duration,
@@ -48,7 +49,7 @@ impl Channel {
         }
     }
 
-    /// One attempt to have another node's controller answer a request, head and body; its response without the length.
+    /// Forwards a serialized request (header and body) once. Returns the response without its length prefix.
     pub(crate) async fn forward(
         &self,
         attempts: &mut Attempts,
@@ -68,7 +69,7 @@ impl Channel {
             Some(ErrorCode::NotController) => Err(Unavailable::NotController),
             code => {
                 let code = code.map_or("an unknown error", ErrorCode::name);
-                warn!("the active controller refused a request that was passed on: {code}");
+                warn!("the active controller rejected a forwarded request: {code}");
                 Err(Unavailable::TooLarge)
             }
         }
@@ -93,8 +94,8 @@ impl Channel {
 }
 
 impl ControllerHost {
-    /// Has the active controller decide on a request that this node made from a client's, or for a client:
-    /// `decide` here while this node's controller is active, else the request itself in an envelope.
+    /// Sends the active controller a request that this node built on behalf of `client`. Runs `decide` if the
+    /// local controller is active, and otherwise forwards the request in an Envelope.
     pub(crate) async fn decide_or_forward<R: Request<Response: Send> + Send + Sync + 'static>(
         &self,
         (request, version): (R, i16),
@@ -115,7 +116,7 @@ impl ControllerHost {
     }
 }
 
-/// The body behind a response's head.
+/// Skips the response header and decodes the body.
 fn response<M: Message>(api: ApiKey, version: i16, answer: &Bytes) -> Option<M> {
     let mut r = Reader::new(answer, version, true);
     r.i32().ok()?;

@@ -1,4 +1,4 @@
-//! Leaders on a full disk: where another replica in sync has room, it leads, and clients go on writing.
+//! Moves leadership off a full disk to an in-sync replica that has space, so that producers can continue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tracing::{debug, info};
 use super::ControllerHost;
 
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Partitions in one request.
+/// The most partitions in one ElectLeaders request.
 const MOST: usize = 1_000;
 
-/// Asks the controller for other leaders of what lies on full disks here, where there may be any.
+/// Requests new leaders for the partitions on full disks that have an eligible replica.
 pub(crate) fn hand_over(controller: &ControllerHost) {
     let replicas = &controller.replicas;
     let image = replicas.image();
@@ -47,19 +47,21 @@ pub(crate) fn hand_over(controller: &ControllerHost) {
                     response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
                 let moved = results.filter(|result| result.error_code == 0).count();
                 if moved > 0 {
-                    info!("{moved} partitions on a full disk are led by other brokers now");
+                    info!("moved the leadership of {moved} partitions away from a full disk");
                 }
             }
-            // Controllers of Apache Kafka know nothing of it: clients wait for room then.
+            // Apache Kafka's controller rejects this election type. Producers then wait for free space.
             Ok(response) => {
-                debug!("nobody else leads partitions on a full disk: error {}", response.error_code)
+                let error = ottla_protocol::ErrorCode::from_i16(response.error_code);
+                let error = error.map_or("an unknown error", ottla_protocol::ErrorCode::name);
+                debug!("failed to move leadership away from a full disk: {error}");
             }
-            Err(why) => debug!("nobody else leads partitions on a full disk: {why}"),
+            Err(why) => debug!("failed to move leadership away from a full disk: {why}"),
         }
     });
 }
 
-/// Whether `own` leads the partition, and another replica in sync lies on a disk that takes records.
+/// Returns whether `own` leads the partition and another in-sync replica is on a disk that accepts writes.
 fn has_other(image: &Image, own: i32, (topic, index): (&str, i32)) -> bool {
     let Some(partition) = image.partition(topic, index).filter(|partition| partition.leader == own) else {
         return false;
@@ -68,7 +70,8 @@ fn has_other(image: &Image, own: i32, (topic, index): (&str, i32)) -> bool {
         let Some(broker) = image.broker(id).filter(|broker| id != own && !broker.fenced) else {
             return false;
         };
-        // Before metadata.version 30 nobody says so, and leaders would go round between full disks.
+        // Before metadata.version 30, brokers do not report full disks, so leadership could cycle between
+        // them.
         let Some(cordoned) = &broker.cordoned else { return false };
         partition.directory(id).is_none_or(|directory| !cordoned.contains(&directory))
     })

@@ -1,5 +1,5 @@
-//! Topics that a Kafka Streams application needs between its parts and for its state: made in the name of its members, once, and
-//! not again for a while if that fails.
+//! Creates the repartition and changelog topics of Kafka Streams applications on behalf of their members.
+//! Concurrent attempts are deduplicated, and failures back off.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use tracing::{info, warn};
 
 use super::{Client, ControllerHost};
 
-/// What became of a topic that was to be made.
+/// The state of an attempt to create a topic.
 enum Attempt {
     Underway,
-    /// Why not, and until when nobody tries again.
+    /// The error, and the end of the backoff.
     Failed(String, Instant),
 }
 
-/// The topics that were to be made lately.
+/// The topic creations that are in progress or recently failed.
 #[derive(Default)]
 pub(crate) struct InternalTopics(Mutex<HashMap<String, Attempt>>);
 
 impl InternalTopics {
-    /// Why these topics could not be made lately, each with its name.
+    /// Returns `name (error)` for each of these topics that recently failed.
     pub(crate) fn failures(&self, topics: &[CreatableTopic]) -> Vec<String> {
         let attempts = self.0.lock();
         let failed = topics.iter().filter_map(|topic| match attempts.get(&topic.name) {
@@ -36,7 +36,8 @@ impl InternalTopics {
         failed.collect()
     }
 
-    /// Those that nobody makes now and that have not failed lately: the caller makes them.
+    /// Claims and returns the topics that are neither in progress nor backing off. The caller must create
+    /// them.
     fn claim(&self, mut topics: Vec<CreatableTopic>) -> Vec<CreatableTopic> {
         let (mut attempts, now) = (self.0.lock(), Instant::now());
         attempts.retain(|_, attempt| !matches!(attempt, Attempt::Failed(_, until) if *until <= now));
@@ -55,7 +56,7 @@ impl InternalTopics {
         }
     }
 
-    /// Has topics made for a client that may make them. After a failure that is tried again when `pause` is over.
+    /// Creates topics for an authorized client. A topic that fails is not retried for `pause`.
     pub(crate) async fn make(
         self: Arc<Self>,
         controller: Arc<ControllerHost>,
@@ -71,7 +72,7 @@ impl InternalTopics {
         let mut failed: HashMap<String, String> = HashMap::new();
         match controller.create_topics_for(&client, topics).await {
             Ok(response) => {
-                // Another node's member may have been first.
+                // Another broker may have created it first.
                 let is_there = |code| [0, ErrorCode::TopicAlreadyExists.code()].contains(&code);
                 for topic in response.topics.into_iter().filter(|topic| !is_there(topic.error_code)) {
                     let name = ErrorCode::from_i16(topic.error_code).map_or("unknown error", ErrorCode::name);
@@ -85,7 +86,7 @@ impl InternalTopics {
             match &outcome {
                 Ok(()) => info!("topic {name} was created for a Kafka Streams application"),
                 Err(why) => {
-                    warn!("topic {name}, which a Kafka Streams application needs, was not created: {why}")
+                    warn!("failed to create internal topic {name} for a Kafka Streams application: {why}")
                 }
             }
             self.settle(&name, outcome, pause);

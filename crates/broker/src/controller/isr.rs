@@ -1,5 +1,5 @@
-//! Changes of in-sync replicas on their way to the controller and back: one AlterPartition at a time, with everything
-//! that came up meanwhile in the next.
+//! Sends ISR shrinks and expansions to the controller (Kafka's `AlterPartitionManager`). One AlterPartition
+//! request is in flight at a time, and later changes are batched into the next.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use crate::controller::ControllerHost;
 use crate::partition::ReplicaManager;
 use crate::partition::broker_registry::Proposed;
 
-/// The time a request to the controller gets.
+/// The timeout of an AlterPartition request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A little longer than the machine waits before it proposes again what got no answer.
+/// The retry delay. Slightly longer than the leader's own backoff, so that the next poll proposes again.
 const AGAIN: Duration = Duration::from_millis(60);
-/// Of more partitions at a time than this there is one line in the log, not one each.
+/// A batch with more ISR changes than this is logged as one summary line.
 const FEW: usize = 100;
-/// The shortest time between two looks at all partitions.
+/// The minimum interval between ISR shrink checks.
 const LEAST: Duration = Duration::from_millis(100);
 
-/// Brings proposals to the controller until the node stops.
+/// Sends the queued ISR changes to the controller until the node stops.
 pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<ControllerHost>) {
     loop {
         let proposals = replicas.brokers().proposals().await;
@@ -33,7 +33,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
         let answers = match controller.ask_controller(request, TIMEOUT).await {
             Ok(response) => altered_partitions(&response),
             Err(why) => {
-                debug!("changes of in-sync replicas were not answered: {why}");
+                debug!("AlterPartition failed: {why}");
                 BTreeMap::new()
             }
         };
@@ -51,7 +51,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
                     );
                 }
                 AlterPartitionAnswer::Refused(refusal) => {
-                    debug!("[Partition {partition:?}] the ISR stays: {refusal:?}");
+                    debug!("[Partition {partition:?}] the controller rejected the ISR change: {refusal:?}");
                 }
             }
             if let AlterPartitionAnswer::Committed { isr, .. } = &answer
@@ -77,7 +77,8 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
     }
 }
 
-/// Looks by the clock for replicas that fell behind, until the node stops.
+/// Checks every `replica.lag.time.max.ms` / 2 for lagging followers and shrinks the ISR, until the node
+/// stops.
 pub(crate) async fn watch(replicas: Arc<ReplicaManager>) {
     let every = Duration::from_millis((replicas.brokers().lag_time_max_ms() / 2).max(1) as u64).max(LEAST);
     loop {

@@ -1,4 +1,4 @@
-//! Who leads the quorum, for those who wait for it.
+//! The quorum's current leadership, observable from threads and async tasks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-/// Who leads, as far as this node knows.
+/// The quorum's leadership as this node knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Leading {
     /// The leader of the quorum.
     pub(super) leader: Option<i32>,
-    /// Its epoch.
+    /// The leader epoch.
     pub(super) epoch: i32,
-    /// The epoch in which this node is the active controller, its first records committed.
+    /// The epoch in which this node is the active controller, once its first records are committed.
     pub(super) active: Option<i32>,
 }
 
-/// The epoch in which this node is the active controller, and who leads otherwise.
+/// A shared handle to the quorum's leadership.
 #[derive(Debug, Clone)]
 pub(super) struct Lead(Arc<Inner>);
 
@@ -37,12 +37,12 @@ impl Default for Lead {
 }
 
 impl Lead {
-    /// This node is the active controller of an epoch, or is none.
+    /// Sets the epoch in which this node is the active controller, or `None` if it is not.
     pub(super) fn set(&self, active: Option<i32>) {
         self.change(|state| state.active = active);
     }
 
-    /// The quorum has another leader.
+    /// Records a leader change.
     pub(super) fn turn(&self, leader: Option<i32>, epoch: i32) {
         self.change(|state| (state.leader, state.epoch) = (leader, epoch));
     }
@@ -53,24 +53,23 @@ impl Lead {
         change(&mut state);
         let after = *state;
         self.0.turned.notify_all();
-        // Under the lock, so that the last change told is the last one made.
+        // Notify under the lock, so that subscribers see changes in order.
         self.0.changes.send_if_modified(|told| {
             *told = after;
             before != after
         });
     }
 
-    /// Whether this node is the active controller.
     pub(super) fn is_active(&self) -> bool {
         self.0.state.lock().active.is_some()
     }
 
-    /// Told of every change.
+    /// Subscribes to leadership changes.
     pub(super) fn changes(&self) -> watch::Receiver<Leading> {
         self.0.changes.subscribe()
     }
 
-    /// Waits for this node to be active; false if it is not in time.
+    /// Blocks until this node is the active controller. Returns false on timeout.
     pub(super) fn wait(&self, timeout: Duration) -> bool {
         let mut state = self.0.state.lock();
         let until = Instant::now() + timeout;

@@ -1,6 +1,5 @@
-//! The life of this node's broker and controller as the active controller sees it: registration and
-//! heartbeats (Kafka's `BrokerLifecycleManager` and `ControllerRegistrationManager`). The active controller may be in this
-//! process or in another; the channel knows.
+//! Registration and heartbeats of this node's broker and controller (Kafka's `BrokerLifecycleManager` and
+//! `ControllerRegistrationManager`). The channel hides whether the active controller is local or remote.
 
 use std::time::{Duration, Instant};
 
@@ -27,29 +26,29 @@ use super::{ControllerHost, OWN_TIMEOUT, Unavailable, assignments};
 use crate::metadata::topic_names::OFFSETS;
 use crate::start_error::StartError;
 
-/// Between heartbeats that only wait for the next state.
+/// The heartbeat interval while waiting for a state transition.
 pub(super) const AGAIN: Duration = Duration::from_millis(10);
 /// The longest pause between heartbeats while this broker waits to be unfenced.
 const URGENT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a starting broker waits for the response to a heartbeat before it sends another.
 const START_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a start that waits checks whether it has to end.
+/// The interval at which a waiting startup checks for interruption.
 const START_CHECK: Duration = Duration::from_millis(100);
-/// Between two log lines of a start that waits for its logs.
+/// The interval between progress lines during log recovery.
 const RECOVERY_REMINDER: Duration = Duration::from_secs(30);
 /// How long a broker that has moved its leaderships away stays listed, at most: Apache Kafka's default heartbeat interval.
 pub(super) const LINGER: Duration = Duration::from_secs(2);
-/// Until a controller's registration is tried again.
+/// The retry backoff for controller registration.
 const CONTROLLER_AGAIN: Duration = Duration::from_secs(30);
 
-/// Waits until this node's image is so; false when the node stops.
+/// Waits until the condition on the metadata image holds. Returns false if the node stops.
 async fn shown(changes: &mut watch::Receiver<i64>, is_so: impl Fn() -> bool) -> bool {
     changes.wait_for(|_| is_so()).await.is_ok()
 }
 
 impl ControllerHost {
-    /// Registers this controller (KIP-919) with the active one, so that DescribeCluster and feature updates know
-    /// it, and again when it has been forgotten although it runs. Does not wait.
+    /// Registers this controller with the active one (KIP-919), for DescribeCluster and feature updates.
+    /// Registers again if the registration disappears. Runs in the background.
     pub(super) fn register_controller(&self, listeners: &[Listener], offer: Offer) {
         let listeners = listeners.iter().map(|listener| ControllerListener {
             name: listener.name.clone(),
@@ -83,7 +82,7 @@ impl ControllerHost {
                     }
                     Ok(response) if response.error_code != 0 => {
                         let why = response.error_message.unwrap_or_default();
-                        error!("this controller was not registered: {why}");
+                        error!("failed to register this controller: {why}");
                         tokio::time::sleep(CONTROLLER_AGAIN).await;
                         true
                     }
@@ -92,7 +91,7 @@ impl ControllerHost {
                     }
                     Err(Unavailable::Stopped) => false,
                     Err(error) => {
-                        warn!("this controller was not registered: {error}");
+                        warn!("failed to register this controller: {error}");
                         true
                     }
                 };
@@ -103,10 +102,10 @@ impl ControllerHost {
         });
     }
 
-    /// Registers this broker and waits until it is unfenced and its own image shows that. By then every partition
-    /// it has is open.
+    /// Registers this broker and blocks until its own image shows it as unfenced. By then all of its
+    /// partitions are open.
     ///
-    /// `initial.broker.registration.timeout.ms` limits the registration alone. Log recovery takes as long as it takes.
+    /// `initial.broker.registration.timeout.ms` limits only the registration. Log recovery has no time limit.
     pub(crate) fn join_cluster(&self) -> Result<(), StartError> {
         let held = &self.replicas;
         let id = held.node_id();
@@ -120,7 +119,7 @@ impl ControllerHost {
             );
         }
         self.wait_until_unfenced()?;
-        // Kafka's words: programs that start a broker for their tests wait for them.
+        // Matches Kafka's log line, which test harnesses wait for.
         info!(
             "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from RECOVERY to RUNNING."
         );
@@ -167,7 +166,7 @@ impl ControllerHost {
                     Some(code @ ErrorCode::ClusterAuthorizationFailed) => {
                         return Err(StartError::Registration(code.name().to_owned()));
                     }
-                    Some(code) => Some(format!("the controller refused a heartbeat: {}", code.name())),
+                    Some(code) => Some(format!("the controller rejected a heartbeat: {}", code.name())),
                     // An earlier incarnation may still be listed, but it is not active.
                     None if !response.is_fenced
                         && self.image_shows(interval, |image| image.is_active(id))? =>
@@ -177,7 +176,7 @@ impl ControllerHost {
                     None => None,
                 },
                 Err(error @ Unavailable::Stopped) => return Err(StartError::Registration(error.to_string())),
-                Err(error) => Some(format!("the controller did not take a heartbeat: {error}")),
+                Err(error) => Some(format!("failed to send a heartbeat to the controller: {error}")),
             };
             if error != last_error
                 && let Some(error) = &error
@@ -189,7 +188,7 @@ impl ControllerHost {
         }
     }
 
-    /// Fails if a start that waits has to end: the node was told to stop, or has failed.
+    /// Fails if startup must be aborted because the node was interrupted, stopped or has failed.
     pub(super) fn check_start(&self) -> Result<(), StartError> {
         let life = self.replicas.life();
         match life.failure() {
@@ -199,7 +198,7 @@ impl ControllerHost {
         }
     }
 
-    /// Waits until this node's image is as wanted; false if it is not in time.
+    /// Blocks until the metadata image satisfies `wanted`. Returns false on timeout.
     fn image_shows(&self, timeout: Duration, wanted: impl Fn(&Image) -> bool) -> Result<bool, StartError> {
         let until = Instant::now() + timeout;
         loop {
@@ -216,8 +215,8 @@ impl ControllerHost {
         }
     }
 
-    /// Tells the active controller that this broker lives, for as long as it does: each
-    /// `broker.heartbeat.interval.ms`, and at once when the leader changes.
+    /// Sends a heartbeat every `broker.heartbeat.interval.ms`, and immediately after a controller change,
+    /// until the node stops.
     pub(crate) async fn live(&self) {
         let held = &self.replicas;
         let mut leading = self.channel.leading();
@@ -231,8 +230,9 @@ impl ControllerHost {
             let due = tokio::time::Instant::now() + interval;
             let after = |pause: Duration| due - interval + interval.min(pause);
             loop {
-                // Fenced, a broker that has caught up is let in again as soon as it says so. A broker in controlled shutdown
-                // waits for this heartbeat too, but must not be let go before clients have found the new leaders.
+                // A fenced broker heartbeats sooner, because the controller unfences it as soon as it reports
+                // that it has caught up. Another broker's controlled shutdown also waits for this heartbeat,
+                // but must not complete before clients have found the new leaders.
                 let next = match fenced {
                     true => after(URGENT_PAUSE),
                     false if somebody_leaves(&held.image(), held.node_id()) => after(LINGER),
@@ -259,15 +259,18 @@ impl ControllerHost {
                         String::new()
                     }
                     Some(ErrorCode::StaleBrokerEpoch) => self.register_again(interval).await,
-                    Some(code) => format!("the controller refused a heartbeat: {}", code.name()),
+                    Some(code) => format!("the controller rejected a heartbeat: {}", code.name()),
                 },
                 Err(Unavailable::Stopped) => return,
-                Err(error) => format!("the controller did not take a heartbeat: {error}"),
+                Err(error) => format!("failed to send a heartbeat to the controller: {error}"),
             };
             if now != trouble {
                 match now.is_empty() {
                     true => {
-                        info!("[BrokerLifecycleManager id={}] heartbeats are taken again", held.node_id())
+                        info!(
+                            "[BrokerLifecycleManager id={}] heartbeats are succeeding again",
+                            held.node_id()
+                        )
                     }
                     false => warn!("[BrokerLifecycleManager id={}] {now}", held.node_id()),
                 }
@@ -292,7 +295,7 @@ impl ControllerHost {
         *before = now;
     }
 
-    /// Tells the controller where the replicas lie that were opened before this broker was registered.
+    /// Reports the log directories of the replicas that were opened before this broker registered.
     fn report_directories(&self) {
         let held = &self.replicas;
         let all = held.partitions().all();
@@ -302,8 +305,8 @@ impl ControllerHost {
         }
     }
 
-    /// Tells the controller that partitions which got their leader uncleanly have been recovered here: what is on
-    /// the disk is what there is.
+    /// Sets the leader recovery state to `RECOVERED` for the partitions that this broker leads after an
+    /// unclean election. The local log is authoritative, so there is nothing else to recover.
     fn report_recovered(&self) {
         let held = &self.replicas;
         let (own, broker_epoch) = (held.node_id(), held.life().broker_epoch());
@@ -312,7 +315,7 @@ impl ControllerHost {
             if partition.leader != own || partition.recovery == LeaderRecovery::Recovered {
                 continue;
             }
-            // Partitions come topic by topic.
+            // The image lists partitions grouped by topic.
             if topics.last().is_none_or(|last| last.topic_id != topic.id) {
                 topics.push(TopicData { topic_id: topic.id, partitions: Vec::new() });
             }
@@ -334,16 +337,23 @@ impl ControllerHost {
             Ok(response) if response.error_code == 0 => {
                 info!("partitions with an unclean leader election are reported as recovered");
             }
-            Ok(response) => warn!("recovered partitions were not taken: error {}", response.error_code),
-            Err(error) => warn!("recovered partitions were not taken: {error}"),
+            Ok(response) => {
+                let error =
+                    ErrorCode::from_i16(response.error_code).map_or("an unknown error", ErrorCode::name);
+                warn!("AlterPartition failed for partitions recovered from an unclean election: {error}");
+            }
+            Err(error) => {
+                warn!("AlterPartition failed for partitions recovered from an unclean election: {error}")
+            }
         }
     }
 
     pub(super) fn heartbeat_request(&self, want_shut_down: bool) -> BrokerHeartbeatRequest {
         let held = &self.replicas;
         let offline = held.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.id());
-        // A full disk gets no new replicas either, and no leaders that others can be. One that only runs low is not
-        // reported: where it is a node's only one, as on a laptop, no topic could be made although records are taken.
+        // Report a full disk as cordoned, so that it gets no new replicas and avoidable leaders. A disk that
+        // is only low is not reported: if it is the node's only one, as on a laptop, topic creation would
+        // fail although writes succeed.
         let cordoned =
             held.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
         BrokerHeartbeatRequest {
@@ -358,7 +368,7 @@ impl ControllerHost {
     }
 }
 
-/// Whether another broker waits to be let go.
+/// Returns whether another broker is waiting to complete its controlled shutdown.
 fn somebody_leaves(image: &Image, own: i32) -> bool {
     image.brokers.values().any(|broker| broker.id != own && broker.in_controlled_shutdown && !broker.fenced)
 }
@@ -370,7 +380,8 @@ pub(super) fn refusal(response: &BrokerHeartbeatResponse) -> Option<ErrorCode> {
     }
 }
 
-/// The offsets topic keeps the replicas that it was made with: a cluster that grew does not give it more by itself.
+/// Returns a warning if the offsets topic has fewer replicas than configured. Adding brokers does not raise
+/// its replication factor.
 fn too_few_copies(image: &Image, wanted: i16) -> Option<String> {
     let has = image.partition(OFFSETS, 0)?.replicas.len();
     (has < usize::try_from(wanted).unwrap_or(0)).then(|| {
@@ -381,7 +392,8 @@ fn too_few_copies(image: &Image, wanted: i16) -> Option<String> {
     })
 }
 
-/// Said of a broker that holds nothing while others do: in Kafka partitions stay where they are.
+/// Returns a hint for a broker that has no replicas while others do. As in Kafka, partitions do not move
+/// automatically.
 fn empty(image: &Image, own: i32) -> Option<String> {
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values()).peekable();
     partitions.peek()?;

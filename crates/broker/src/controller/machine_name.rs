@@ -1,12 +1,12 @@
-//! The name that other machines may reach this one by, where the configuration names no host.
+//! The host name to advertise for listeners that have none configured.
 
 use std::net::ToSocketAddrs;
 use std::sync::OnceLock;
 
 use tracing::warn;
 
-/// The system's host name if it can be resolved, else `localhost`. Looked up once: a name server that does not answer
-/// is waited for, and nobody whose listeners all have hosts comes here.
+/// Returns the system's host name if it resolves, otherwise `localhost`. The lookup can block on an
+/// unresponsive DNS server, so it runs once and only when needed.
 pub(super) fn machine_name() -> &'static str {
     static NAME: OnceLock<String> = OnceLock::new();
     NAME.get_or_init(|| {

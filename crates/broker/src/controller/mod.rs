@@ -1,14 +1,19 @@
-//! Hosts the controller and the metadata quorum of this node.
+//! Hosts this node's KRaft controller and metadata quorum.
 //!
 //! ```text
-//! handler -> submit -> controller (decides, proposes) -> quorum (appends, commits) -> controller (answers)
+//! handler -> submit -> controller (decides, proposes) -> quorum (appends, commits) -> controller (responds)
 //!                                                                                 \-> publisher (image, partitions, snapshots)
 //! ```
 //!
-//! Three threads run the parts of `ottla-controller`: the quorum's own; the controller's, which decides one request
-//! after the other on an image that shows what is not committed yet; the publisher's, which turns what is committed
-//! into the image that clients see. An answer leaves when its records are committed, and waits a moment longer for this
-//! node's own image, so that whoever created a topic here finds it here.
+//! Three threads run the parts of `ottla-controller`:
+//!
+//! * The quorum thread runs Raft.
+//! * The controller thread handles one request at a time, on an image that includes uncommitted records.
+//! * The publisher thread turns committed records into the image that clients see.
+//!
+//! A response is sent once its records are committed and in the local image, so that a client that creates a
+//! topic through
+//! this node can then find it here.
 
 mod absence;
 mod asked;
@@ -66,45 +71,45 @@ use controller_thread::{Event, Job};
 use lead::Lead;
 use publisher::{ImagePublisher, Shown};
 
-/// How long a stopping node waits for the quorum.
+/// The time that a stopping quorum leader gets to transfer leadership.
 const STOP_MS: i64 = 5_000;
-/// How long an answer waits for this node's own image once its records are committed.
+/// How long a response waits for the local image after its records are committed.
 const SHOW_MS: u64 = 10_000;
-/// Requests that give less time than this get this much: a commit takes an fsync.
+/// The minimum request timeout, because a commit needs an fsync.
 const LEAST_TIMEOUT_MS: i32 = 1_000;
-/// How long questions of this node to its own controller may take.
+/// The timeout of this node's own requests to the controller.
 const OWN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What a decision can use.
+/// The context in which the controller handles one request.
 pub(crate) struct Turn<'a> {
     pub(crate) controller: &'a mut ottla_metadata::Controller,
-    /// Where ids and placements come from.
+    /// The source of randomness for ids and replica placement.
     pub(crate) random: &'a mut Seeded,
-    /// Where the decision's records will go.
+    /// The offset at which the resulting records will be appended.
     pub(crate) next_offset: i64,
-    /// Milliseconds on the controller's clock, which only goes forward.
+    /// The controller's monotonic time in milliseconds.
     pub(crate) now_ms: i64,
     /// The epoch that this node leads.
     pub(crate) epoch: i32,
     pub(crate) quorum: &'a Handle,
 }
 
-/// Why the controller gives no answer.
+/// The reason why the controller did not handle a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unavailable {
-    /// This node does not lead the quorum, or lost the lead before the records were committed.
+    /// This node is not the leader, or lost leadership before the records were committed.
     #[error("No controller appears to be active.")]
     NotController,
-    /// Not decided or not committed in time.
+    /// The request was not handled and committed in time.
     #[error("The request timed out.")]
     TimedOut,
-    /// The decision's records do not fit into a batch.
+    /// The resulting records do not fit into one batch.
     #[error("The server experienced an unexpected error when processing the request.")]
     TooLarge,
     /// The node is stopping.
     #[error("The controller is shutting down.")]
     Stopped,
-    /// No controller has answered for so long that it is no use to wait: which, and since when.
+    /// No controller has responded for a long time. The message says which are unreachable and since when.
     #[error("{0}")]
     NoController(Arc<str>),
 }
@@ -120,18 +125,19 @@ impl From<NotCommitted> for Unavailable {
 }
 
 impl Unavailable {
-    /// The code for clients. A client of a stopping node looks for another controller.
+    /// Returns the error code for clients. A stopping node returns `NOT_CONTROLLER`, so that the client finds
+    /// another.
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Unavailable::NotController | Unavailable::Stopped => ErrorCode::NotController,
-            // Kafka's clients ask again after NOT_CONTROLLER until their time is over, and then know no reason.
+            // After NOT_CONTROLLER, Kafka's clients retry until they time out and then report no reason.
             Unavailable::TimedOut | Unavailable::NoController(_) => ErrorCode::RequestTimedOut,
             Unavailable::TooLarge => ErrorCode::UnknownServerError,
         }
     }
 }
 
-/// An answer, and the offset it is true at.
+/// A response, and the metadata offset at which it is valid.
 type Committed<R> = Result<(R, i64), Unavailable>;
 
 /// The controller and the quorum of this node.
@@ -141,14 +147,14 @@ pub(crate) struct ControllerHost {
     quorum: Handle,
     lead: Lead,
     shown: Shown,
-    /// The other controllers, as the transport finds them.
+    /// The state of the connections to the other controllers.
     peers: transport::PeerStates,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
-    /// The listeners of this node's controller, as others are told of them.
+    /// The advertised listeners of this node's controller.
     controllers: Vec<Listener>,
-    /// What this broker says of itself and of what lies on it.
+    /// The broker state for registration and heartbeats.
     replicas: Arc<ReplicaManager>,
-    /// Whoever publishes the image, before it begins.
+    /// The image publisher, until its thread starts.
     publisher: Mutex<Option<(ImagePublisher, Receiver<QuorumEvent>)>>,
     threads: Mutex<Option<Threads>>,
 }
@@ -168,19 +174,20 @@ impl std::fmt::Debug for ControllerHost {
 }
 
 impl ControllerHost {
-    /// Has `decide` run on the controller's thread; `done` is called there when the decision's records are
-    /// committed, or dropped when the controller is gone.
+    /// Runs `decide` on the controller thread. `done` is called there once the records are committed, or
+    /// dropped if the controller has stopped.
     fn submit<R: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
         done: impl FnOnce(Committed<R>) + Send + 'static,
     ) {
         let job: Job = Box::new(move |thread| thread.decide(decide, done));
-        // A controller that is gone drops the job, and `done` with it: whoever waits sees that.
+        // A stopped controller drops the job and `done` with it, which the waiter observes.
         let _ = self.events.send(Event::Job(job));
     }
 
-    /// Decides, commits, and waits until this node shows the outcome. `timeout_ms` is the requester's.
+    /// Runs `decide`, commits its records and waits until they are in the local image. `timeout_ms` comes
+    /// from the request.
     pub(crate) async fn ask<R: Send + 'static>(
         &self,
         timeout_ms: i32,
@@ -211,10 +218,10 @@ impl ControllerHost {
         }
     }
 
-    /// Asks the active controller, wherever it is, again and again until `timeout` ([`Channel::ask`]).
+    /// Sends `request` to the active controller, retrying until `timeout` (see [`Channel::ask`]).
     ///
     /// # Errors
-    /// [`Unavailable`] when nobody leads or answers in time.
+    /// [`Unavailable`] if no active controller responds in time.
     pub(crate) fn ask_controller<R: Asked>(
         &self,
         request: R,
@@ -223,12 +230,12 @@ impl ControllerHost {
         self.channel.ask(request, timeout)
     }
 
-    /// The way to the active controller.
+    /// Returns the channel to the active controller.
     pub(crate) fn channel(&self) -> &Channel {
         &self.channel
     }
 
-    /// The quorum, for requests that are raft's.
+    /// Returns the Raft handle, for quorum requests.
     pub(crate) fn quorum(&self) -> &Handle {
         &self.quorum
     }
@@ -258,7 +265,7 @@ impl ControllerHost {
         self.replicas.life().broker_epoch()
     }
 
-    /// The threads of the controller and of the quorum stand still as long as the node does.
+    /// Blocks the controller and quorum threads for as long as the node is paused.
     pub(crate) fn stand_still(&self) {
         let pause = self.replicas.life().pause();
         let (controller, quorum) = (pause.thread(), pause.thread());
@@ -266,14 +273,14 @@ impl ControllerHost {
         self.quorum.hold(move || quorum.stand_still());
     }
 
-    /// Ends the quorum and the threads. What was committed is on disk; what was not is answered with an error.
+    /// Stops the quorum and joins the threads. Committed records are on disk; uncommitted requests fail.
     pub(crate) fn stop(&self) {
         self.end(Self::stop_quorum);
     }
 
-    /// Ends them without a word to anybody.
+    /// Stops the quorum and the threads without resigning, as in a crash.
     pub(crate) fn abandon(&self) {
-        // A quorum that has ended before is what is wanted.
+        // An error only means that the quorum has already stopped.
         self.end(|host| _ = host.quorum.shutdown(0));
     }
 

@@ -1,8 +1,8 @@
-//! Producer ids of this broker (Kafka's `RPCProducerIdManager`).
+//! Allocates producer ids (Kafka's `RPCProducerIdManager`).
 //!
-//! They come from the controller in blocks and are handed out one by one. The next block is asked for before the one in
-//! use has ended, and the first one when this broker begins to serve: producers that come while there is no controller
-//! get their ids all the same.
+//! The controller grants ids in blocks. The first block is fetched at startup and each further one before the
+//! current one runs
+//! out, so producers still get ids during a controller outage.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use tracing::{info, warn};
 
 use crate::controller::ControllerHost;
 
-/// With so many left another block is asked for: a tenth of a block, as in Kafka.
+/// The number of remaining ids at which the next block is prefetched: a tenth of a block, as in Kafka.
 const LOW: i64 = 100;
-/// How long a new block may take.
+/// The timeout of AllocateProducerIds.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Producer ids that nobody has had.
+/// This broker's pool of unused producer ids.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIdManager {
     blocks: Mutex<Blocks>,
@@ -34,7 +34,7 @@ struct Blocks {
 }
 
 impl ProducerIdManager {
-    /// One of the blocks, if they have one left.
+    /// Takes an id from the cached blocks, if any is left.
     pub(crate) fn at_hand(&self) -> Option<i64> {
         let mut blocks = self.blocks.lock();
         if blocks.left.is_empty() {
@@ -43,7 +43,7 @@ impl ProducerIdManager {
         blocks.left.next()
     }
 
-    /// One that nobody has had.
+    /// Returns an unused id, requesting a new block if necessary.
     ///
     /// # Errors
     /// As [`ProducerIdManager::next`].
@@ -54,7 +54,7 @@ impl ProducerIdManager {
         }
     }
 
-    /// Whether it is time for another block.
+    /// Returns whether the next block should be prefetched.
     pub(crate) fn runs_low(&self) -> bool {
         let blocks = self.blocks.lock();
         blocks.next.is_empty() && blocks.left.end - blocks.left.start <= LOW
@@ -68,9 +68,10 @@ impl ProducerIdManager {
         }
     }
 
-    /// Asks for a block before it is needed. That none comes is told, and no more: the next producer asks again.
+    /// Prefetches a block if the ids are running low. A failure is only logged; the next producer triggers a
+    /// retry.
     pub(crate) async fn prepare(&self, controller: &ControllerHost) {
-        // Somebody asks already.
+        // A request is already in flight.
         let Ok(_turn) = self.refill.try_lock() else { return };
         if self.runs_low()
             && let Ok(block) = allocate(controller).await
@@ -79,12 +80,12 @@ impl ProducerIdManager {
         }
     }
 
-    /// One of the blocks, or of a new one.
+    /// Waits for any request in flight, then returns an id from the cached blocks or from a new one.
     ///
     /// # Errors
-    /// COORDINATOR_LOAD_IN_PROGRESS, on which clients ask again, when the controller gives no block.
+    /// The retriable `COORDINATOR_LOAD_IN_PROGRESS` if the controller grants no block.
     pub(crate) async fn next(&self, controller: &ControllerHost) -> Result<i64, ErrorCode> {
-        // One asks for the block, the others wait for it.
+        // Only one caller requests a block.
         let _turn = self.refill.lock().await;
         if let Some(id) = self.at_hand() {
             return Ok(id);
@@ -108,11 +109,12 @@ async fn allocate(controller: &ControllerHost) -> Result<Range<i64>, ErrorCode> 
             Ok(block)
         }
         Ok(response) => {
-            warn!("no block of producer ids: error {}", response.error_code);
+            let error = ErrorCode::from_i16(response.error_code).map_or("an unknown error", ErrorCode::name);
+            warn!("AllocateProducerIds failed: {error}");
             Err(ErrorCode::CoordinatorLoadInProgress)
         }
         Err(error) => {
-            warn!("no block of producer ids: {error}");
+            warn!("AllocateProducerIds failed: {error}");
             Err(ErrorCode::CoordinatorLoadInProgress)
         }
     }

@@ -1,4 +1,4 @@
-//! The thread that publishes the image: what is committed becomes what this node works by, and snapshots.
+//! The metadata thread: turns committed records into published images and writes KRaft snapshots.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -17,7 +17,7 @@ use super::{ControllerHost, assignments};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
-/// How far this node's image is, for threads that wait for it.
+/// The offset of the last published image, which threads can block on.
 #[derive(Debug, Clone)]
 pub(super) struct Shown(Arc<(Mutex<i64>, Condvar)>);
 
@@ -33,7 +33,7 @@ impl Shown {
         self.0.1.notify_all();
     }
 
-    /// Waits until the image has reached `offset`; false if it has not in time.
+    /// Blocks until the image reaches `offset`. Returns false on timeout.
     pub(super) fn wait(&self, offset: i64, timeout: Duration) -> bool {
         let mut shown = self.0.0.lock();
         let until = Instant::now() + timeout;
@@ -56,28 +56,28 @@ impl ControllerHost {
     }
 }
 
-/// A leader's image is complete once it has a record of the leader's own epoch. A follower goes by the leader's high watermark,
-/// because its own ends where its log does.
+/// A leader's image is complete once it has a record of the leader's own epoch. A follower compares with the
+/// leader's high watermark, because its own is capped at its log end.
 fn is_complete(image: &Image, led_epoch: Option<i32>, leaders_high_watermark: Option<i64>) -> bool {
     led_epoch.is_some_and(|epoch| image.provenance.epoch >= epoch)
         || leaders_high_watermark.is_some_and(|end| image.provenance.offset + 1 >= end)
 }
 
-/// The image, and who is told of it.
+/// The state of the metadata thread.
 pub(super) struct ImagePublisher {
     replicas: Arc<ReplicaManager>,
     quorum: Handle,
     channel: Channel,
     loader: MetadataLoader,
-    /// What the loader's times are counted from.
+    /// The origin of the loader's clock.
     clock: Instant,
     shown: Shown,
-    /// Writes a snapshot, or has written the last one.
+    /// The current or last snapshot writer thread.
     snapshot: Option<JoinHandle<()>>,
 }
 
 impl ImagePublisher {
-    /// `loader` counts its time from now.
+    /// Creates the publisher. `loader`'s clock starts now.
     pub(super) fn new(
         replicas: Arc<ReplicaManager>,
         quorum: Handle,
@@ -88,8 +88,8 @@ impl ImagePublisher {
         ImagePublisher { replicas, quorum, channel, loader, clock: Instant::now(), shown, snapshot: None }
     }
 
-    /// Works until the quorum is gone, and gives each change to `publish`. What arrived together is applied together: at the
-    /// start, all there is.
+    /// Passes each metadata delta to `publish` until the quorum stops. Events that are queued together are
+    /// applied together, which at startup is the whole log.
     pub(super) fn run(mut self, inbox: &Receiver<QuorumEvent>, publish: &dyn Fn(Delta)) {
         while let Ok(first) = inbox.recv() {
             self.take(&first, publish);
@@ -103,7 +103,7 @@ impl ImagePublisher {
                 self.snapshot(&why);
             }
         }
-        // Nobody writes into the directory of a node that has stopped.
+        // The snapshot writer must not outlive the node.
         if let Some(snapshot) = self.snapshot.take() {
             let _ = snapshot.join();
         }
@@ -131,7 +131,7 @@ impl ImagePublisher {
     fn apply(&self, delta: Delta, publish: &dyn Fn(Delta)) {
         let held = &self.replicas;
         if held.dirs().len() + held.failed_dirs().len() < 2 {
-            // The controller knows where replicas lie.
+            // With one log directory, the controller already knows where the replicas are.
             return publish(delta);
         }
         let local = delta.local_changes(held.node_id());
@@ -143,7 +143,7 @@ impl ImagePublisher {
         }
     }
 
-    /// Writes the image to a file, on a thread of its own: the next change does not wait for it.
+    /// Writes a snapshot on a separate thread, so that it does not delay metadata changes.
     fn snapshot(&mut self, why: &str) {
         let image = self.loader.image().clone();
         let Some(id) = snapshot_id(&image) else { return };
@@ -159,14 +159,14 @@ impl ImagePublisher {
         let started = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
             if let Err(error) = write(&quorum, id, &image) {
                 error!(
-                    "[SnapshotGenerator] snapshot {} was not written: {error}",
+                    "[SnapshotGenerator] failed to write snapshot {}: {error}",
                     ottla_quorum::snapshots::file_name(id)
                 );
             }
         });
         match started {
             Ok(thread) => self.snapshot = Some(thread),
-            Err(error) => error!("[SnapshotGenerator] no thread for a snapshot: {error}"),
+            Err(error) => error!("[SnapshotGenerator] failed to start the snapshot thread: {error}"),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! How this node's broker becomes known to the active controller: its registration, what a refusal means, and what stands in
-//! for a former life of it.
+//! Broker registration: the request, its errors, and replacing the registration of an earlier incarnation.
 
 use std::time::{Duration, Instant};
 
@@ -17,12 +16,12 @@ use super::start::resolve;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 
-/// Between registrations that were refused for a reason that passes.
+/// The retry backoff after a transient registration error.
 pub(super) const REGISTER_AGAIN: Duration = Duration::from_millis(200);
 
 impl ControllerHost {
-    /// The epoch of the new registration. A former life of this broker whose session has not expired yet is waited
-    /// for; one that goes on is another broker.
+    /// Registers the broker and returns its epoch. On `DUPLICATE_BROKER_REGISTRATION`, waits for the earlier
+    /// incarnation's session to expire. If it does not, another broker is using the id.
     pub(super) fn register(&self, until: Instant) -> Result<i64, StartError> {
         let held = &self.replicas;
         let mut told: Option<Instant> = None;
@@ -51,8 +50,8 @@ impl ControllerHost {
             }
             if told.is_none() {
                 info!(
-                    "[BrokerLifecycleManager id={}] {why}; waiting, since a former life of this broker may be \
-                     remembered for {} ms",
+                    "[BrokerLifecycleManager id={}] {why}; waiting, because the session of this broker's previous \
+incarnation can last for {} ms",
                     held.node_id(),
                     session.as_millis()
                 );
@@ -62,8 +61,8 @@ impl ControllerHost {
         }
     }
 
-    /// The controller does not know this life of the broker any more: it introduces itself again. Gives what went
-    /// wrong, if anything did.
+    /// Registers again after the controller has dropped this incarnation. Returns the error message, or an
+    /// empty string on success.
     pub(super) async fn register_again(&self, timeout: Duration) -> String {
         let held = &self.replicas;
         let request = registration_request(held);
@@ -80,15 +79,15 @@ impl ControllerHost {
                 }
                 Some(code) => refusal_text(held, code),
             },
-            Err(error) => format!("the broker was not registered again: {error}"),
+            Err(error) => format!("failed to re-register the broker: {error}"),
         }
     }
 
-    /// Has the registration of this broker's former life taken out where that life has certainly ended; whether that was
-    /// done.
+    /// Unregisters this broker's previous incarnation if it has certainly exited. Returns whether it did.
     ///
-    /// A controller of Apache Kafka keeps the session of a broker that has left in order for as long as that of one that
-    /// died, and takes no other registration under its id meanwhile.
+    /// An Apache Kafka controller keeps a broker's session after a controlled shutdown for as long as after a
+    /// crash, and rejects
+    /// new registrations with its id meanwhile.
     fn ends_former_life(&self, timeout: Duration) -> bool {
         let held = &self.replicas;
         let id = held.node_id();
@@ -101,8 +100,8 @@ impl ControllerHost {
         let ended = answer.as_ref().is_ok_and(|response| response.error_code == 0);
         if ended {
             info!(
-                "[BrokerLifecycleManager id={id}] the former life of this broker (epoch {}) has ended in order on this \
-                 disk, and no partition rests on it: its registration is taken out, to register anew",
+                "[BrokerLifecycleManager id={id}] unregistered this broker's previous incarnation (epoch {}) to register \
+again: it shut down cleanly on this disk and is in no ISR or ELR",
                 held.life().previous_broker_epoch()
             );
         }
@@ -110,9 +109,9 @@ impl ControllerHost {
     }
 }
 
-/// Whether the registered life of broker `id` is the one that closed this node's directories in order: `previous_epoch` is what
-/// it left in them, -1 when they were not left so. Nobody else can go on under its epoch then. It must also have been
-/// let go by the controller, and no partition may count on it, so that nothing is lost with its registration.
+/// Returns whether broker `id`'s registration can be removed safely. Its epoch must equal `previous_epoch`
+/// from the clean shutdown markers (-1 if absent), which proves that its process has exited. It must also be
+/// fenced and in no ISR or ELR.
 fn is_over(image: &Image, id: i32, previous_epoch: i64) -> bool {
     let left = image.broker(id).is_some_and(|broker| broker.epoch == previous_epoch && broker.fenced);
     left && image.partitions().all(|(_, _, partition)| {
@@ -120,7 +119,7 @@ fn is_over(image: &Image, id: i32, previous_epoch: i64) -> bool {
     })
 }
 
-/// The error of an answer, if it is one.
+/// Returns the response's error, if any.
 fn registration_refusal(response: &BrokerRegistrationResponse) -> Option<ErrorCode> {
     match response.error_code {
         0 => None,
@@ -128,8 +127,8 @@ fn registration_refusal(response: &BrokerRegistrationResponse) -> Option<ErrorCo
     }
 }
 
-/// Whether a registration was refused for a reason that says nothing of this broker: the controller was too busy to answer in
-/// time, or lost its lead over it.
+/// Returns whether an error is transient and not about this broker: the controller timed out or lost
+/// leadership.
 pub(super) fn passes_by_itself(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -140,7 +139,7 @@ pub(super) fn passes_by_itself(code: ErrorCode) -> bool {
     )
 }
 
-/// What a refused registration means; the response only has a code.
+/// Explains a registration error. The response has only a code.
 fn refusal_text(held: &ReplicaManager, code: ErrorCode) -> String {
     let id = held.node_id();
     match code {
@@ -162,7 +161,7 @@ fn refusal_text(held: &ReplicaManager, code: ErrorCode) -> String {
                 held.life().cluster_id()
             )
         }
-        code => format!("the controller refused the registration of broker {id}: {}", code.name()),
+        code => format!("the controller rejected the registration of broker {id}: {}", code.name()),
     }
 }
 

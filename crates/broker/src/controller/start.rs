@@ -1,4 +1,4 @@
-//! How the quorum, the controller and the image's publisher come into being.
+//! Starts the metadata quorum, the controller and the image publisher.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -37,7 +37,7 @@ use crate::storage::dirs::Dirs;
 /// The levels of `kraft.version` that this node supports.
 const KRAFT_VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 
-/// What a start needs to know of the quorum, read and checked before anything is changed.
+/// The quorum's startup settings, read and validated before anything on disk changes.
 pub(crate) struct Plan {
     replica: ReplicaConfig,
     bootstrap: Bootstrap,
@@ -46,7 +46,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Reads and checks; changes nothing.
+    /// Reads and validates the settings and the metadata log. Writes nothing.
     pub(crate) fn new(
         config: &NodeConfig,
         dirs: &Dirs,
@@ -67,7 +67,8 @@ impl Plan {
 }
 
 impl ControllerHost {
-    /// Opens the metadata log and starts the quorum and the controller. [`ControllerHost::publish_to`] follows.
+    /// Opens the metadata log and starts the quorum and the controller. Call [`ControllerHost::publish_to`]
+    /// next.
     pub(crate) fn start(replicas: &Arc<ReplicaManager>, plan: Plan) -> Result<ControllerHost, StartError> {
         let (config, life) = (replicas.static_config(), replicas.life());
         let to_controllers = replicas.dynamic_config().ways().to_controllers.clone();
@@ -166,8 +167,8 @@ impl ControllerHost {
         })
     }
 
-    /// Gives every change of the metadata to `publish`, one after the other, in the log's order;
-    /// [`ControllerHost::wait_for_quorum`] waits for what is there.
+    /// Starts the metadata thread, which passes every delta to `publish` in log order.
+    /// [`ControllerHost::wait_for_quorum`] waits for it to catch up.
     pub(crate) fn publish_to(&self, publish: impl Fn(Delta) + Send + 'static) -> Result<(), StartError> {
         let Some((publisher, inbox)) = self.publisher.lock().take() else { return Ok(()) };
         let thread = spawn(("metadata", "metadata thread"), self.replicas.life(), move || {
@@ -180,7 +181,7 @@ impl ControllerHost {
     }
 }
 
-/// Hands what the quorum tells to the controller, and what is committed to the publisher as well.
+/// Routes quorum events to the controller, and committed records and snapshots also to the publisher.
 pub(super) fn listener(
     backlog: Arc<Backlog>,
     controller: Sender<Event>,
@@ -188,7 +189,7 @@ pub(super) fn listener(
     life: Arc<Lifecycle>,
 ) -> QuorumListener {
     QuorumListener::new(backlog, move |event| {
-        // Both end only after the quorum, so somebody always listens.
+        // Both receivers outlive the quorum.
         match &event {
             QuorumEvent::Failed(why) => return life.fail(why),
             QuorumEvent::Committed(_) | QuorumEvent::Snapshot(_) => _ = publisher.send(event.clone()),
@@ -198,7 +199,7 @@ pub(super) fn listener(
     })
 }
 
-/// Runs `work` on a named thread; a node whose controller panicked cannot go on.
+/// Runs `work` on a named thread whose panic fails the node.
 fn spawn(
     (name, what): (&'static str, &'static str),
     life: &Arc<Lifecycle>,
@@ -217,12 +218,12 @@ fn config_rules(replicas: &Arc<ReplicaManager>) -> Rules {
     Rules::new(Arc::new(config.file().clone()), move || config.current())
 }
 
-/// The feature levels that this node offers.
+/// Returns the feature levels that this node supports.
 fn offer(config: &NodeConfig) -> Offer {
     Offer::of(config.settings().boolean("unstable.feature.versions.enable"))
 }
 
-/// What the controller is told of this node's configuration.
+/// Extracts the controller's settings from the node configuration.
 pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
     Settings {
         default_partitions: config.topics.partitions,
@@ -236,8 +237,8 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
     }
 }
 
-/// Whether this release understands all that the metadata log says. What it does not understand it would meet again
-/// later, with the directory in its hands.
+/// Checks that this release supports every record in the metadata log, so that an unsupported one is found
+/// before the directory is modified.
 fn look_over(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
     let path = dirs.metadata.path();
     survey(&**dirs.metadata.disk(), path, &mut |record| understood_by(offer, record).map(drop), &mut |level| {
@@ -255,7 +256,7 @@ fn look_over(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
     })
 }
 
-/// What a node says that stays away from a directory; whoever wrote it can go on with it.
+/// Builds the error for a directory that a newer release wrote. That release can still use it.
 fn of_a_newer_release(met: impl Display, directory: &Path) -> StartError {
     StartError::Quorum(format!(
         "{met}\n    a newer release wrote this; nothing in {} was changed\n    next: start this node with the program that ran it before, which can go on with the directory as it is",
@@ -263,7 +264,7 @@ fn of_a_newer_release(met: impl Display, directory: &Path) -> StartError {
     ))
 }
 
-/// The records that a new cluster begins with.
+/// Reads the bootstrap records of a new cluster.
 fn read_bootstrap(dirs: &Dirs, offer: Offer) -> Result<Bootstrap, StartError> {
     let path = dirs.metadata.path();
     let values = format::read_bootstrap(&**dirs.metadata.disk(), path)
@@ -285,8 +286,8 @@ fn bootstrap(values: &[Bytes], offer: Offer) -> Result<Bootstrap, String> {
         .ok_or_else(|| "it names no metadata.version that this release can run".to_owned())
 }
 
-/// Listeners as others are told of them: a host for each, and the port that a listener on port 0 got. Only a listener
-/// without a host makes `name` be looked up.
+/// Completes advertised listeners with the bound port for port 0, and with `name` for a missing host. `name`
+/// is called only if needed.
 pub(super) fn resolve(
     listeners: &[Listener],
     bound_port: impl Fn(&str) -> Option<u16>,
@@ -305,7 +306,8 @@ pub(super) fn resolve(
         .collect()
 }
 
-/// Kafka's half second; but a leader that holds a fetch as long as its follower waits would be voted out again and again.
+/// Returns Kafka's 500 ms, capped at half the fetch timeout. Otherwise followers would time out on an idle
+/// leader and start elections.
 fn fetch_max_wait_ms(fetch_timeout_ms: i32) -> i32 {
     (fetch_timeout_ms / 2).clamp(1, 500)
 }
@@ -399,7 +401,7 @@ mod tests {
         assert_eq!(bootstrap(&values, Offer::Finished).unwrap().version(), MetadataVersion::LATEST);
         assert!(bootstrap(&[], Offer::Finished).unwrap_err().contains("no metadata.version"));
         assert!(bootstrap(&[Bytes::from_static(&[9])], Offer::Finished).unwrap_err().contains("record 0"));
-        // A feature that is not served stops a start before it is in the log.
+        // An unsupported feature must fail startup before it reaches the log.
         let strange = FeatureLevelRecord { name: "quite.new".to_owned(), feature_level: 1 };
         let strange = MetadataRecord::from(strange).encode_framed(0).unwrap();
         let all: Vec<Bytes> = values.iter().cloned().chain([strange.into()]).collect();

@@ -1,4 +1,4 @@
-//! The controller's thread on a real quorum of one voter, without the rest of the node.
+//! Tests of the controller thread on a real single-voter quorum, without the rest of the node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::config::rules::Rules;
 const CLUSTER: &str = "test-cluster";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The only voter speaks to nobody.
+/// A transport for a single voter, which has no peers.
 struct Nobody(Handle);
 
 impl ottla_quorum::Transport for Nobody {
@@ -88,7 +88,7 @@ impl Host {
         receiver
     }
 
-    /// Registers broker 1; gives its epoch and the offset of the commit.
+    /// Registers broker 1. Returns its epoch and the commit offset.
     fn register(&self) -> (i64, i64) {
         let request = BrokerRegistrationRequest {
             broker_id: 1,
@@ -135,20 +135,20 @@ impl Host {
         })
     }
 
-    /// The controller's own image, once everything before is committed.
+    /// Returns the controller's image once all earlier records are committed.
     fn image(&self) -> Image {
         loop {
             let answer = self.ask(|turn| ottla_metadata::Decision::read(turn.controller.image().clone()));
             match answer.recv_timeout(PATIENCE).expect("an answer") {
                 Ok((image, _)) => return image,
-                // The lead may still be on its way out; it comes back.
+                // The controller may be between epochs, so retry.
                 Err(error) => assert_eq!(error, Unavailable::NotController),
             }
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    /// Stops everything; gives what a follower of the log has come to.
+    /// Stops everything and returns the image that a follower of the log has built.
     fn stop(self) -> Image {
         self.quorum.shutdown(1_000).expect("running");
         self.driver.join().expect("no failure");
@@ -216,7 +216,7 @@ fn rafts_own_records_between_decisions_shift_nothing() {
     for answer in after {
         assert!(answer.recv_timeout(PATIENCE).expect("an answer").is_ok());
     }
-    // From here on the count is exact again: the next registration gets its own offset.
+    // The next offset is exact again, so the next registration's epoch is its own offset.
     let (epoch, offset) = host.register();
     assert_eq!(epoch, offset);
     let image = host.image();
@@ -257,7 +257,7 @@ fn a_lost_lead_loses_no_answer_and_no_record() {
     }
     assert!(again.is_ok_and(|(start, _)| start >= granted * 1_000), "it decides again");
     granted += 1;
-    // What was granted is there; what was refused may be there.
+    // Acknowledged records must exist; failed ones may.
     let image = host.image();
     assert!(image.next_producer_id.0 >= granted * 1_000, "{granted} blocks, {:?}", image.next_producer_id);
     assert_eq!(host.stop(), image);
@@ -295,7 +295,7 @@ fn a_controller_that_stopped_answers_nobody_twice() {
     let answers: Vec<_> = (0..30).map(|_| host.allocate(epoch)).collect();
     host.stop();
     for answer in answers {
-        // Committed, refused, or dropped with the controller: never silence for ever.
+        // Committed, failed or dropped with the controller, but never left hanging.
         let first = answer.recv_timeout(PATIENCE);
         assert!(!matches!(first, Err(RecvTimeoutError::Timeout)));
         assert!(answer.try_recv().is_err(), "at most one answer");

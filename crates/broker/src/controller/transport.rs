@@ -1,8 +1,10 @@
-//! The quorum's way out: raft's requests to other controllers, over the wire.
+//! The Raft transport: sends the quorum's requests to other controllers (Kafka's `KafkaNetworkChannel`).
 //!
-//! One thread with a small runtime has all connections. The quorum's thread only puts a request into a channel; the
-//! answer, or the lack of one, comes back by [`Handle::response`]. When a connection broke, the endpoint is asked
-//! at once whether anybody is there: a process that is gone is then known within milliseconds, not after a timer.
+//! One thread owns all connections. The quorum thread only queues a request, and gets the response or failure
+//! through
+//! [`Handle::response`]. A broken connection is followed by an immediate reconnect, so a dead process is
+//! detected within
+//! milliseconds instead of by a timeout.
 
 mod news;
 mod wire;
@@ -28,10 +30,10 @@ use crate::start_error::StartError;
 use news::News;
 pub(super) use news::PeerStates;
 
-/// An answer may be larger than what was asked for by one batch.
+/// The response size limit. A response may exceed the requested size by one batch.
 const MAX_FRAME_BYTES: usize = 100 << 20;
 
-/// Raft has a pause of its own between two attempts; a peer that is away for longer is tried less often.
+/// The reconnect backoff, in addition to Raft's own retry backoff.
 const PAUSE: Backoff = Backoff { first: Duration::from_millis(10), most: Duration::from_millis(100) };
 
 struct Outbound {
@@ -40,17 +42,17 @@ struct Outbound {
     request: Request,
 }
 
-/// The quorum's end of the channel. The thread ends when it is dropped.
+/// The quorum's end of the request queue. Dropping it stops the sender thread.
 pub(super) struct Wire(mpsc::UnboundedSender<Outbound>);
 
 impl Transport for Wire {
     fn send(&mut self, to: Destination, correlation: u64, request: Request) {
-        // The receiver ends only after this end.
+        // The receiver outlives this sender.
         let _ = self.0.send(Outbound { to, correlation, request });
     }
 }
 
-/// The other end, before its thread runs.
+/// The receiving end of the request queue, before its thread starts.
 pub(super) struct Sender {
     inbox: mpsc::UnboundedReceiver<Outbound>,
     options: Options,
@@ -58,7 +60,7 @@ pub(super) struct Sender {
     news: News,
 }
 
-/// Both ends, for a node of this configuration.
+/// Creates both ends of the request queue.
 pub(super) fn channel(config: &NodeConfig, security: Security) -> (Wire, Sender) {
     let (outbox, inbox) = mpsc::unbounded_channel();
     let options = Options { max_frame_bytes: MAX_FRAME_BYTES, ..connections::voter(config) };
@@ -66,12 +68,13 @@ pub(super) fn channel(config: &NodeConfig, security: Security) -> (Wire, Sender)
 }
 
 impl Sender {
-    /// How the other controllers are found.
+    /// Returns the connection states of the other controllers.
     pub(super) fn peers(&self) -> PeerStates {
         self.news.peers()
     }
 
-    /// Starts the thread, which answers to `quorum` and ends with it; `beside` runs beside the connections.
+    /// Starts the sender thread, which reports to `quorum` and exits with it. `beside` is spawned on the same
+    /// runtime.
     pub(super) fn start(
         self,
         quorum: Handle,
@@ -85,7 +88,7 @@ impl Sender {
         runtime.spawn(beside);
         let run = move || {
             runtime.block_on(self.run(quorum));
-            // A name that is being looked up keeps nobody.
+            // Do not wait for a pending DNS lookup.
             runtime.shutdown_background();
         };
         std::thread::Builder::new().name("raft-sender".into()).spawn(run).map_err(StartError::Thread)
@@ -127,11 +130,11 @@ async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, states: PeerStates, out
             quorum.response(correlation, response);
         }
         Err(error) => {
-            debug!("no answer from controller {} at {}:{}: {error}", peer.id, peer.host, peer.port);
+            debug!("request to controller {} at {}:{} failed: {error}", peer.id, peer.host, peer.port);
             quorum.response(correlation, None);
             match error {
                 CallError::Closed(_) => probe(&peers, &quorum, &peer).await,
-                // An answer that comes after its time, or makes no sense, is not wanted any more.
+                // Drop the connection after a timeout or a malformed response.
                 CallError::Timeout(_) | CallError::Decode(_) => peers.forget(&peer),
                 _ => {}
             }
@@ -139,7 +142,7 @@ async fn deliver(peers: Arc<Peers>, quorum: Arc<Handle>, states: PeerStates, out
     }
 }
 
-/// Is anybody there, now that the connection broke?
+/// Reconnects after a broken connection, and tells the quorum if the peer refuses.
 async fn probe(peers: &Peers, quorum: &Handle, peer: &Peer) {
     if let Err(error) = peers.connection(peer).await
         && error.is_refused()
@@ -148,14 +151,14 @@ async fn probe(peers: &Peers, quorum: &Handle, peer: &Peer) {
     }
 }
 
-/// One request and its answer; an answer that names no partition where one must be is none.
+/// Sends one request. Returns `None` if the response lacks the metadata partition.
 async fn exchange(to: &Connection, request: Request) -> Result<Option<Response>, CallError> {
     Ok(match request {
         Request::Vote(vote) => {
             let version = to.version_of::<VoteRequest>()?;
             match wire::vote(&vote, version) {
                 Some(request) => wire::voted(to.call_at(version, &request).await?),
-                // It knows no pre-votes.
+                // The peer does not support pre-votes.
                 None => Some(Response::Refused(Fault::UnsupportedVersion)),
             }
         }

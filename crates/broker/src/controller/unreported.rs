@@ -1,25 +1,25 @@
-//! Failed log directories that the controller has not been told of yet (Kafka's `BrokerLifecycleManager`): a broker that
-//! cannot tell it for `log.dir.failure.timeout.ms` stops. Until the controller knows, it takes the broker for the leader
-//! of what lay there.
+//! Tracks failed log directories that the controller does not know of yet (part of Kafka's
+//! `BrokerLifecycleManager`). Until it knows, it considers this broker the leader of their partitions, so a
+//! broker that cannot report one within `log.dir.failure.timeout.ms` stops.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-/// Since when directories have been failed, and whether the controller knows.
+/// The failure time of each directory, and whether it has been reported.
 #[derive(Debug, Default)]
 pub(super) struct Unreported(BTreeMap<Uuid, (Instant, bool)>);
 
 impl Unreported {
-    /// These are offline.
+    /// Records offline directories.
     pub(super) fn offline(&mut self, dirs: &[Uuid], now: Instant) {
         for dir in dirs {
             self.0.entry(*dir).or_insert((now, false));
         }
     }
 
-    /// The controller took a heartbeat that named these.
+    /// Marks the directories of an accepted heartbeat as reported.
     pub(super) fn told(&mut self, dirs: &[Uuid]) {
         for dir in dirs {
             if let Some((_, told)) = self.0.get_mut(dir) {
@@ -28,7 +28,7 @@ impl Unreported {
         }
     }
 
-    /// A directory that the controller has not been told of for this long.
+    /// Returns a directory that has been unreported for at least `timeout`.
     pub(super) fn overdue(&self, now: Instant, timeout: Duration) -> Option<Uuid> {
         let late = |since: Instant| now.saturating_duration_since(since) >= timeout;
         self.0.iter().find(|(_, (since, told))| !told && late(*since)).map(|(dir, _)| *dir)

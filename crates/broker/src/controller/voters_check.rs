@@ -1,6 +1,6 @@
-//! Voters that changed in the file alone. Apache Kafka up to 3.8 refuses to start then; later releases use the new list
-//! at once, and two majorities may decide different things. Here voters never change without being asked, and one change
-//! alone can be asked for: see [`is_safe`].
+//! Detects a changed `controller.quorum.voters`. Apache Kafka up to 3.8 refuses to start then. Later releases
+//! use the new list immediately, which can produce two conflicting majorities. Ottla requires an explicit
+//! opt-in, and allows only one kind of change: see [`is_safe`].
 
 use std::path::Path;
 
@@ -15,8 +15,8 @@ use crate::storage::dirs::Dirs;
 /// The voters of the state file, and those of the configuration.
 type Lists = (Vec<i32>, Vec<i32>);
 
-/// Refuses a `controller.quorum.voters` that is not the list under which this controller has voted or followed before.
-/// Changes nothing. Brokers have no vote: to them the list only says whom to ask.
+/// Rejects a `controller.quorum.voters` that differs from the list in this controller's quorum state file.
+/// Writes nothing. Brokers are exempt: they do not vote, and use the list only to find the controllers.
 pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> {
     if !config.roles.controller {
         return Ok(());
@@ -38,8 +38,8 @@ pub(super) fn check(config: &NodeConfig, dirs: &Dirs) -> Result<(), StartError> 
     Err(StartError::Voters { configured, stored, path: metadata_log.join(state_file::FILE_NAME), remedies })
 }
 
-/// The voters of the state file and those of the configuration, sorted, if they differ. In a dynamic quorum the log has
-/// the voters, and the state file names none.
+/// Returns the stored and configured voters, sorted, if they differ. A dynamic quorum keeps its voters in the
+/// log and none in the state file.
 fn difference(
     disk: &dyn Disk,
     metadata_log: &Path,
@@ -55,14 +55,14 @@ fn difference(
     Ok((comparable && stored != configured).then_some((stored, configured)))
 }
 
-/// Whether the change keeps everything that was committed, whatever the other nodes do: this node alone had all of it
-/// and is in every majority of the new list. That is so for the only voter that gets one more beside it; two new
-/// ones would be a majority without it, and would begin with an empty log.
+/// Returns whether the change cannot lose committed records: this node has all of them and is in every new
+/// majority. That holds only when a single voter adds one more. Two new voters could form a majority with
+/// empty logs.
 fn is_safe(own: i32, stored: &[i32], configured: &[i32]) -> bool {
     stored == [own] && configured.len() == 2 && configured.contains(&own)
 }
 
-/// What to type, for this node.
+/// Collects this node's values for the suggested commands.
 fn remedies(config: &NodeConfig, dirs: &Dirs, stored: &[i32], safe: bool) -> Remedies {
     let address = |id: i32| {
         let voter = config.quorum.voters.iter().find(|voter| voter.id == id);

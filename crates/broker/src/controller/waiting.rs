@@ -1,4 +1,4 @@
-//! Waiting for the quorum: a node whose peers are missing waits for them, however long, and says what it waits for.
+//! Waits at startup for the metadata quorum, without a time limit, and logs what is missing.
 
 use std::time::{Duration, Instant};
 
@@ -11,19 +11,20 @@ use super::transport::PeerStates;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 
-/// How often it is looked.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(5);
-/// A state that does not change is said again this often.
+/// The interval at which an unchanged state is logged again.
 const REMIND: Duration = Duration::from_secs(30);
-/// Peers that are only starting are not worth a line.
+/// The delay before the first log line, so that peers that are just starting are not reported.
 const QUIET: Duration = Duration::from_secs(1);
 
 impl ControllerHost {
-    /// Waits until there is a leader and this node's image has what was committed by then. A node that is the only
-    /// voter has to elect itself within the registration timeout; replaying its metadata log may then take any time.
+    /// Blocks until there is a leader and the local image has caught up. A single voter must elect itself
+    /// within the registration timeout; replaying its metadata log may then take any time.
     ///
     /// # Errors
-    /// [`StartError::Interrupted`]; [`StartError::Quorum`] for the only voter, and where the controllers are another cluster's.
+    /// [`StartError::Interrupted`], or [`StartError::Quorum`] if a single voter times out or the controllers
+    /// belong to another cluster.
     pub(crate) fn wait_for_quorum(&self) -> Result<(), StartError> {
         let held = &self.replicas;
         let config = held.static_config();
@@ -70,8 +71,8 @@ impl ControllerHost {
         Ok(())
     }
 
-    /// What this node waits for before it has a quorum and knows its metadata, in the words of the log; nothing when it
-    /// waits for nothing. Once it runs, it only counts that somebody leads.
+    /// Returns why the quorum keeps this node from being ready, if it does. Once the node `runs`, any leader
+    /// is enough.
     pub(crate) fn quorum_obstacle(&self, status: &Status, runs: bool) -> Option<String> {
         let alone = status.is_voter && status.voters.len() == 1;
         let has_all = if runs { led_by(status).is_some() } else { self.is_caught_up(status, alone) };
@@ -85,7 +86,7 @@ impl ControllerHost {
 
     fn is_caught_up(&self, status: &Status, alone: bool) -> bool {
         if alone || status.leader.is_some() && status.role == "Leader" {
-            // What the controller writes when it becomes active has to be there too.
+            // The controller's activation records must be committed too.
             return self.lead.wait(Duration::ZERO);
         }
         let known = status.leader.is_some() && status.high_watermark > 0;
@@ -100,7 +101,8 @@ fn waits_for(status: &Status, peers: &PeerStates, own: i32, listener: &str, now:
     }
 }
 
-/// Who leads the quorum now. A voter that looks for another leader still knows the one that it lost.
+/// Returns the current quorum leader. A voter in an election may still remember the previous one, which does
+/// not count.
 pub(crate) fn led_by(status: &Status) -> Option<i32> {
     status.leader.filter(|_| is_led(status.role))
 }
@@ -109,11 +111,10 @@ fn is_led(role: &str) -> bool {
     matches!(role, "Leader" | "Follower")
 }
 
-/// Refuses to wait when the controllers that answer belong to another cluster, and so many of them that those left are
-/// no majority.
+/// Returns an error if so many controllers belong to another cluster that the rest are no majority.
 fn of_another_cluster(held: &ReplicaManager, status: &Status) -> Option<StartError> {
     let quorum = &held.static_config().quorum;
-    // Bootstrap servers have numbers below those of nodes; once a voter is known by its id it counts as that alone.
+    // Bootstrap servers have negative placeholder ids. Once the voters are known, count only those.
     let (known, strangers, majority) = match status.voters.len() {
         0 => (quorum.bootstrap_servers.len(), status.strangers.len(), quorum.bootstrap_servers.len()),
         voters => {
@@ -139,7 +140,7 @@ fn of_another_cluster(held: &ReplicaManager, status: &Status) -> Option<StartErr
     Some(StartError::another_cluster(held.life().cluster_id(), &who, key))
 }
 
-/// Without the strangers there is no majority of those that are known.
+/// Returns whether the controllers that are not `strangers` (of another cluster) are too few for a majority.
 fn is_hopeless(known: usize, strangers: usize, majority: usize) -> bool {
     strangers > 0 && known.saturating_sub(strangers) < majority
 }

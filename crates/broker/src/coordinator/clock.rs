@@ -1,4 +1,4 @@
-//! The coordinator's two clocks: deadlines go by one that never jumps, what is stored goes by the wall clock.
+//! The coordinators' clock: monotonic time for deadlines, and wall-clock time for stored timestamps.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Instant;
@@ -11,7 +11,7 @@ use crate::lifecycle::clock::wall_ms;
 #[derive(Debug)]
 pub(super) struct Clock {
     started: Instant,
-    /// How far a test has moved both.
+    /// The offset by which a test has advanced both times.
     ahead_ms: AtomicI64,
 }
 
@@ -29,7 +29,7 @@ impl Clock {
         }
     }
 
-    /// Moves both forward.
+    /// Advances both times.
     pub(super) fn advance(&self, ms: i64) {
         self.ahead_ms.fetch_add(ms.max(0), Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! One shard on the partition that has its log: its keeper does the work, its answers are handed to whoever waits.
+//! One coordinator shard with its partition and its pending requests (Kafka's `CoordinatorContext`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use tracing::info;
 use super::partition_writer::{CoordinatorLog, PartitionWriter};
 use crate::metrics::line_budget::{LineBudget, tame};
 
-/// The ways out of a shard: lines for the log, shards that wait for the high watermark, errands.
+/// A shard's outputs: the log line limiter, the high watermark watcher's queue and the background task queue.
 pub(super) type Ways<S> = (
     Arc<LineBudget>,
     mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     mpsc::UnboundedSender<(i32, <S as CoordinatorShard>::Errand)>,
 );
 
-/// One shard and what it needs of the outside.
+/// One shard, its log and its outputs.
 pub(super) struct CoordinatorContext<S: CoordinatorShard> {
     index: i32,
-    /// `None` for the shard that answers for partitions that are led elsewhere.
+    /// `None` for the shard that responds for partitions that this node does not lead.
     pub(super) partition: Option<Arc<dyn CoordinatorLog>>,
     ways: Ways<S>,
     pub(super) inner: Mutex<Inner<S>>,
@@ -31,9 +31,9 @@ pub(super) struct Inner<S: CoordinatorShard> {
     pub(super) keeper: Keeper<S>,
     pub(super) waiting: HashMap<Token, oneshot::Sender<S::Response>>,
     pub(super) last_token: Token,
-    /// Somebody tells the shard when the high watermark moves.
+    /// Whether a task is watching the high watermark for this shard.
     pub(super) is_followed: bool,
-    /// Set once the partition is given up: what is read of its log counts no more.
+    /// Set on resignation, so that a load in progress is discarded.
     pub(super) resigned: bool,
 }
 
@@ -49,7 +49,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         Arc::new(CoordinatorContext { index, partition, ways, inner: Mutex::new(inner) })
     }
 
-    /// Does what the shard wants done, in its order.
+    /// Executes the shard's pending effects in order: appends, responses, log lines and background tasks.
     pub(super) fn settle(self: &Arc<Self>, inner: &mut Inner<S>, now: Moment) {
         let Inner { keeper, waiting, .. } = inner;
         let (lines, behind, errands) = &self.ways;
@@ -58,7 +58,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         keeper.settle(journal, now, &mut |said| match said {
             Said::Reply { token, response } => {
                 if let Some(waiting) = waiting.remove(&token) {
-                    // The client may have left: then nobody needs the answer.
+                    // The client may have disconnected.
                     let _ = waiting.send(response);
                 }
             }
@@ -67,7 +67,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
                     info!("[{}] {}{leave}", S::NAME, tame(&notice.to_string()));
                 }
             }
-            // Nobody listens any more when the node stops; then the partition is given up next.
+            // The receiver is gone only during shutdown, just before the shard is unloaded.
             Said::Errand(errand) => drop(errands.send((self.index, errand))),
         });
         if inner.keeper.waits() && !inner.is_followed {
@@ -76,7 +76,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         }
     }
 
-    /// The partition is given up: everyone who waits is told so.
+    /// Unloads the shard and fails its pending requests.
     pub(super) fn unload(self: &Arc<Self>, now: Moment) {
         let mut inner = self.inner.lock();
         inner.resigned = true;
@@ -84,7 +84,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         self.settle(&mut inner, now);
         drop(inner);
         if let Some(partition) = &self.partition {
-            // Whoever follows the high watermark for this shard is to look, and leave off.
+            // Wake the task that watches the high watermark, so that it exits.
             partition.waiters().wake_all();
         }
     }

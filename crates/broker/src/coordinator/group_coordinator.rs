@@ -22,23 +22,23 @@ use super::metadata_image::GroupMetadata;
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
-/// The groups of this node.
+/// The group coordinator of this node.
 pub(crate) type GroupCoordinator = CoordinatorRuntime<Shard>;
 /// A response of a group's shard.
 pub(crate) type GroupFuture = super::ResponseFuture<GroupResponse>;
 
 impl GroupFuture {
-    /// As [`ResponseFuture::wait`], for an answer to a [`Request`].
+    /// Waits for the response to a classic [`Request`].
     pub(crate) async fn classic(self) -> Option<Response> {
         match self.wait().await? {
             GroupResponse::Classic(response) => Some(response),
-            other => unreachable!("{other:?} is no answer to this"),
+            other => unreachable!("expected a classic group response, got {other:?}"),
         }
     }
 }
 
 impl GroupCoordinator {
-    /// The one of a node with this configuration. What the cluster is like, the metadata says.
+    /// Creates the coordinator with empty metadata.
     pub(crate) fn of(config: &NodeConfig) -> GroupCoordinator {
         GroupCoordinator::new(Settings {
             classic: classic(config),
@@ -50,19 +50,19 @@ impl GroupCoordinator {
         })
     }
 
-    /// Hands a request to the shard of offsets partition `partition`. The answer is there at once, or comes later.
+    /// Submits a request to the shard of `partition`. The response may be ready immediately.
     pub(crate) fn ask(&self, partition: i32, client: Client<'_>, request: Request) -> GroupFuture {
         self.put(partition, |shard, now, token| {
             shard.at(now).handle(now.running_ms, client, token, request);
         })
     }
 
-    /// Topics are gone: their offsets go too.
+    /// Deletes the committed offsets of deleted topics.
     pub(crate) fn topics_deleted(&self, topics: &[(&str, Uuid)]) {
         self.tell_all(|shard, now| shard.at(now).topics_deleted(now.running_ms, topics));
     }
 
-    /// The metadata has changed.
+    /// Passes a metadata change to the shards if it affects groups.
     pub(crate) fn publish(&self, delta: &Delta, image: &Arc<Image>, config: &Arc<NodeConfig>) {
         let changes = delta.changes();
         let is_told = |kind: i8| [BROKER, GROUP].contains(&kind);
@@ -75,7 +75,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Other settings hold on this node.
+    /// Applies a new broker configuration.
     pub(crate) fn reconfigure(&self, image: &Arc<Image>, config: &Arc<NodeConfig>) {
         self.configure(image, config, None, &BTreeSet::new());
     }
@@ -100,7 +100,7 @@ impl GroupCoordinator {
         self.tell_all(|shard, _| shard.configure(settings.clone(), changed));
     }
 
-    /// Does what shards want done elsewhere, for ever.
+    /// Runs the shards' background tasks (regex resolution and assignment) until the node stops.
     pub(crate) async fn run_errands(self: Arc<Self>, replicas: Arc<ReplicaManager>) {
         let Some(mut errands) = self.errands() else { return };
         while let Some((partition, errand)) = errands.recv().await {
@@ -114,13 +114,13 @@ impl GroupCoordinator {
                         });
                     });
                 }
-                // One at a time, and not behind a slow disk: members wait for it.
+                // One at a time, and not on the disk pool, where slow I/O would delay the rebalance.
                 Errand::Assign(assign) => match tokio::task::spawn_blocking(move || assign.run()).await {
                     Ok(assigned) => {
                         self.tell(partition, |shard, now| shard.at(now).assigned(now.running_ms, assigned));
                     }
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                    // The node stops.
+                    // The node is stopping.
                     Err(_) => return,
                 },
             }

@@ -1,6 +1,6 @@
-//! Requests from broker to broker, but for replication: questions to transaction coordinators, and markers to leaders.
+//! Inter-broker requests other than replication, such as transaction verification and WriteTxnMarkers.
 //!
-//! Its connections live on the node's main thread, whoever asks.
+//! The connections run on the node's main thread, whichever thread sends the request.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use tracing::info;
 use crate::config::connections;
 use crate::metadata::cache::MetadataCache;
 
-/// The pause after a broker could not be reached; it doubles up to the second.
+/// The initial and maximum reconnect backoff.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
 type Job = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Carries requests to other brokers.
+/// Sends requests to other brokers.
 pub(crate) struct InterBrokerChannel {
     metadata: Arc<MetadataCache>,
     listener: String,
@@ -44,7 +44,7 @@ impl InterBrokerChannel {
         InterBrokerChannel { metadata, listener, peers, jobs, to_do: Mutex::new(Some(to_do)) }
     }
 
-    /// Does what it is asked for, for ever.
+    /// Runs the queued requests until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let to_do = self.to_do.lock().take();
         let Some(mut to_do) = to_do else { return };
@@ -53,11 +53,12 @@ impl InterBrokerChannel {
         }
     }
 
-    /// Asks a broker once.
+    /// Sends a request to `broker`, without retries.
     ///
     /// # Errors
-    /// NETWORK_EXCEPTION when there is no answer, UNSUPPORTED_VERSION when the broker does not know the request,
-    /// COORDINATOR_NOT_AVAILABLE when the metadata does not know the broker.
+    /// `NETWORK_EXCEPTION` if there is no response, `UNSUPPORTED_VERSION` if the broker does not support the
+    /// request, and
+    /// `COORDINATOR_NOT_AVAILABLE` if the broker is not in the metadata.
     pub(crate) async fn call<R>(&self, broker: i32, request: R) -> Result<R::Response, ErrorCode>
     where
         R: Request<Response: Send> + Send + Sync + 'static,
@@ -69,29 +70,29 @@ impl InterBrokerChannel {
         let (answer, answered) = oneshot::channel();
         let peers = self.peers.clone();
         let job = async move {
-            // Whoever asked may be gone.
+            // The caller may have given up.
             let _ = answer.send(ask(&peers, &peer, &request).await);
         };
         let _ = self.jobs.send(Box::pin(job));
-        // The node stops when nobody answers.
+        // The sender is dropped only when the node stops.
         answered.await.unwrap_or(Err(ErrorCode::NetworkException))
     }
 }
 
 async fn ask<R: Request>(peers: &Peers, peer: &Peer, request: &R) -> Result<R::Response, ErrorCode> {
     let connection = peers.connection(peer).await.map_err(|error| {
-        info!("broker {} cannot be reached: {error}", peer.id);
+        info!("failed to connect to broker {}: {error}", peer.id);
         ErrorCode::NetworkException
     })?;
     connection.call(request).await.map_err(|error| match error {
         CallError::Timeout(_) => {
-            // What it says later is not wanted.
+            // Drop the connection, so that a late response is discarded.
             peers.forget(peer);
             ErrorCode::NetworkException
         }
         CallError::Unsupported { .. } => ErrorCode::UnsupportedVersion,
         error => {
-            info!("broker {} did not answer: {error}", peer.id);
+            info!("request to broker {} failed: {error}", peer.id);
             ErrorCode::NetworkException
         }
     })

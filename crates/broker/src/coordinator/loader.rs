@@ -1,7 +1,9 @@
-//! Reading a partition of a coordinator's topic when this node becomes its leader (Kafka's `CoordinatorLoaderImpl`).
+//! Loads a coordinator shard from its partition when this node becomes leader (Kafka's
+//! `CoordinatorLoaderImpl`).
 //!
-//! The log is read to its end. What is above the high watermark will be committed, now that this node leads; the shard is
-//! served when it is.
+//! The log is read to its end. Records above the high watermark will be committed under this leader, and the
+//! shard starts
+//! serving once they are.
 
 use std::sync::Arc;
 
@@ -14,11 +16,11 @@ use super::context::CoordinatorContext;
 use super::partition_writer::CoordinatorLog;
 use super::runtime::Loading;
 
-/// Bytes of the log that are read at once while a shard is loaded.
+/// The read size during loading.
 const LOAD_BYTES: usize = if cfg!(test) { 500 } else { 4 * 1024 * 1024 };
 
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
-    /// Reads a partition's log; blocks. Leaves off when the partition is given up meanwhile.
+    /// Replays a partition's log into its shard. Blocks. Stops early if this node resigns meanwhile.
     pub(crate) fn load(&self, loading: &Loading<S>) {
         let Loading { index, partition, context } = loading;
         let started = std::time::Instant::now();
@@ -35,11 +37,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 let (deadline, keyless) = (inner.keeper.next_deadline(), inner.keeper.keyless());
                 drop(inner);
                 if keyless > 0 {
-                    warn!(
-                        "[{}] {keyless} records without a key are passed over in {}-{index}",
-                        S::NAME,
-                        S::TOPIC
-                    );
+                    warn!("[{}] skipped {keyless} records without a key in {}-{index}", S::NAME, S::TOPIC);
                 }
                 if records > 0 {
                     info!(
@@ -51,11 +49,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 }
                 self.schedule(deadline);
             }
-            // Whoever takes a partition away closes its log, too.
+            // Expected: removing a partition also closes its log.
             Err(_) if context.inner.lock().resigned => {}
             Err(error) => {
                 error!(
-                    "[{}] cannot load {}-{index}: {error}; it stays unserved until the partition is led anew",
+                    "[{}] cannot load {}-{index}: {error}; it is unavailable until the next leader election",
                     S::NAME,
                     S::TOPIC
                 );

@@ -1,4 +1,4 @@
-//! The members of groups that are heard on a connection: when its client ends it, their coordinators are told.
+//! Tracks the group members that use a connection, and notifies their coordinators when the client closes it.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::GroupCoordinator;
 
-/// So many members are remembered of a connection. A client has one; of a proxy that speaks for more, the last ones count.
+/// The most members tracked per connection. A client has one; for a proxy with more, the latest are kept.
 const MOST: usize = 16;
 
-/// Who is heard on a connection.
+/// The group members seen on one connection.
 #[derive(Default)]
 pub(crate) struct MemberConnection {
     heard: RefCell<Option<Heard>>,
@@ -24,14 +24,14 @@ struct Member {
     partition: i32,
     group: String,
     id: String,
-    /// On the coordinators' clock.
+    /// The time of its last request, on the coordinator's clock.
     heard_ms: i64,
-    /// How long it had been silent then.
+    /// The interval between its last two requests.
     apart_ms: i64,
 }
 
 impl MemberConnection {
-    /// A member of a group on this partition of `__consumer_offsets` has just shown that it lives.
+    /// Records a request from member `id` of `group`, which is stored in `partition` of `__consumer_offsets`.
     pub(crate) fn hears(&self, groups: &Arc<GroupCoordinator>, partition: i32, group: &str, id: &str) {
         if id.is_empty() {
             return;
@@ -51,7 +51,8 @@ impl MemberConnection {
         members.push(Member { partition, group: group.to_owned(), id: id.to_owned(), heard_ms, apart_ms: 0 });
     }
 
-    /// The client has ended the connection. Where this node ends it, the client may well live.
+    /// Notifies the coordinators that the client closed the connection. Not for when the broker closes it:
+    /// the client may be alive then.
     pub(crate) fn was_left(&self) {
         let Some(Heard { groups, members }) = self.heard.take() else { return };
         for Member { partition, group, id, heard_ms, apart_ms } in members {

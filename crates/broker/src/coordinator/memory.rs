@@ -1,4 +1,4 @@
-//! A partition in memory, for the tests of the hosts.
+//! An in-memory [`CoordinatorLog`] for tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use super::partition_writer::CoordinatorLog;
 use crate::partition::wait::Waiters;
 
-/// A partition in memory. Records are committed when the test says so.
+/// An in-memory partition whose high watermark the test controls.
 #[derive(Default)]
 pub(crate) struct Memory {
     pub(crate) state: Mutex<State>,
     waiters: Waiters,
-    /// Everything is committed after the next read.
+    /// Commits everything after the next read.
     pub(crate) rises: AtomicBool,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct State {
     end: i64,
     high_watermark: i64,
     pub(crate) epoch: i32,
-    /// As with one replica: what is appended is committed.
+    /// Commits every append immediately, as with a single replica.
     is_alone: bool,
 }
 
@@ -62,7 +62,8 @@ impl CoordinatorLog for Memory {
         Ok((0, self.state.lock().end))
     }
 
-    /// As a partition's log: from the batch that holds `offset`, cut off at the size, the first batch whole.
+    /// Like a real log, starts at the batch that contains `offset`, returns that batch whole and cuts off at
+    /// `max_bytes`.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String> {
         let state = self.state.lock();
         let mut from = 0;
@@ -91,7 +92,7 @@ impl CoordinatorLog for Memory {
 }
 
 impl Memory {
-    /// An empty one that is led in `epoch`.
+    /// Creates an empty log that is led in `epoch`.
     pub(crate) fn led(epoch: i32, is_alone: bool) -> Arc<Memory> {
         let state = State { epoch, is_alone, ..State::default() };
         Arc::new(Memory { state: Mutex::new(state), ..Memory::default() })
@@ -106,7 +107,7 @@ impl Memory {
         self.state.lock().end
     }
 
-    /// The same log on another node.
+    /// Returns a replica of this log that is led in `epoch`.
     pub(crate) fn copy(&self, epoch: i32) -> Arc<Memory> {
         let state = self.state.lock();
         let (bytes, end, high_watermark) = (state.bytes.clone(), state.end, state.high_watermark);

@@ -1,4 +1,4 @@
-//! The metadata of the cluster as the groups of this node see it.
+//! The group coordinator's view of the cluster metadata.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct GroupMetadata {
     pub(super) image: Arc<Image>,
     pub(super) config: Arc<NodeConfig>,
     pub(super) newest_topic_version: i64,
-    /// What topics hash to: large ones take their time, and each heartbeat asks.
+    /// Cached topic hashes. They are expensive for large topics, and every heartbeat needs them.
     hashes: Mutex<HashMap<Uuid, i64>>,
 }
 
@@ -33,8 +33,8 @@ impl GroupMetadata {
         GroupMetadata { image, config, newest_topic_version, hashes: Mutex::default() }
     }
 
-    /// What a group has set for itself. Values outside of the node's bounds are held within them; whoever set them was told of the bounds
-    /// of that time.
+    /// Returns a group's config override, clamped to the broker's bounds, which may have changed since it was
+    /// set.
     fn own_value(&self, group: &str, key: &str) -> Option<Value> {
         let own = self.image.configs.of(&ConfigResource::new(GROUP, group))?;
         own.contains_key(key).then(|| group_value(self.config.settings(), own, key, &mut Vec::new()))?

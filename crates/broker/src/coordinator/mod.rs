@@ -1,9 +1,12 @@
-//! The coordinators of this node: groups on its partitions of `__consumer_offsets`, transactions on those of
-//! `__transaction_state`.
+//! Hosts the group, transaction and share coordinators (Kafka's `CoordinatorRuntime`).
 //!
-//! Each partition that this node leads has a shard, a state machine that decides (`ottla-groups`, `ottla-transactions`), in a
-//! keeper that joins it to its log (`ottla-coordinator`). This room has what both need of a process: locks, clock, timers,
-//! loading, the way of an answer to whoever waits; and requests to other brokers ([`InterBrokerChannel`]). Another coordinator is another machine in a [`CoordinatorRuntime`].
+//! Each partition of `__consumer_offsets`, `__transaction_state` or `__share_group_state` that this node
+//! leads has a shard: a
+//! pure state machine (`ottla-groups`, `ottla-transactions`, `ottla-share`) that `ottla-coordinator` connects
+//! to its log. This
+//! module adds the locks, clock, timers, loading, response delivery and requests to other brokers
+//! ([`InterBrokerChannel`]). To add
+//! a coordinator, run another state machine in a [`CoordinatorRuntime`].
 
 mod clock;
 mod context;
@@ -31,8 +34,8 @@ pub(crate) use transaction_coordinator::{TransactionCoordinator, TransactionFutu
 pub(crate) use transaction_marker_writer::TransactionMarkerWriter;
 pub(crate) use txn_markers::write as write_markers;
 
-/// The partition of a coordinator's topic that an id belongs to. A topic that is there has as many partitions as it was made
-/// with; one that is still to be made will have so many as are `configured`.
+/// Returns the partition of a coordinator's topic that owns `id`. Uses the topic's actual partition count, or
+/// `configured` if the topic does not exist yet.
 pub(crate) fn partition_for(image: &Image, topic: &str, id: &str, configured: i32) -> i32 {
     let count = image.topics.by_name(topic).map(|topic| topic.partitions.len() as i32);
     ottla_groups::partition_for(id, count.unwrap_or(configured))

@@ -1,4 +1,4 @@
-//! A partition as the coordinator uses it whose shard has its log there.
+//! The interface between a coordinator shard and its partition's log.
 
 use std::sync::Arc;
 
@@ -23,10 +23,11 @@ pub(crate) trait CoordinatorLog: Send + Sync {
     /// As [`Journal::high_watermark`].
     fn high_watermark(&self, leader_epoch: i32) -> Option<i64>;
 
-    /// Where the log begins and ends.
+    /// Returns the log start and end offsets.
     fn range(&self) -> Result<(i64, i64), String>;
 
-    /// Batches from `offset` on, up to the log's end: at least one whole one, and the last may be cut off by the size.
+    /// Reads batches from `offset` towards the log end. The first is complete; `max_bytes` may cut off the
+    /// last.
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Vec<u8>, String>;
 
     /// Woken when the high watermark moves, and when the partition's leader changes.
@@ -64,7 +65,7 @@ impl CoordinatorLog for Partition {
     }
 }
 
-/// Writes what a shard wants written to its partition.
+/// Appends a shard's records to its partition.
 pub(super) struct PartitionWriter(pub(super) Arc<dyn CoordinatorLog>);
 
 impl Journal for PartitionWriter {

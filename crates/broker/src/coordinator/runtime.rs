@@ -1,5 +1,5 @@
-//! The shards of a coordinator on this node: one for each partition of its topic that the node leads. Each is behind one lock,
-//! held for one request at a time.
+//! A coordinator's shards: one for each partition of its topic that this node leads. Each has its own lock,
+//! which is held for one request at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use super::context::{CoordinatorContext, Inner};
 use super::partition_writer::CoordinatorLog;
 use crate::metrics::line_budget::LineBudget;
 
-/// Lines about shards that may be written at once, and the milliseconds after which there is one more.
+/// The rate limit on shards' log lines: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (1_000, 200);
 
-/// What shards want done elsewhere, each with its partition.
+/// The background tasks that shards emit, each with its shard's partition.
 pub(crate) type Errands<S> = mpsc::UnboundedReceiver<(i32, <S as CoordinatorShard>::Errand)>;
 
 /// The shards of this node.
@@ -25,23 +25,23 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     config: RwLock<S::Config>,
     pub(super) clock: Clock,
     pub(super) shards: RwLock<BTreeMap<i32, Arc<CoordinatorContext<S>>>>,
-    /// Answers for what is not led here.
+    /// An unloaded shard that responds for the partitions that this node does not lead.
     elsewhere: Arc<CoordinatorContext<S>>,
-    /// On [`Clock`], like all deadlines of shards.
+    /// The earliest shard deadline, on [`Clock`].
     pub(super) next_tick_ms: AtomicI64,
     pub(super) earlier: Notify,
-    /// What shards do is told in the log, as far as they leave room for others.
+    /// The rate limit on shards' log lines.
     lines: Arc<LineBudget>,
-    /// Shards whose appends wait for the high watermark, on their way to whoever follows it for them.
+    /// Sends shards with uncommitted appends to the task that watches their high watermarks.
     behind: mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     pub(super) to_follow: Mutex<Option<mpsc::UnboundedReceiver<Arc<CoordinatorContext<S>>>>>,
     errands: mpsc::UnboundedSender<(i32, S::Errand)>,
     to_run: Mutex<Option<Errands<S>>>,
-    /// What was said last about why clients cannot be served.
+    /// The last logged reason why clients cannot be served.
     said: Mutex<String>,
 }
 
-/// A shard whose log is to be read.
+/// A shard that is waiting to be loaded.
 pub(crate) struct Loading<S: CoordinatorShard> {
     pub(super) index: i32,
     pub(super) partition: Arc<dyn CoordinatorLog>,
@@ -73,11 +73,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Takes over a partition that this node leads from now on. Until [`CoordinatorRuntime::load`] is through, clients are told that it is
-    /// being loaded.
+    /// Creates the shard for a partition that this node now leads. Requests get
+    /// `COORDINATOR_LOAD_IN_PROGRESS` until [`CoordinatorRuntime::load`] completes.
     ///
-    /// `None` when it was led here already: the leader's log is the truth, so a new epoch alone changes nothing for the
-    /// shard (Kafka: an active coordinator stays active).
+    /// Returns `None` if this node was already the leader. As in Kafka, an epoch bump alone needs no reload.
     pub(crate) fn lead(
         &self,
         index: i32,
@@ -109,7 +108,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         Some(Loading { index, partition, context })
     }
 
-    /// Gives a partition up: who waits for one of its answers is told NOT_COORDINATOR at once.
+    /// Unloads a partition's shard. Its pending requests fail immediately with `NOT_COORDINATOR`.
     pub(crate) fn resign(&self, index: i32) {
         let gone = self.shards.write().remove(&index);
         if let Some(context) = gone {
@@ -121,7 +120,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.shards.read().get(&partition).unwrap_or(&self.elsewhere).clone()
     }
 
-    /// Hands a request to the shard of `partition`. The answer is there at once, or comes later.
+    /// Submits a request to the shard of `partition`. The response may be ready immediately.
     pub(crate) fn put(
         &self,
         partition: i32,
@@ -140,7 +139,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Tells the shard of `partition` something that nobody waits for.
+    /// Sends the shard of `partition` an event that has no response.
     pub(crate) fn tell(&self, partition: i32, news: impl FnOnce(&mut S, Moment)) {
         self.with(partition, |inner, now| news(inner.keeper.shard_mut(), now));
     }
@@ -156,40 +155,40 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         self.schedule(deadline);
     }
 
-    /// What the clock of its shards shows.
+    /// Returns the monotonic time on the shards' clock.
     pub(crate) fn running_ms(&self) -> i64 {
         self.clock.now().running_ms
     }
 
-    /// Something about the shard of `partition`, as it is now.
+    /// Reads from the shard of `partition` under its lock.
     pub(crate) fn look<T>(&self, partition: i32, see: impl FnOnce(&S) -> T) -> T {
         see(self.context(partition).inner.lock().keeper.shard())
     }
 
-    /// Tells every shard something.
+    /// Sends an event to every shard.
     pub(crate) fn tell_all(&self, news: impl Fn(&mut S, Moment)) {
         for index in self.led() {
             self.tell(index, &news);
         }
     }
 
-    /// The settings of shards that come from now on.
+    /// Returns the configuration for new shards.
     pub(crate) fn config(&self) -> S::Config {
         self.config.read().clone()
     }
 
-    /// Shards that come from now on have these settings.
+    /// Sets the configuration for new shards. Existing shards keep theirs.
     pub(crate) fn set_config(&self, config: S::Config) {
         *self.config.write() = config;
     }
 
-    /// As if so much time had passed since anybody was heard: what is due by then happens now.
+    /// Advances the shards' clock by `ms` and fires the timers that expire. For tests.
     pub(crate) fn advance_time(&self, ms: i64) {
         self.clock.advance(ms);
         self.earlier.notify_one();
     }
 
-    /// Whether `line` is another one than the last time: what clients cause every 100 ms is said once.
+    /// Returns whether `line` differs from the previous one, so that a client's retries are logged only once.
     pub(crate) fn is_news(&self, line: &str) -> bool {
         let mut said = self.said.lock();
         let is_news = *said != line;
@@ -199,12 +198,12 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         is_news
     }
 
-    /// The partitions that are led here.
+    /// Returns the partitions that have a shard on this node.
     pub(crate) fn led(&self) -> Vec<i32> {
         self.shards.read().keys().copied().collect()
     }
 
-    /// What shards want done elsewhere, with the partition of each; can be taken once.
+    /// Takes the receiver of the shards' background tasks. Returns `None` after the first call.
     pub(crate) fn errands(&self) -> Option<Errands<S>> {
         self.to_run.lock().take()
     }
@@ -218,14 +217,14 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 }
 
-/// The answer of a shard.
+/// A shard's response, which may still be pending.
 pub(crate) enum ResponseFuture<R> {
     Ready(R),
     Pending(oneshot::Receiver<R>),
 }
 
 impl<R> ResponseFuture<R> {
-    /// Waits for it; `None` when the shard went away without answering.
+    /// Waits for the response. Returns `None` if the shard was dropped without responding.
     pub(crate) async fn wait(self) -> Option<R> {
         match self {
             ResponseFuture::Ready(response) => Some(response),

@@ -1,4 +1,4 @@
-//! What wakes shards: their timers, and the high watermark that they wait for.
+//! Drives coordinator shards when their timers expire or their high watermark advances.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use super::context::CoordinatorContext;
 use crate::partition::wait::Parked;
 
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
-    /// Wakes the shards when their timers run out, and when what they wait for is committed, for ever.
+    /// Fires the shards' timers and completes their committed appends, until the node stops.
     pub(crate) async fn run_timers(self: Arc<Self>) {
         let to_follow = self.to_follow.lock().take();
         if let Some(mut to_follow) = to_follow {
@@ -47,7 +47,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
         }
     }
 
-    /// Tells a shard of its appends as the high watermark passes them, until none is left.
+    /// Reports the high watermark to a shard until all of its appends are committed.
     async fn follow(self: Arc<Self>, context: Arc<CoordinatorContext<S>>) {
         let Some(partition) = &context.partition else { return };
         loop {

@@ -8,23 +8,23 @@ use ottla_transactions::{Config, Request, Response, Shard};
 
 use super::CoordinatorRuntime;
 
-/// The transactional ids of this node.
+/// The transaction coordinator of this node.
 pub(crate) type TransactionCoordinator = CoordinatorRuntime<Shard>;
-/// The answer of an id's shard.
+/// The response of a transaction coordinator shard.
 pub(crate) type TransactionFuture = super::ResponseFuture<Response>;
 
 impl TransactionCoordinator {
-    /// The one of a node with this configuration. Which version is finalized, the metadata says.
+    /// Creates the coordinator with `transaction.version` 0, until the metadata provides the finalized level.
     pub(crate) fn of(config: &NodeConfig) -> TransactionCoordinator {
         TransactionCoordinator::new(settings(config, 0))
     }
 
-    /// Hands a request to the shard of `partition`. The answer is there at once, or comes later.
+    /// Submits a request to the shard of `partition`. The response may be ready immediately.
     pub(crate) fn ask(&self, partition: i32, request: Request) -> TransactionFuture {
         self.put(partition, |shard, now, token| shard.handle(now, token, request))
     }
 
-    /// Another `transaction.version` is finalized.
+    /// Applies a newly finalized `transaction.version` to all shards.
     pub(crate) fn set_transaction_version(&self, config: &NodeConfig, transaction_version: i16) {
         let config = settings(config, transaction_version);
         self.set_config(config.clone());

@@ -1,5 +1,4 @@
-//! Writes the markers that transactions end with: each goes to the leader of its partition, this node
-//! itself or another.
+//! Sends transaction markers (WriteTxnMarkers) to partition leaders, local or remote.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use ottla_transactions::{LedBy, Markers, TopicPartition, marker_outcomes};
 use super::{GroupCoordinator, InterBrokerChannel, TransactionCoordinator, txn_markers};
 use crate::partition::ReplicaManager;
 
-/// Who brings markers to the leaders of their partitions (Kafka's `TransactionMarkerChannelManager`).
+/// The sender of transaction markers (Kafka's `TransactionMarkerChannelManager`).
 #[derive(Clone)]
 pub(crate) struct TransactionMarkerWriter {
     pub(crate) transactions: Arc<TransactionCoordinator>,
@@ -19,7 +18,7 @@ pub(crate) struct TransactionMarkerWriter {
 }
 
 impl TransactionMarkerWriter {
-    /// Writes what the shards want written, for ever.
+    /// Sends the markers that the shards emit, until the node stops.
     pub(crate) async fn run(self) {
         let Some(mut errands) = self.transactions.errands() else { return };
         while let Some((index, markers)) = errands.recv().await {
@@ -27,7 +26,7 @@ impl TransactionMarkerWriter {
         }
     }
 
-    /// Sends markers to the leaders of their partitions; the shard is told what came of each.
+    /// Sends markers to their partitions' leaders and reports each result to the shard.
     fn send(&self, index: i32, markers: Markers) {
         let image = self.replicas.image();
         let listener = &self.replicas.config().listeners.inter_broker_name;

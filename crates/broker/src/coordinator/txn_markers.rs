@@ -1,4 +1,4 @@
-//! The ends of transactions in the partitions that this node leads: for other brokers' coordinators, and for its own.
+//! Appends transaction markers to the partitions that this node leads, for remote and local coordinators.
 
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ use crate::partition::ReplicaManager;
 use crate::partition::TransactionCheck;
 use crate::partition::delayed_produce::DelayedProduce;
 
-/// A marker that is appended, or why not.
+/// The state of one marker write.
 enum Written {
-    /// To be waited for until all in-sync replicas have it.
+    /// Appended, and possibly waiting for replication to the ISR.
     Appended(Option<DelayedProduce>),
-    /// On its way through the group coordinator.
+    /// Submitted to the group coordinator, which owns `__consumer_offsets`.
     Offsets(GroupFuture),
     Refused(ErrorCode),
 }
@@ -51,7 +51,7 @@ pub(crate) async fn write(
 ) -> WriteTxnMarkersResponse {
     let deadline =
         Instant::now() + Duration::from_millis(replicas.config().requests.timeout_ms.max(1) as u64);
-    // All are on their way before the first is waited for.
+    // Append all markers before waiting for any.
     let mut written = Vec::new();
     for marker in &request.markers {
         for topic in &marker.topics {
@@ -70,7 +70,7 @@ pub(crate) async fn write(
     response
 }
 
-/// The results of one producer stand together, as those who ask look for them.
+/// Adds a result to the response. Coordinators expect the results to be grouped by producer id.
 fn note(
     response: &mut WriteTxnMarkersResponse,
     producer_id: i64,

@@ -1,4 +1,4 @@
-//! The follower's side of a fetch session (KIP-227): in a request stands only what differs from the one before.
+//! The follower's side of an incremental fetch session (KIP-227). Each request lists only what has changed.
 
 /// The epoch of a request that opens a session.
 const FIRST: i32 = 0;
@@ -11,17 +11,17 @@ pub(super) struct FetchSessionHandler {
 }
 
 impl FetchSessionHandler {
-    /// Id and epoch for the next request.
+    /// Returns the session id and epoch for the next request.
     pub(super) fn next(&self) -> (i32, i32) {
         (self.id, self.epoch)
     }
 
-    /// Whether the next request opens a session, and so names everything.
+    /// Returns whether the next request is a full fetch that opens a session.
     pub(super) fn opens(&self) -> bool {
         self.epoch == FIRST
     }
 
-    /// The leader answered, in this session; 0 means that it keeps none.
+    /// Advances the epoch after a response. A `session_id` of 0 means that the leader created no session.
     pub(super) fn answered(&mut self, session_id: i32) {
         if session_id == 0 {
             return self.reset();
@@ -31,7 +31,7 @@ impl FetchSessionHandler {
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
     }
 
-    /// The session is lost: the next request opens another.
+    /// Drops the session. The next request opens a new one.
     pub(super) fn reset(&mut self) {
         *self = FetchSessionHandler::default();
     }

@@ -1,8 +1,9 @@
-//! Replica fetchers: this node as a follower. `num.replica.fetchers` threads, each with a share of the partitions and
-//! one connection per broker that leads some of them.
+//! Replica fetchers (Kafka's `ReplicaFetcherManager`). Each of the `num.replica.fetchers` threads owns a
+//! subset of the follower partitions and has one connection per leader.
 //!
-//! Nobody ever goes through all partitions: whoever changes what a partition follows puts it into its thread's
-//! [`FetchQueue`], the thread hands it to the [`ReplicaFetcher`] of its leader, and that asks for what has changed.
+//! The work is incremental, with no periodic scan of all partitions. A partition whose leader changes is
+//! pushed to its thread's
+//! [`FetchQueue`]. The thread passes it to that leader's [`ReplicaFetcher`], which sends only the changes.
 
 mod fetch_session_handler;
 mod partition_states;
@@ -26,10 +27,10 @@ use crate::partition::fetch_queue::FetchQueue;
 use partition_states::Key;
 use replica_fetcher::{Change, ReplicaFetcher};
 
-/// Changes that come one after the other are looked at together.
+/// The delay that batches consecutive changes.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// The fetchers' threads.
+/// The owner of the replica fetcher threads.
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaFetcherManager {
     running: Mutex<Option<Running>>,
@@ -60,7 +61,7 @@ impl ReplicaFetcherManager {
         Ok(())
     }
 
-    /// Takes another `num.replica.fetchers`: the partitions are shared out anew.
+    /// Restarts the threads and redistributes the partitions if `num.replica.fetchers` has changed.
     pub(crate) fn resize(&self, replicas: &Arc<ReplicaManager>) {
         let count = replicas.config().replication.fetchers.max(1) as usize;
         let mut running = self.running.lock();
@@ -77,7 +78,7 @@ impl ReplicaFetcherManager {
         info!("[ReplicaFetcherManager id={}] {count} replica fetchers per source", replicas.node_id());
     }
 
-    /// Stops the threads; what is under way is given up.
+    /// Stops the threads, abandoning the fetches in flight.
     pub(crate) fn stop(&self) {
         if let Some(running) = self.running.lock().take() {
             running.end();
@@ -85,10 +86,10 @@ impl ReplicaFetcherManager {
     }
 }
 
-/// Starts `count` threads and shares the partitions out to them.
+/// Starts `count` threads and distributes the partitions among them.
 fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
     let queues: Vec<Arc<FetchQueue>> = (0..count).map(|_| Arc::default()).collect();
-    // First the queues, then the partitions that there are: whatever moves meanwhile is in one of the two.
+    // Install the queues before scanning the partitions, so that no concurrent change is missed.
     replicas.brokers().set_queues(queues.clone());
     for partition in replicas.partitions().all() {
         replicas.brokers().followers_changed(&partition);
@@ -123,12 +124,12 @@ fn run(replicas: &Arc<ReplicaManager>, count: usize) -> io::Result<Running> {
     Ok(running)
 }
 
-/// Where a partition is fetched.
+/// The leader that a partition is fetched from.
 #[derive(Debug, PartialEq, Eq)]
 struct Followed {
     leader: i32,
     leader_epoch: i32,
-    /// A partition that was deleted and made anew is another one.
+    /// Distinguishes a partition from one that was deleted and recreated.
     of: *const Partition,
 }
 
@@ -139,7 +140,7 @@ struct Fetching {
     partitions: usize,
 }
 
-/// Keeps one fetcher for each broker that leads a partition of this thread's share.
+/// Runs one fetcher task per leader for this thread's partitions.
 async fn follow(replicas: &Arc<ReplicaManager>, queue: &FetchQueue) {
     let mut assigned: HashMap<Key, Followed> = HashMap::new();
     let mut fetching: HashMap<i32, Fetching> = HashMap::new();
@@ -152,7 +153,7 @@ async fn follow(replicas: &Arc<ReplicaManager>, queue: &FetchQueue) {
                 partition.following().map(|(leader, leader_epoch)| Followed { leader, leader_epoch, of });
             let before = assigned.get(&key);
             if followed.is_none() && before.is_some_and(|before| before.of != of) {
-                // The last word of one that was deleted.
+                // A late notification from a deleted partition.
                 continue;
             }
             let is_new = before != followed.as_ref();

@@ -1,5 +1,5 @@
-//! The partitions that are fetched from one leader, and what that leader was told of each. Only those are looked at that
-//! something happened to: an answer, news of the metadata, a pause that is over.
+//! The fetch state of the partitions that are fetched from one leader (Kafka's `PartitionStates`). A
+//! partition is re-evaluated only after a response, a metadata change or the end of a backoff.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -14,30 +14,30 @@ use crate::partition::Question;
 /// A partition: topic id and index.
 pub(super) type Key = (Uuid, i32);
 
-/// The first pause of a partition whose leader does not know yet what this node knows.
+/// The initial backoff for a partition whose leader has stale metadata.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
-/// A partition that a request names, and what it asks of it.
+/// A partition in a Fetch request, with its fetch position.
 pub(super) type Named<P> = (Key, P, Fetch);
 
-/// A partition as a follower.
+/// The follower interface of a partition, which tests replace.
 pub(super) trait Follows {
-    /// What to ask `leader` now.
+    /// Returns the next request for `leader`.
     fn asks(&self, leader: i32) -> Question;
     /// The topic's name.
     fn topic(&self) -> &str;
 }
 
-/// One partition.
+/// The fetch state of one partition.
 #[derive(Debug)]
 struct PartitionFetchState<P> {
     partition: P,
-    /// What is to be fetched; nothing while it is not to be fetched.
+    /// The desired fetch position, or `None` while the partition is paused.
     wants: Option<Fetch>,
-    /// What stands in the leader's session.
+    /// The fetch position in the leader's session.
     sent: Option<Fetch>,
     is_due: bool,
-    /// How often in a row its leader did not know it yet, and until when it is left out for that.
+    /// The number of consecutive stale-metadata errors. The partition is paused until `until`.
     held: u32,
     until: Option<Instant>,
 }
@@ -47,15 +47,15 @@ struct PartitionFetchState<P> {
 pub(super) struct PartitionStates<P> {
     leader: i32,
     all: HashMap<Key, PartitionFetchState<P>>,
-    /// To be looked at.
+    /// The partitions to re-evaluate.
     due: Vec<Key>,
-    /// Become due by the clock.
+    /// The ends of backoffs.
     timers: BinaryHeap<Reverse<(Instant, Key)>>,
-    /// Wants something else than the leader was told.
+    /// The partitions whose fetch position differs from the one in the session.
     changed: Vec<Key>,
-    /// Stands in the leader's session, and is not to.
+    /// The partitions to remove from the session (`forgotten_topics_data`).
     forgotten: HashMap<Key, String>,
-    /// How many are fetched.
+    /// The number of partitions that are not paused.
     fetching: usize,
 }
 
@@ -72,7 +72,7 @@ impl<P: Follows + Clone> PartitionStates<P> {
         }
     }
 
-    /// This partition is fetched here from now on, or there is news of it.
+    /// Adds a partition, or refreshes it and clears its backoff.
     pub(super) fn join(&mut self, key: Key, partition: P) {
         match self.all.get_mut(&key) {
             Some(state) => {
@@ -94,13 +94,13 @@ impl<P: Follows + Clone> PartitionStates<P> {
         self.due(key);
     }
 
-    /// This partition is not fetched here any more.
+    /// Removes a partition.
     pub(super) fn leave(&mut self, key: Key) {
         self.rest(key);
         self.all.remove(&key);
     }
 
-    /// Something happened to this partition.
+    /// Marks a partition for re-evaluation.
     pub(super) fn due(&mut self, key: Key) {
         if let Some(state) = self.all.get_mut(&key)
             && !state.is_due
@@ -110,7 +110,7 @@ impl<P: Follows + Clone> PartitionStates<P> {
         }
     }
 
-    /// Nothing is asked about this partition for now.
+    /// Pauses a partition and schedules its removal from the session.
     fn rest(&mut self, key: Key) {
         let Some(state) = self.all.get_mut(&key) else { return };
         self.fetching -= usize::from(state.wants.take().is_some());
@@ -119,7 +119,7 @@ impl<P: Follows + Clone> PartitionStates<P> {
         }
     }
 
-    /// Finds out what is to be asked about the partitions that are due. Returns the questions that go before fetches.
+    /// Re-evaluates the marked partitions. Returns the ListOffsets queries that must precede the next fetch.
     pub(super) fn look(&mut self, now: Instant, now_ms: i64) -> Vec<(Key, P, OffsetQuery)> {
         while let Some(&Reverse((at, key))) = self.timers.peek()
             && at <= now
@@ -157,23 +157,23 @@ impl<P: Follows + Clone> PartitionStates<P> {
         offsets
     }
 
-    /// How many partitions are fetched.
+    /// Returns the number of partitions that are not paused.
     pub(super) fn fetching(&self) -> usize {
         self.fetching
     }
 
-    /// Whether the leader takes partitions for fetched that are not.
+    /// Returns whether the leader's session has partitions that must be removed.
     pub(super) fn has_forgotten(&self) -> bool {
         !self.forgotten.is_empty()
     }
 
-    /// When there is something to look at by the clock.
+    /// Returns the time at which the next backoff ends.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         self.timers.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// The partitions that the next request names, and those that it takes out of the session. From here on the
-    /// leader counts as told.
+    /// Returns the partitions for the next request and those to remove from the session, and marks them as
+    /// sent. With `opens`, builds a full fetch.
     pub(super) fn ask(&mut self, opens: bool) -> (Vec<Named<P>>, Vec<(Key, String)>) {
         let changed = std::mem::take(&mut self.changed);
         let mut forgotten = std::mem::take(&mut self.forgotten);
@@ -195,12 +195,13 @@ impl<P: Follows + Clone> PartitionStates<P> {
                 name(key, state);
             }
         }
-        // What was taken out for a moment only is named anew: a leader would take it out after that.
+        // A partition that was removed and added again must not be forgotten: the leader applies removals
+        // last.
         forgotten.retain(|key, _| self.all.get(key).is_none_or(|state| state.sent.is_none()));
         (named, forgotten.into_iter().collect())
     }
 
-    /// The leader has answered: the partition, and what it was asked. It is looked at again.
+    /// Marks a partition in a response for re-evaluation. Returns it with the position that was sent.
     pub(super) fn answered(&mut self, key: Key) -> Option<(P, Fetch)> {
         let state = self.all.get(&key)?;
         let answered = (state.partition.clone(), state.sent?);
@@ -208,15 +209,15 @@ impl<P: Follows + Clone> PartitionStates<P> {
         Some(answered)
     }
 
-    /// The leader knows of the partition what this node knows.
+    /// Clears a partition's stale-metadata backoff.
     pub(super) fn release(&mut self, key: Key) {
         if let Some(state) = self.all.get_mut(&key) {
             (state.held, state.until) = (0, None);
         }
     }
 
-    /// The leader does not know yet what this node knows: the partition is left out for a moment. Returns whether
-    /// that is less than `most`: then the partition need not hear of the error.
+    /// Backs off a partition whose leader has stale metadata. Returns whether the backoff is still below
+    /// `most`, in which case the error need not be passed to the replica.
     pub(super) fn hold(&mut self, key: Key, now: Instant, most: Duration) -> bool {
         let Some(state) = self.all.get_mut(&key) else { return false };
         let pause = FIRST_PAUSE * (1 << state.held.min(10));
@@ -225,12 +226,12 @@ impl<P: Follows + Clone> PartitionStates<P> {
         pause < most
     }
 
-    /// Finds the key of a partition by its topic's name, as leaders answer that know no topic ids.
+    /// Maps topic names to ids, for Fetch responses before version 13.
     pub(super) fn topic_ids(&self) -> HashMap<&str, Uuid> {
         self.all.iter().map(|((id, _), state)| (state.partition.topic(), *id)).collect()
     }
 
-    /// The leader knows nothing of all this any more.
+    /// Forgets what was sent, after the fetch session was lost.
     pub(super) fn session_lost(&mut self) {
         self.forgotten.clear();
         self.changed.clear();
@@ -289,11 +290,11 @@ mod tests {
         let now = Instant::now();
         assert!(states.look(now, 0).is_empty());
         assert_eq!((asked(&mut states, true), states.fetching()), ((vec![0, 1, 2], vec![]), 3));
-        // One is answered and goes on; one is answered and stays where it is.
+        // Both get a response, but only one advances.
         fakes[1].0.set(at(9));
         assert!(states.answered(key(1)).is_some_and(|(_, fetch)| fetch.offset == 1));
         assert!(states.answered(key(2)).is_some());
-        // Nobody said that anything happened to this one.
+        // This one was not marked for re-evaluation.
         fakes[0].0.set(at(5));
         states.look(now, 0);
         assert_eq!(asked(&mut states, false), (vec![1], vec![]));
@@ -333,12 +334,12 @@ mod tests {
         fakes[1].0.set(at(1));
         states.look(now + Duration::from_millis(30), 30);
         assert_eq!((asked(&mut states, false), states.fetching()), ((vec![1], vec![]), 3));
-        // Out and in again before anybody was told: it is named, not forgotten.
+        // Removed and added again between two requests: it is sent, not forgotten.
         assert!(states.hold(key(2), now, Duration::from_secs(1)));
         states.look(now, 0);
         states.look(now + Duration::from_secs(1), 1000);
         assert_eq!(asked(&mut states, false), (vec![2], vec![]));
-        // The pauses grow, until the partition is to hear of it.
+        // The backoff grows until the error is passed to the replica.
         for _ in 0..5 {
             assert!(states.hold(key(2), now, Duration::from_secs(1)));
         }

@@ -1,4 +1,4 @@
-//! Fetching from one leader: one connection, one session, all partitions of the thread's share that it leads.
+//! Fetches from one leader over one connection and one fetch session (Kafka's `ReplicaFetcherThread`).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,32 +27,33 @@ use crate::config::connections;
 use crate::partition::ReplicaManager;
 use crate::partition::{Partition, Question};
 
-/// The first version of Fetch that says which registration of the broker fetches (KIP-903).
+/// The first Fetch version that carries the follower's broker epoch (KIP-903).
 const STATE_FROM: i16 = 15;
-/// The first pause after a failure; it doubles up to `replica.fetch.backoff.ms`.
+/// The initial backoff after a failure. It doubles up to `replica.fetch.backoff.ms`.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// How long to wait for the metadata when there is nothing to ask.
+/// How long to wait for a change when there is nothing to fetch.
 const IDLE: Duration = Duration::from_secs(3600);
-/// Up to so many partitions, what is new does not wait for the fetch under way: another connection begins with all of
-/// them. With more that would cost more than it saves; they wait for `replica.fetch.wait.max.ms` at most.
+/// Up to this many partitions, a new one interrupts the fetch in flight: the fetcher reconnects and sends a
+/// full fetch. With more, that costs more than it saves, so the new partition waits for up to
+/// `replica.fetch.wait.max.ms`.
 const FEW: usize = 2_000;
 
-/// What happens to a fetcher's partitions.
+/// A change to a fetcher's set of partitions.
 #[derive(Debug)]
 pub(super) enum Change {
-    /// This partition is fetched here, or there is news of it.
+    /// Add or refresh a partition.
     Join(Key, Arc<Partition>),
-    /// This one is not any more.
+    /// Remove a partition.
     Leave(Key),
 }
 
-/// One leader, and what is new of its partitions.
+/// The pending partition changes of one leader's fetcher task.
 #[derive(Debug)]
 pub(super) struct ReplicaFetcher {
     leader: i32,
     changes: Mutex<Vec<Change>>,
     changed: Notify,
-    /// Whether one of the changes is not to wait for the fetch under way.
+    /// Whether a change should interrupt the fetch in flight.
     is_urgent: AtomicBool,
 }
 
@@ -66,7 +67,7 @@ impl ReplicaFetcher {
         }
     }
 
-    /// Puts a change to the others; [`ReplicaFetcher::tell`] follows.
+    /// Queues a change. Call [`ReplicaFetcher::tell`] after the last one.
     pub(super) fn put(&self, change: Change, is_urgent: bool) {
         self.changes.lock().push(change);
         if is_urgent {
@@ -74,7 +75,7 @@ impl ReplicaFetcher {
         }
     }
 
-    /// There are changes.
+    /// Wakes the fetcher task to apply the queued changes.
     pub(super) fn tell(&self) {
         self.changed.notify_one();
     }
@@ -133,7 +134,7 @@ pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetch
             Ended::Changed => {}
             Ended::Failed(why) => {
                 if pause == FIRST_PAUSE {
-                    warn!("[ReplicaFetcher leaderId={}] fetching broke off: {why}", fetcher.leader);
+                    warn!("[ReplicaFetcher leaderId={}] fetch failed, reconnecting: {why}", fetcher.leader);
                 }
                 sleep(pause).await;
             }
@@ -146,18 +147,18 @@ pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetch
 async fn connect(replicas: &ReplicaManager, leader: i32, failures: u32) -> Result<Connection, String> {
     let config = replicas.config();
     let image = replicas.image();
-    let broker = image.broker(leader).ok_or("its broker is not registered")?;
+    let broker = image.broker(leader).ok_or("the leader is not registered")?;
     let name = &config.listeners.inter_broker_name;
-    let endpoint = broker.endpoint(name).ok_or_else(|| format!("it has no listener {name}"))?;
+    let endpoint = broker.endpoint(name).ok_or_else(|| format!("the leader has no listener {name}"))?;
     let options = connections::leader(&config, failures);
     let security = &replicas.dynamic_config().ways().to_brokers;
     let connected = Connection::secured(&endpoint.host, endpoint.port, &options, security).await;
     connected.map_err(|error| error.to_string())
 }
 
-/// Why fetching on a connection ended.
+/// The reason why a fetch loop ended.
 enum Ended {
-    /// There are partitions that the fetch under way does not ask for.
+    /// The fetch in flight lacks new partitions.
     Changed,
     Failed(String),
 }
@@ -182,7 +183,7 @@ async fn fetch_from(
         let offsets = states.look(Instant::now(), replicas.brokers().now_ms());
         if !offsets.is_empty() {
             for (key, partition, query) in offsets {
-                // Looked at again whatever comes of it: a broken connection must not lose the question.
+                // Re-evaluate whatever the outcome, so that a broken connection does not lose the query.
                 states.due(key);
                 if let Err(why) = ask_offset(replicas, connection, &partition, query).await {
                     return Ended::Failed(why);
@@ -190,7 +191,7 @@ async fn fetch_from(
             }
             continue;
         }
-        // A leader that is not told waits for what does not come.
+        // Send removals even with nothing to fetch, or the leader keeps waiting for this follower.
         let has_word = !session.opens() && states.has_forgotten();
         if states.fetching() == 0 && !has_word {
             let until = states.next_timer().unwrap_or_else(|| Instant::now() + IDLE);
@@ -204,7 +205,7 @@ async fn fetch_from(
             tokio::select! {
                 response = &mut answer => break response,
                 () = fetcher.changed.notified() => {
-                    // The leader answers one request after the other: what is new would wait for this one.
+                    // The leader handles requests in order, so a new partition would wait behind this fetch.
                     if fetcher.is_urgent.load(Ordering::Acquire) && states.fetching() <= FEW {
                         return Ended::Changed;
                     }
@@ -284,10 +285,11 @@ fn take(
     if response.error_code != 0 {
         session.reset();
         states.session_lost();
-        return Err(format!("the fetch session is lost: error {}", response.error_code));
+        let error = ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        return Err(format!("lost the fetch session: {}", error.name()));
     }
     session.answered(response.session_id);
-    // Answers to fetches of versions before 13 name the topic, not its id.
+    // Responses before version 13 identify topics by name.
     let by_name = response.responses.iter().any(|topic| topic.topic_id.is_nil());
     let ids: HashMap<String, Uuid> = match by_name {
         true => states.topic_ids().into_iter().map(|(name, id)| (name.to_owned(), id)).collect(),
@@ -303,7 +305,7 @@ fn take(
         }
     }
     if session.opens() {
-        // The leader keeps no session: the next request names everything again.
+        // The leader created no session, so the next request is a full fetch again.
         states.session_lost();
     }
     Ok(())
@@ -315,7 +317,7 @@ fn take_one(states: &mut PartitionStates<Arc<Partition>>, key: Key, data: &Parti
         0 => None,
         code => Some(ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError)),
     };
-    // A leader that has not seen the newest metadata says this: soon it has.
+    // These errors are transient while the leader's metadata lags behind ours.
     let is_early = matches!(
         error,
         Some(
@@ -349,7 +351,7 @@ fn take_one(states: &mut PartitionStates<Arc<Partition>>, key: Key, data: &Parti
     partition.fetched(&asked, answer);
 }
 
-/// Asks where the leader's log begins or ends.
+/// Queries the leader's log start or end offset with ListOffsets.
 async fn ask_offset(
     replicas: &ReplicaManager,
     connection: &Connection,

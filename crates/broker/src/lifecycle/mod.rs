@@ -1,4 +1,4 @@
-//! Where a node is in its life, under which name it lives it, and what ends it (the state of Kafka's `BrokerLifecycleManager`).
+//! A node's lifecycle state, identity and fatal errors (the state of Kafka's `BrokerLifecycleManager`).
 
 pub(crate) mod clock;
 pub(crate) mod descriptors;
@@ -15,19 +15,20 @@ use uuid::Uuid;
 
 use pause::Pause;
 
-/// Where a node is in its life; the numbers are those of Kafka's `BrokerState`.
+/// A node's lifecycle state. The numbers are those of Kafka's `BrokerState`, and the state only moves
+/// forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Phase {
-    /// Its logs are opened, and it waits for a quorum.
+    /// Opening the log directories and waiting for a quorum (`STARTING`).
     Starting = 1,
-    /// It catches up with the metadata and registers with the active controller.
+    /// Catching up with the metadata and registering with the active controller (`RECOVERY`).
     Recovering = 2,
-    /// It serves what its roles are for.
+    /// Serving requests (`RUNNING`).
     Running = 3,
-    /// It hands over what it leads.
+    /// Transferring partition leadership (`PENDING_CONTROLLED_SHUTDOWN`).
     Leaving = 6,
-    /// It closes its connections and logs.
+    /// Closing connections and logs (`SHUTTING_DOWN`).
     Stopping = 7,
 }
 
@@ -44,25 +45,25 @@ impl Phase {
     }
 }
 
-/// One life of a node, from its start to its stop.
+/// The state of one incarnation of a node, from start to stop.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     cluster_id: String,
-    /// This process, among all that ever ran under this node id.
+    /// Distinguishes this run from all others with the same node id.
     incarnation_id: Uuid,
     /// Addresses that listeners are bound to, by listener name.
     bound: Vec<(String, SocketAddr)>,
-    /// Epoch of the last life's registration, if that left its directories in order; else -1.
+    /// The broker epoch before a clean shutdown, or -1.
     previous_broker_epoch: i64,
     broker_epoch: AtomicI64,
     phase: AtomicU8,
-    /// Set by whoever wants a start to end that waits for others.
+    /// Set by the caller to abort a startup that is waiting for other nodes.
     interrupt: Arc<AtomicBool>,
     stopping: AtomicBool,
-    /// Whether clients are answered, for those who wait for it.
+    /// Becomes true when the node starts serving clients.
     serving: watch::Sender<bool>,
     failed: Notify,
-    /// The first reason why the node cannot go on.
+    /// The first fatal error.
     failure: OnceLock<String>,
     pause: Arc<Pause>,
 }
@@ -116,7 +117,7 @@ impl Lifecycle {
         self.broker_epoch.load(Ordering::Acquire)
     }
 
-    /// The active controller has registered this broker.
+    /// Stores the broker epoch that the controller assigned.
     pub(crate) fn registered(&self, broker_epoch: i64) {
         self.broker_epoch.store(broker_epoch, Ordering::Release);
     }
@@ -125,28 +126,28 @@ impl Lifecycle {
         Phase::of(self.phase.load(Ordering::Acquire))
     }
 
-    /// A life goes only forward: a node that is told to stop while it starts does not run afterwards.
+    /// Advances to `phase`, never backwards: a node that is stopped during startup must not start running.
     pub(crate) fn enter(&self, phase: Phase) {
         self.phase.fetch_max(phase as u8, Ordering::AcqRel);
     }
 
-    /// It serves what its roles are for.
+    /// Marks the node as running.
     pub(crate) fn run(&self) {
         self.enter(Phase::Running);
         self.serving.send_replace(true);
     }
 
-    /// Whether clients are answered.
+    /// Returns whether startup has finished. Stays true during shutdown.
     pub(crate) fn is_serving(&self) -> bool {
         self.phase() >= Phase::Running
     }
 
-    /// Becomes true when clients are answered.
+    /// Returns a receiver that becomes true when the node starts serving clients.
     pub(crate) fn serving(&self) -> watch::Receiver<bool> {
         self.serving.subscribe()
     }
 
-    /// Begins the stop; false if it has begun before.
+    /// Starts the shutdown. Returns false if it had already started.
     pub(crate) fn begin_stop(&self) -> bool {
         !self.stopping.swap(true, Ordering::SeqCst)
     }
@@ -155,17 +156,17 @@ impl Lifecycle {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// Whether a start that waits has to end.
+    /// Returns whether the caller has aborted startup.
     pub(crate) fn is_interrupted(&self) -> bool {
         self.interrupt.load(Ordering::SeqCst)
     }
 
-    /// What holds the node's threads when it is to stand still.
+    /// Returns the switch that pauses the node's threads in tests.
     pub(crate) fn pause(&self) -> &Arc<Pause> {
         &self.pause
     }
 
-    /// The node cannot go on, for this reason.
+    /// Logs a fatal error and wakes [`Lifecycle::failed`]. The node's owner must then stop it.
     pub(crate) fn fail(&self, why: &str) {
         error!("this node cannot go on: {why}");
         self.failure.get_or_init(|| why.to_owned());
@@ -177,7 +178,7 @@ impl Lifecycle {
         self.failure.get().map(String::as_str)
     }
 
-    /// Waits until the node cannot go on.
+    /// Waits for a fatal error.
     pub(crate) async fn failed(&self) {
         self.failed.notified().await;
     }

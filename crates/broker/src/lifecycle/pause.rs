@@ -1,5 +1,6 @@
-//! A node that stands still while others in its process go on: to everybody else it is what a process is between `SIGSTOP`
-//! and `SIGCONT`. Its sockets stay open, the system takes what is sent to them, and nobody reads it.
+//! Pauses one node in a process that runs several, for fault injection. To its peers it looks like a process
+//! between `SIGSTOP` and `SIGCONT`: its sockets stay open and the kernel buffers incoming data, but nothing
+//! is read.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,10 +8,10 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-/// How long [`Pause::settle`] waits for a thread that is in the middle of something.
+/// How long [`Pause::settle`] waits for a busy thread.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// Holds the threads of a node, each between two of its tasks: none of them keeps a lock meanwhile.
+/// Blocks a node's threads between tasks, so that none holds a lock while paused.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
     threads: Mutex<Threads>,
@@ -27,14 +28,14 @@ struct Threads {
 }
 
 impl Pause {
-    /// Threads stand still from now on, each as soon as it gets to it; false when they do already.
+    /// Asks the threads to pause. Returns false if the node was already paused.
     pub(crate) fn begin(&self) -> bool {
         let was_paused = std::mem::replace(&mut self.threads.lock().is_paused, true);
         self.is_paused.send_replace(true);
         !was_paused
     }
 
-    /// Waits until all threads stand still.
+    /// Waits until all registered threads have paused, for at most [`SETTLE`].
     pub(crate) fn settle(&self) {
         let until = Instant::now() + SETTLE;
         let mut threads = self.threads.lock();
@@ -45,7 +46,7 @@ impl Pause {
         }
     }
 
-    /// All go on.
+    /// Resumes all threads.
     pub(crate) fn end(&self) {
         self.is_paused.send_replace(false);
         let mut threads = self.threads.lock();
@@ -56,12 +57,11 @@ impl Pause {
         }
     }
 
-    /// Whether the node stands still.
     pub(crate) fn is_paused(&self) -> bool {
         self.threads.lock().is_paused
     }
 
-    /// Holds a thread that works in the background, where it can wait: nobody waits for it.
+    /// Blocks a background thread while the node is paused. [`Pause::settle`] does not wait for such threads.
     pub(crate) fn wait(&self) {
         let mut threads = self.threads.lock();
         while threads.is_paused {
@@ -69,13 +69,13 @@ impl Pause {
         }
     }
 
-    /// One of the node's threads, for as long as this is kept.
+    /// Registers a thread until the returned guard is dropped.
     pub(crate) fn thread(self: &Arc<Pause>) -> Thread {
         self.threads.lock().all += 1;
         Thread(self.clone())
     }
 
-    /// A task that stops its whole event loop whenever the node stands still.
+    /// Returns a task that blocks its whole event loop while the node is paused.
     pub(crate) fn hold(self: &Arc<Pause>) -> impl Future<Output = ()> + Send + 'static {
         let (thread, mut is_paused) = (self.thread(), self.is_paused.subscribe());
         async move {
@@ -87,11 +87,11 @@ impl Pause {
     }
 }
 
-/// A thread that is waited for when the node is to stand still.
+/// The registration of a thread that [`Pause::settle`] waits for.
 pub(crate) struct Thread(Arc<Pause>);
 
 impl Thread {
-    /// Blocks the calling thread until the node goes on.
+    /// Blocks the calling thread until the node resumes.
     pub(crate) fn stand_still(&self) {
         let Pause { threads, changed, .. } = &*self.0;
         let mut threads = threads.lock();
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    /// An event loop that counts as fast as it can, and the end of which is the receiver's.
+    /// Starts an event loop that increments a counter. The receiver signals its exit.
     fn counter(pause: &Arc<Pause>) -> (Arc<AtomicUsize>, mpsc::Receiver<()>) {
         let (count, (over, end)) = (Arc::<AtomicUsize>::default(), mpsc::channel());
         let (counted, hold) = (count.clone(), pause.hold());

@@ -1,21 +1,22 @@
-//! Threads and tasks that a node cannot do without: one that panics stops the node, loudly, instead of leaving it without
-//! heartbeats, fetches or ISR changes (Kafka's `FaultHandler`).
+//! Supervision of essential threads and tasks (Kafka's `FaultHandler`). If one panics, the node fails instead
+//! of running on without heartbeats, fetches or ISR changes.
 //!
-//! No panic is caught: it means a broken invariant, after which the state in memory cannot be trusted. The `ottla` program
+//! Panics are not caught: a panic means a broken invariant, so the state in memory cannot be trusted. The
+//! `ottla` program
 //! aborts in its panic hook. A program that embeds a node keeps its own hook, and sees the node fail.
 
 use std::sync::{Arc, LazyLock, Weak};
 
 use crate::lifecycle::Lifecycle;
 
-/// Stops the node when it is dropped by a panic.
+/// A guard that fails the node if it is dropped during a panic.
 pub(crate) struct Supervised {
     life: Weak<Lifecycle>,
     what: &'static str,
 }
 
 impl Supervised {
-    /// Held for as long as `what` runs.
+    /// Creates the guard for the thread or task with this name. Keep it for as long as that runs.
     pub(crate) fn new(life: &Arc<Lifecycle>, what: &'static str) -> Supervised {
         Supervised { life: Arc::downgrade(life), what }
     }
@@ -38,7 +39,7 @@ pub(crate) fn panic_if_requested(what: &str) {
     assert!(REQUESTED.as_deref() != Some(what), "OTTLA_TEST_PANIC={what} is set");
 }
 
-/// Spawns a task that the node cannot do without.
+/// Spawns a task whose panic fails the node.
 pub(crate) fn spawn(
     life: &Arc<Lifecycle>,
     what: &'static str,

@@ -1,5 +1,5 @@
-//! The budget of a node for the bytes of all its topics (`ottla.topics.max.bytes`): above it the oldest segments go,
-//! whichever topic they are of. Only topics lose any that delete by time or size anyway.
+//! Enforces `ottla.topics.max.bytes`, a size limit across all topics of a node, by deleting the oldest
+//! segments. Only topics that already have time or size retention are affected.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -10,10 +10,10 @@ use tracing::{error, info};
 use crate::lifecycle::clock::wall_ms;
 use crate::partition::ReplicaManager;
 
-/// A segment that may go: the time of its newest record, and its bytes.
+/// A deletable segment: its largest timestamp and its size.
 type Segment = (i64, u32);
 
-/// Deletes what is over the budget, if there is one.
+/// Deletes segments until the node is within the limit, if one is set.
 pub(crate) fn keep(replicas: &Arc<ReplicaManager>) {
     let Ok(budget) = u64::try_from(replicas.config().settings().long("ottla.topics.max.bytes")) else {
         return;
@@ -28,12 +28,12 @@ pub(crate) fn keep(replicas: &Arc<ReplicaManager>) {
                 "deleted the oldest {deleted} segments of {partition:?}: the node's topics had {surplus} bytes more than \
                  ottla.topics.max.bytes={budget}"
             ),
-            Err(error) => error!("the oldest segments of {partition:?} stay: {error}"),
+            Err(error) => error!("failed to delete the oldest segments of {partition:?}: {error}"),
         }
     }
 }
 
-/// How many segments of each log go so that `surplus` bytes do: always the oldest of all.
+/// Returns how many segments to delete from each log to free `surplus` bytes, oldest first across all logs.
 fn plan(surplus: u64, logs: &[Vec<Segment>]) -> Vec<usize> {
     let mut counts = vec![0; logs.len()];
     let first = |at: usize, log: &Vec<Segment>| log.first().map(|(time, _)| Reverse((*time, at)));

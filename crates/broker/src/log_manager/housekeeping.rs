@@ -1,4 +1,5 @@
-//! What happens by the clock: retention, checkpoints, flushes, expiry, removal of deleted files; and the last of each at the stop.
+//! Periodic log tasks (retention, checkpoints, flushes, producer id expiration, file deletion), and closing
+//! the logs at shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,24 +15,24 @@ use crate::log_manager::budget;
 use crate::partition::{Partition, ReplicaManager};
 use crate::storage::disk_pool::in_parallel;
 
-/// How often files and directories that wait for their removal are looked at.
+/// The interval for removing deleted files and directories.
 const REMOVAL_MS: u64 = 1_000;
-/// How often partitions that nobody uses give back memory and open files.
+/// The interval at which idle partitions release memory and open files.
 const RELEASE_MS: u64 = 60_000;
 
-/// How often the bytes of all topics are counted, unless retention is looked at more often.
+/// The interval for checking `ottla.topics.max.bytes`, unless the retention check interval is shorter.
 const BUDGET_MS: u64 = 10_000;
 
-/// A job that comes round.
+/// A periodic job.
 struct Round {
     every_ms: u64,
     next: Instant,
     job: fn(&Arc<ReplicaManager>),
-    /// Whether the job waits for a thread, or runs.
+    /// Whether the job is queued or running.
     under_way: Arc<AtomicBool>,
 }
 
-/// Says that the job is through, whatever became of it.
+/// Clears a job's running flag on drop.
 struct UnderWay(Arc<AtomicBool>);
 
 impl Drop for UnderWay {
@@ -70,7 +71,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         let now = Instant::now();
         for round in rounds.iter_mut().filter(|r| r.next <= now) {
             round.next = now + Duration::from_millis(round.every_ms);
-            // A job that takes longer than its period is not heaped up behind itself.
+            // Skip this turn if the previous run has not finished.
             if round.under_way.swap(true, Ordering::AcqRel) {
                 continue;
             }
@@ -87,7 +88,7 @@ fn retention(replicas: &Arc<ReplicaManager>) {
     retention_at(replicas, wall_ms());
 }
 
-/// Deletes what is past its retention at that time.
+/// Applies retention to all partitions as of `now_ms`.
 pub(crate) fn retention_at(replicas: &Arc<ReplicaManager>, now_ms: i64) {
     replicas.partitions().all().iter().for_each(|partition| retain(partition, now_ms));
 }
@@ -98,11 +99,14 @@ fn retain(partition: &Arc<Partition>, now_ms: i64) {
         Ok(segments) => {
             info!("retention deleted {segments} segments of {}-{}", partition.topic(), partition.index())
         }
-        Err(error) => error!("retention of {}-{}: {error}", partition.topic(), partition.index()),
+        Err(error) => {
+            error!("failed to apply retention to {}-{}: {error}", partition.topic(), partition.index())
+        }
     }
 }
 
-/// On disks that run low files go that wait for their removal, and if it `expires` also what is past its retention.
+/// Frees space on disks that run low: removes deleted files without their delay and, if `expires`, applies
+/// retention first.
 pub(crate) fn make_room(replicas: &Arc<ReplicaManager>, expires: bool) {
     let is_low = |at: usize| replicas.dirs()[at].log().level() >= Level::Low;
     if expires {
@@ -160,8 +164,8 @@ fn log_starts(replicas: &Arc<ReplicaManager>) {
     write(replicas, CheckpointKind::LogStart);
 }
 
-/// Writes one kind of checkpoint file in every directory. Where logs are cut meanwhile they are asked again, and in the end the
-/// file is left until the next time.
+/// Writes one kind of checkpoint file in every directory. Retries a few times if a log is truncated
+/// concurrently, then leaves it to the next interval.
 pub(crate) fn write(replicas: &ReplicaManager, kind: CheckpointKind) {
     const TRIES: usize = 3;
     let dirs = replicas.dirs();
@@ -188,18 +192,18 @@ fn entry(partition: &Partition, offset: i64) -> CheckpointEntry {
     CheckpointEntry { topic: partition.shared_topic(), partition: partition.index(), offset }
 }
 
-/// Lets go of every log as it is: the next start recovers it.
+/// Drops every log without closing it. The next startup recovers them.
 pub(crate) fn abandon_all(replicas: &ReplicaManager) {
     replicas.partitions().all().iter().for_each(|partition| partition.abandon());
     unlock_all(replicas);
 }
 
-/// Whoever still has a handle only looks: the next node may have the directories.
+/// Releases the directory locks for the next node. Remaining handles only read.
 fn unlock_all(replicas: &ReplicaManager) {
     replicas.dirs().iter().for_each(|dir| dir.log().unlock());
 }
 
-/// Closes every log, writes the last checkpoints, and marks the directories as closed.
+/// Closes every log, writes the final checkpoints and writes the clean shutdown markers.
 pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
     let online: Vec<_> = replicas.dirs().iter().filter(|dir| dir.is_online()).collect();
     let threads = replicas.config().log.recovery_threads_per_dir.max(1) as usize;
@@ -231,7 +235,7 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
             }
         }
     }
-    // One sync for all logs of a directory; only then may the checkpoints say that everything is there.
+    // Sync once per directory. The checkpoints may be written only after that.
     for (dir, clean) in replicas.dirs().iter().zip(&mut clean) {
         if let Err(error) = dir.log().sync_closed_logs() {
             error!("cannot sync {}: {error}", dir.path().display());
@@ -241,7 +245,7 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
     let kinds = [CheckpointKind::RecoveryPoint, CheckpointKind::HighWatermark, CheckpointKind::LogStart];
     for (kind, entries) in kinds.into_iter().zip(files) {
         for (at, (dir, entries)) in replicas.dirs().iter().zip(entries).enumerate() {
-            // Without its checkpoints a directory is not what a clean start takes it for.
+            // A clean shutdown requires the checkpoints.
             clean[at] &= dir.write_checkpoint(kind, entries, dir.cuts());
         }
     }
@@ -252,7 +256,7 @@ pub(crate) fn close_all(replicas: &ReplicaManager, broker_epoch: i64) {
         if let Err(error) = dir.log().mark_clean_shutdown(broker_epoch) {
             error!("{}: cannot mark the clean shutdown: {error}", dir.path().display());
         } else if let Err(error) = dir.log().write_closed_logs(logs) {
-            warn!("the next start takes longer: {error}");
+            warn!("failed to write the summary of closed logs: {error}; the next startup will be slower");
         }
     }
     // The exit status must show that records may not have reached the disk.

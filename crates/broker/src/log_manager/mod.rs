@@ -1,4 +1,4 @@
-//! What becomes of logs by themselves: retention, checkpoints, compaction (Kafka's `LogManager` and `LogCleaner`).
+//! Background log maintenance: retention, checkpoints and compaction (Kafka's `LogManager` and `LogCleaner`).
 
 pub(crate) mod budget;
 pub(crate) mod cleaner;

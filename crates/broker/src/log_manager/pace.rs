@@ -1,20 +1,20 @@
-//! A limit on bytes a second that several threads share: on what compaction reads and writes
-//! (`log.cleaner.io.max.bytes.per.second`), and on what is copied from one directory to another
+//! A byte-rate throttler that several threads share. It limits compaction
+//! (`log.cleaner.io.max.bytes.per.second`) and moves between log directories
 //! (`replica.alter.log.dirs.io.max.bytes.per.second`).
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// What may be used at once after a rest.
+/// The burst allowance, as time at the full rate.
 const BURST: Duration = Duration::from_millis(300);
-/// The longest sleep between two looks whether to go on, and at which rate.
+/// The longest sleep before the rate and the stop condition are checked again.
 const NAP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Pace(Mutex<Debt>);
 
-/// Bytes that were taken and are not paid for, as of a moment.
+/// The bytes consumed ahead of the rate, as of `at`.
 #[derive(Debug)]
 struct Debt {
     bytes: f64,
@@ -28,8 +28,8 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Takes bytes and waits until all that anybody took is paid for. The limit may change meanwhile. Returns whether to go
-    /// on.
+    /// Consumes `bytes` and blocks until the total is within the rate, which may change meanwhile. Returns
+    /// false if aborted.
     pub(crate) fn take(
         &self,
         bytes: usize,

@@ -1,4 +1,4 @@
-//! The metadata that this node works by and shows to clients (Kafka's `KRaftMetadataCache`).
+//! The current metadata image of this node (Kafka's `KRaftMetadataCache`).
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use ottla_metadata::Image;
 use tokio::sync::watch;
 
-/// The newest image, and who waits for one.
+/// The latest published image, and a channel that signals new ones.
 #[derive(Debug)]
 pub(crate) struct MetadataCache {
     image: ArcSwap<Image>,
@@ -24,14 +24,14 @@ impl MetadataCache {
         self.image.load_full()
     }
 
-    /// Shows a new image to clients.
+    /// Publishes a new image to clients.
     pub(crate) fn show(&self, image: Arc<Image>) {
         let offset = image.provenance.offset;
         self.image.store(image);
         self.offset.send_replace(offset);
     }
 
-    /// Lets those go on who wait for this offset, without showing clients what changed.
+    /// Wakes the tasks that wait for this image's offset, without publishing the image to clients.
     pub(crate) fn withhold(&self, image: &Image) {
         self.offset.send_replace(image.provenance.offset);
     }
@@ -42,7 +42,7 @@ impl MetadataCache {
         offset > self.image.load().provenance.offset
     }
 
-    /// Changes whenever there is a new image; the value is its offset.
+    /// Subscribes to new images. The value is the image's offset.
     pub(crate) fn changes(&self) -> watch::Receiver<i64> {
         self.offset.subscribe()
     }

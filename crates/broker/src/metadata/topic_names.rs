@@ -1,8 +1,8 @@
-//! Which topic names are legal, and which belong to the cluster itself (Kafka's `Topic`).
+//! Topic name validation and the names of internal topics (Kafka's `Topic`).
 
 use ottla_coordinator::CoordinatorShard;
 
-/// The log of the metadata, the one topic that has a quorum.
+/// The KRaft metadata log.
 pub(crate) const METADATA: &str = "__cluster_metadata";
 /// The offsets of consumer groups.
 pub(crate) const OFFSETS: &str = <ottla_groups::Shard as CoordinatorShard>::TOPIC;
@@ -18,7 +18,7 @@ pub(crate) fn is_internal(name: &str) -> bool {
     [OFFSETS, TRANSACTIONS, SHARE].contains(&name)
 }
 
-/// `Err` says why the name is illegal, in Kafka's words.
+/// Validates a topic name. The error messages match Kafka's.
 pub(crate) fn check(name: &str) -> Result<(), String> {
     if name.is_empty() {
         return Err("Topic name is invalid: the empty string is not allowed".into());

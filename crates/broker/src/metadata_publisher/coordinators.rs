@@ -1,4 +1,4 @@
-//! What this node coordinates goes with the leadership of the partitions that it is written to.
+//! Loads and unloads coordinator shards as the leadership of their partitions changes.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::metadata::topic_names;
 use crate::partition::{Partition, ReplicaManager};
 use crate::share::{ShareCoordinator, SharePartitionManager};
 
-/// The coordinators, and what share groups read here.
+/// The coordinators and the share partition manager.
 #[derive(Clone)]
 pub(crate) struct Coordinators {
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -21,16 +21,17 @@ pub(crate) struct Coordinators {
 }
 
 impl Coordinators {
-    /// It is led in another epoch than before: what it coordinates is read.
+    /// Handles a new leader epoch on this node, and loads the partition's coordinator shard if it has one.
     pub(super) fn begin_to_lead(
         &self,
         partition: &Arc<Partition>,
         local: &LocalPartition,
         leader_epoch: i32,
     ) {
-        // Another broker may have led it meanwhile, and given out records: what members did there is read anew.
+        // Another broker may have led it and delivered records meanwhile, so reload the share partition
+        // state.
         self.share.partition_left(local.topic_id, local.index);
-        // A shard is there at once, so that whoever gives it up later finds it.
+        // Create the shard synchronously, so that a later resignation finds it.
         let (index, journal) = (local.index, partition.clone());
         match local.topic.as_ref() {
             topic_names::OFFSETS => {
@@ -55,7 +56,7 @@ impl Coordinators {
         }
     }
 
-    /// A partition is not led here any more, or gone: neither is what it coordinates.
+    /// Unloads the shard and share state of a partition that this node no longer leads.
     pub(super) fn resign(&self, topic: &str, topic_id: Uuid, index: i32) {
         match topic {
             topic_names::OFFSETS => self.groups.resign(index),

@@ -1,4 +1,4 @@
-//! The logs of the partitions that this node has: opened, made, and put into directories.
+//! Opens and creates the logs of this node's partitions, and places them in log directories.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::partition::{OpenError, Partition, Relocation, ReplicaManager};
 use crate::storage::dirs::place;
 use crate::storage::disk_pool::in_parallel;
 
-/// Who opens and makes logs.
+/// Opens and creates local logs.
 #[derive(Clone)]
 pub(crate) struct LocalLogs {
     pub(crate) replicas: Arc<ReplicaManager>,
@@ -25,7 +25,7 @@ pub(crate) struct LocalLogs {
 }
 
 impl LocalLogs {
-    /// Has `act` run on each partition with its role, whose log is opened or made before where it is not at hand.
+    /// Calls `act` for each partition and role, first opening or creating its log if necessary.
     pub(super) fn at_hand(
         &self,
         image: &Arc<Image>,
@@ -48,7 +48,8 @@ impl LocalLogs {
             return;
         }
         let threads = self.replicas.config().log.recovery_threads_per_dir.max(1) as usize;
-        // Those that lie somewhere count before any is made: so a directory that was replaced gets what is missing.
+        // Count existing logs before placing new ones, so that a replaced directory receives the missing
+        // partitions.
         let dirs = self.replicas.dirs();
         fresh.sort_by_cached_key(|(local, ..)| !dirs.iter().any(|dir| dir.holds(&local.topic, local.index)));
         let mut held = self.held_by_dir();
@@ -102,7 +103,7 @@ impl LocalLogs {
                 partition.count_with(self.replicas.traffic().of(local.topic_id));
                 let partition = Arc::new(partition);
                 self.replicas.partitions().insert(partition.clone());
-                // A move that an earlier process began goes on.
+                // Resume a move between log directories that a restart interrupted.
                 for (to, other) in self.replicas.dirs().iter().enumerate().filter(|(to, _)| *to != dir) {
                     if let Some(name) = other.take_copy(&local.topic, local.index) {
                         let ways = (&self.replicas, &self.controller);
@@ -119,7 +120,7 @@ impl LocalLogs {
         }
     }
 
-    /// How many partitions each directory holds.
+    /// Counts the partitions in each directory.
     fn held_by_dir(&self) -> Vec<usize> {
         let mut held = vec![0; self.replicas.dirs().len()];
         for partition in self.replicas.partitions().all() {
@@ -128,7 +129,7 @@ impl LocalLogs {
         held
     }
 
-    /// Partitions on the disk that the metadata does not know are put aside, not deleted (Kafka's stray partitions).
+    /// Renames stray partitions (on disk but not in the metadata) instead of deleting them, as Kafka does.
     pub(crate) fn put_strays_aside(&self) {
         for dir in self.replicas.dirs() {
             for stray in dir.strays() {
@@ -138,13 +139,13 @@ impl LocalLogs {
                         "partition {topic}-{index} in {} is not in the metadata; it was renamed to {aside}",
                         dir.path().display()
                     ),
-                    Err(error) => error!("cannot put stray partition {topic}-{index} aside: {error}"),
+                    Err(error) => error!("failed to rename stray partition {topic}-{index}: {error}"),
                 }
             }
             dir.forget_closed();
             dir.discard_copies();
         }
-        // Of a partition with copies in several directories one counts.
+        // If a partition has future logs in several directories, keep only one.
         self.movers.clear_away(&self.replicas);
     }
 }

@@ -1,4 +1,4 @@
-//! What a running node makes of metadata that speaks of it.
+//! Tests of how a running node applies metadata changes.
 
 use bytes::Bytes;
 use ottla_config::NodeConfig;
@@ -12,7 +12,7 @@ use ottla_protocol::metadata_records::{MetadataRecord, PartitionRecord, Register
 use super::*;
 use crate::node::Node;
 
-/// A node that is broker and controller, alone; its controller has ended, so that nobody but the test says what the metadata are.
+/// Starts a single combined node and stops its controller, so that only the test publishes metadata.
 pub(crate) fn alone(dir: &std::path::Path) -> Arc<Node> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let bootstrap = Bootstrap::formatted(MetadataVersion::LATEST);
@@ -31,7 +31,7 @@ pub(crate) fn alone(dir: &std::path::Path) -> Arc<Node> {
     node
 }
 
-/// A topic whose only partition broker 1 leads, in a life with this id.
+/// Returns a delta with a one-partition topic, led by broker 1 with this incarnation id.
 fn led_by(incarnation_id: Uuid, topic_id: Uuid, leader_epoch: i32) -> Delta {
     let directories = vec![ottla_metadata::image::directory::UNASSIGNED];
     let records: [MetadataRecord; 3] = [
@@ -54,7 +54,8 @@ fn led_by(incarnation_id: Uuid, topic_id: Uuid, leader_epoch: i32) -> Delta {
     delta
 }
 
-/// Its log may have lost what that life wrote: to begin the epoch here would say that it has all of it.
+/// The log may have lost records of the earlier incarnation. Leading in the same epoch would claim that it
+/// has them all.
 #[test]
 fn what_a_former_life_led_is_opened_and_not_led() {
     let dir = tempfile::tempdir().unwrap();

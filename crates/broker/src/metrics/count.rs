@@ -1,4 +1,4 @@
-//! What is counted while the node works: one relaxed addition each, and nothing else on the way.
+//! Counters for the request path. Each update is one relaxed atomic addition.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -9,7 +9,7 @@ use ottla_protocol::{APIS, ApiKey};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Count(AtomicU64);
 
@@ -23,8 +23,8 @@ impl Count {
     }
 }
 
-/// What clients wrote to and read from the partitions of one topic on this node (Kafka's `BrokerTopicMetrics`). Requests
-/// are counted by partition, as in Kafka.
+/// The traffic counters of one topic on this node (Kafka's `BrokerTopicMetrics`). As in Kafka, a request
+/// counts once per partition.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
     pub(crate) messages_in: Count,
@@ -34,24 +34,25 @@ pub(crate) struct TopicTraffic {
     pub(crate) fetch_requests: Count,
     pub(crate) failed_produce_requests: Count,
     pub(crate) failed_fetch_requests: Count,
-    /// Records of this node's followers.
+    /// Bytes sent to followers.
     pub(crate) replication_bytes_out: Count,
-    /// Records of the leaders that this node follows.
+    /// Bytes fetched from leaders.
     pub(crate) replication_bytes_in: Count,
 }
 
-/// The traffic of each topic, as long as a partition of it is here: counts do not begin anew when one of several moves.
+/// The traffic counters of all topics. A topic's counters live as long as any of its partitions is on this
+/// node.
 #[derive(Debug, Default)]
 pub(crate) struct TrafficBook(Mutex<HashMap<Uuid, Weak<TopicTraffic>, RandomState>>);
 
 impl TrafficBook {
-    /// Where the partitions of a topic count.
+    /// Returns a topic's counters, creating them if necessary.
     pub(crate) fn of(&self, topic_id: Uuid) -> Arc<TopicTraffic> {
         let mut book = self.0.lock();
         if let Some(traffic) = book.get(&topic_id).and_then(Weak::upgrade) {
             return traffic;
         }
-        // Topics that are gone leave their entry until then; it is not worth more.
+        // Purge deleted topics only when the map would otherwise grow.
         if book.len() == book.capacity() {
             book.retain(|_, traffic| traffic.strong_count() > 0);
         }
@@ -61,7 +62,7 @@ impl TrafficBook {
     }
 }
 
-/// How many requests of each API came.
+/// Request counts by API.
 #[derive(Debug)]
 pub(crate) struct Requests(Box<[Count]>);
 
@@ -79,7 +80,7 @@ impl Requests {
         }
     }
 
-    /// Those that ever came, by the names of their APIs.
+    /// Returns the name and count of each API that has been used.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let all = APIS.iter().filter_map(|api| Some((api.name, self.0.get(api.key as usize)?.get())));
         all.filter(|(_, count)| *count > 0)

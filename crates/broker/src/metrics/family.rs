@@ -1,22 +1,22 @@
-//! Figures on their way to whoever asks for them.
+//! The types through which [`Node::measure`](crate::Node::measure) reports metrics.
 
-/// What kind of figures a family has.
+/// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FigureKind {
-    /// They only grow, until the node starts anew.
+    /// A value that only increases, until the node restarts.
     Counter,
-    /// They go up and down.
+    /// A value that can rise and fall.
     Gauge,
 }
 
-/// Figures of one name.
+/// A Prometheus metric family: the name, help text and type that a set of samples share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Family {
-    /// The name, with `_total` where it is a counter.
+    /// The metric name. A counter's name ends in `_total`.
     pub name: &'static str,
-    /// One line on what it is.
+    /// A one-line description.
     pub help: &'static str,
-    /// Its kind.
+    /// The metric type.
     pub kind: FigureKind,
 }
 
@@ -28,10 +28,11 @@ pub(crate) const fn counter(name: &'static str, help: &'static str) -> Family {
     Family { name, help, kind: FigureKind::Counter }
 }
 
-/// Where figures go: the family, labels, the value. All figures of a family come one after the other.
+/// A callback that receives one sample: its family, labels and value. The samples of a family are
+/// consecutive.
 pub type Tell<'a> = dyn FnMut(&Family, &[(&str, &str)], f64) + 'a;
 
-/// 1 for what is so.
+/// Converts a boolean to a gauge value of 1 or 0.
 pub(crate) fn yes(is_so: bool) -> f64 {
     f64::from(u8::from(is_so))
 }

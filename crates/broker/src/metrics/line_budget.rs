@@ -1,14 +1,14 @@
-//! How many lines of the log strangers may cause: some at once, then so many a second. What is left out is counted, and
-//! the next line says how many there were, so that a hostile client can neither fill the disk nor go unnoticed.
+//! A token bucket for log lines that clients can trigger. Suppressed lines are counted and reported with the
+//! next line, so that a hostile client can neither fill the disk nor go unnoticed.
 
 use std::fmt;
 
 use parking_lot::Mutex;
 
-/// The most characters of a line that a client may choose.
+/// The limit on client-controlled characters in a log line.
 const LONGEST: usize = 500;
 
-/// A budget of log lines.
+/// A rate limiter for log lines.
 #[derive(Debug)]
 pub(crate) struct LineBudget {
     burst: u32,
@@ -24,7 +24,7 @@ struct State {
     left_out: u64,
 }
 
-/// Leave to write one line. Shown behind the line, it says how many were left out before.
+/// A permit to write one line. Append its `Display` output to the line to report the suppressed ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leave {
     left_out: u64,
@@ -39,7 +39,7 @@ impl fmt::Display for Leave {
     }
 }
 
-/// Text of which a client has chosen parts, as it may stand in a line: not long, and all on one line.
+/// Sanitizes client-controlled text for a log line: truncates it and replaces control characters.
 pub(crate) fn tame(text: &str) -> String {
     let mut tame: String = text
         .chars()
@@ -53,7 +53,7 @@ pub(crate) fn tame(text: &str) -> String {
 }
 
 impl LineBudget {
-    /// `burst` lines at once, and one more every `every_ms`.
+    /// Allows a burst of `burst` lines, then one every `every_ms`.
     pub(crate) fn new(burst: u32, every_ms: i64) -> LineBudget {
         LineBudget {
             burst,
@@ -62,10 +62,10 @@ impl LineBudget {
         }
     }
 
-    /// Asks to write a line now.
+    /// Returns a permit for one line, or `None` if the line must be suppressed.
     pub(crate) fn spend(&self, now_ms: i64) -> Option<Leave> {
         let mut state = self.state.lock();
-        // A clock that was set back starts the count anew.
+        // Restart the refill if the clock went backwards.
         if state.filled_ms == i64::MIN || now_ms < state.filled_ms {
             state.filled_ms = now_ms;
         }

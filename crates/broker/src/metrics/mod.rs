@@ -1,4 +1,4 @@
-//! What is counted and said of what happens here: one relaxed addition where it happens, read when somebody asks.
+//! Metric counters and types, and rate limiting of log lines.
 
 mod count;
 mod family;

@@ -1,4 +1,4 @@
-//! Moves in a running node, one of whose disks is full.
+//! Tests of moves between log directories on a running node with one full disk.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::*;
 use crate::node::Node;
 
-/// The directory that has no room.
+/// The index of the full directory.
 const FULL: usize = 2;
 
 /// A node with three directories and one thread for moves.
@@ -46,7 +46,7 @@ impl Disks {
             dirs.map(|dir| dir.display().to_string()).join(",")
         );
         let node = Node::start(NodeConfig::load("test", text.as_bytes(), &[]).unwrap().config).unwrap();
-        // Nobody but the test says how full they are.
+        // Only the test sets the disk space levels.
         node.services().volumes.stop();
         for (at, dir) in node.services().replicas.dirs().iter().enumerate() {
             dir.log().set_level(if at == FULL { Level::Refuse } else { Level::Plenty });
@@ -54,7 +54,7 @@ impl Disks {
         Disks { node, _temp: temp }
     }
 
-    /// The only partition of a new topic, once the controller knows where it lies.
+    /// Creates a one-partition topic and waits until the controller has recorded its directory.
     fn partition(&self, topic: &str) -> Arc<Partition> {
         let services = self.node.services();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -71,7 +71,7 @@ impl Disks {
         known.and_then(|known| known.directory(1)) == Some(replicas.dirs()[dir].id())
     }
 
-    /// Begins a move; returns where its copy lies.
+    /// Starts a move and returns the future log's path.
     fn begin(&self, partition: &Arc<Partition>, to: usize) -> PathBuf {
         let services = self.node.services();
         let name = PartitionDir::current(partition.topic(), 0).with_kind(DirKind::Future(Uuid::new_v4()));

@@ -1,4 +1,4 @@
-//! The parts of a node: made, joined, and those of a broker started.
+//! Constructs a node's components and starts a broker's background tasks.
 
 use std::sync::{Arc, OnceLock};
 
@@ -32,12 +32,12 @@ use crate::storage::dirs::{Dirs, Volumes};
 use crate::storage::disk_pool::DiskPool;
 use crate::telemetry::ClientTelemetry;
 
-/// Lines of the log that clients may cause at once, and the milliseconds after which there is one more.
+/// The rate limit on log lines that clients can trigger: the burst, and the milliseconds per further line.
 const LINES: (u32, i64) = (200, 1_000);
-/// Threads for what may block on a disk.
+/// The number of threads for blocking disk I/O.
 const DISK_THREADS: usize = 2;
 
-/// The parts of a node, none of which runs yet.
+/// Constructs the node's components.
 pub(super) fn services(
     config: NodeConfig,
     ways: Ways,
@@ -91,7 +91,7 @@ pub(super) fn services(
     })
 }
 
-/// Who makes of the metadata what it means here.
+/// Constructs the metadata publisher.
 pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
     BrokerMetadataPublisher {
         config: services.config.clone(),
@@ -118,7 +118,7 @@ pub(super) fn publisher(services: &Services) -> BrokerMetadataPublisher {
     }
 }
 
-/// What a broker does by itself while it is one of the cluster's.
+/// Starts the background tasks of a broker that has joined the cluster.
 pub(super) fn run_broker(services: &Arc<Services>) {
     let Services { groups, transactions, share_coordinator, replicas, inter_broker, life, .. } = &**services;
     let controller = services.controller();

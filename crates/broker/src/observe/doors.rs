@@ -1,4 +1,4 @@
-//! Where somebody in this process gets into the cluster, who looks at it: the console.
+//! The listeners through which the in-process console connects and authenticates its users.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -13,33 +13,34 @@ use crate::security::principal::java_address;
 use crate::security::{ListenerSecurity, Rules};
 use crate::services::Services;
 
-/// Listeners that are tried for one person.
+/// The most listeners that are tried for one authentication.
 const MOST: usize = 4;
 
-/// A listener where people can prove who they are by a password or a token.
+/// A listener and SASL mechanism with which a console user's password or token can be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Door {
-    /// `host:port`, as clients are told it.
+    /// The advertised `host:port`.
     pub address: String,
-    /// Whether it is one for controllers.
+    /// Whether it is a controller listener.
     pub is_controller: bool,
     /// The SASL mechanism.
     pub mechanism: &'static str,
-    /// What a client's configuration needs besides.
+    /// The other client configuration properties that are needed to connect.
     pub settings: Vec<(String, String)>,
 }
 
 impl Services {
-    /// The listeners for clients that ask for something; of a controller alone, those for controllers.
+    /// Returns the client listeners that use TLS or SASL; on a controller-only node, such controller
+    /// listeners.
     fn guarded(&self) -> impl Iterator<Item = &Arc<ListenerSecurity>> {
         let config = self.config.file();
         let is_ours = |name: &str| config.listeners.is_controller(name) != config.roles.broker;
         self.secured.iter().filter(move |listener| is_ours(&listener.listener.name))
     }
 
-    /// Where a client in this process reaches the node: its first listener for clients, or where it has none, the
-    /// first for controllers. The flag says which. Where a listener asks for something, nobody comes in who cannot give it;
-    /// where none does, an authorizer decides what everybody may see.
+    /// Returns the first plaintext client listener, or else controller listener, and whether it is the
+    /// latter. Returns `None` if any client listener is secured, so that the console cannot bypass
+    /// authentication. Otherwise the authorizer, if any, limits what the anonymous user sees.
     pub(crate) fn way_in(&self) -> Option<(SocketAddr, bool)> {
         if self.asks_people() {
             return None;
@@ -54,13 +55,13 @@ impl Services {
         of(false).or_else(|| of(true))
     }
 
-    /// Whether people have to say who they are, because a listener asks clients for something. Where that is neither a
-    /// password nor a token there are no [doors](Services::doors), and they are told only what is open.
+    /// Returns whether console users must authenticate. If no listener accepts passwords or tokens, they
+    /// cannot, and see only the public pages.
     pub(crate) fn asks_people(&self) -> bool {
         self.guarded().next().is_some()
     }
 
-    /// Where `user` may prove a password: the listeners that know the name, else the first one that takes passwords.
+    /// Returns the listeners that know `user`, or else the first that accepts passwords.
     pub(crate) fn doors(&self, user: &str) -> Vec<Door> {
         let image = self.metadata.image();
         let (mut known, mut other) = (Vec::new(), None);
@@ -85,7 +86,7 @@ impl Services {
         if known.is_empty() { other.into_iter().collect() } else { known }
     }
 
-    /// Where people may show a token: the listeners that check an issuer's signature.
+    /// Returns the listeners that accept signed OAUTHBEARER tokens.
     pub(crate) fn doors_for_tokens(&self) -> Vec<Door> {
         let doors = self.guarded().filter_map(|listener| {
             let rules = listener.now.load();
@@ -94,7 +95,7 @@ impl Services {
         doors.take(MOST).collect()
     }
 
-    /// Whom a token vouches for at one of them.
+    /// Verifies a signed token and returns its user.
     pub(crate) fn holder_of(&self, token: &str) -> Option<String> {
         let holder = |rules: &Rules| Some(signed(rules)?.verify(token, wall_ms()).ok()?.user);
         self.guarded().find_map(|listener| holder(&listener.now.load()))
@@ -109,7 +110,7 @@ impl Services {
         }
     }
 
-    /// A listener's address as the cluster tells it, which is the one that its certificate is for.
+    /// Returns a listener's advertised address, which is the one that its certificate names.
     fn told_address(&self, name: &str) -> String {
         let image = self.metadata.image();
         if let Some(told) = image.broker(self.config.node_id()).and_then(|broker| broker.endpoint(name)) {
@@ -124,7 +125,8 @@ impl Services {
         bound.map(|(_, at)| reachable(*at).to_string()).unwrap_or_default()
     }
 
-    /// Whether ACLs that name hosts give `user` (`None`: the anonymous one) less at `address` than elsewhere.
+    /// Returns whether host-specific ACLs give `user` (`None` for `ANONYMOUS`) fewer permissions at `address`
+    /// than elsewhere.
     pub(crate) fn restricts_host(&self, user: Option<&str>, address: IpAddr) -> bool {
         let Some(authorization) = &self.authorization else { return false };
         let principal = user.map_or_else(Principal::anonymous, Principal::user);
@@ -134,18 +136,19 @@ impl Services {
                 .restricts_host(principal.as_str(), &java_address(address))
     }
 
-    /// By which people with browsers can be sure of the node: the certificate of its first listener with one.
+    /// Returns the console's TLS configuration, from the first listener that has a certificate.
     pub(crate) fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
         self.secured.iter().find_map(|listener| listener.now.load().for_people.clone())
     }
 }
 
-/// How a listener checks tokens, unless everybody can make them: the operations port may be open to more people than it is.
+/// Returns a listener's token verifier, unless it accepts unsecured tokens. Anyone can forge those, and the
+/// operations port may be more exposed than the listener.
 fn signed(rules: &Rules) -> Option<&Bearer> {
     rules.sasl.as_ref()?.bearer.as_ref().filter(|bearer| matches!(bearer, Bearer::Signed(_)))
 }
 
-/// An address that is listened on, as one to connect to.
+/// Replaces a wildcard bind address with the loopback address.
 fn reachable(at: SocketAddr) -> SocketAddr {
     let ip = match at.ip() {
         // An IPv6 listener on all addresses takes IPv4 clients too.

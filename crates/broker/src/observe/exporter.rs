@@ -1,5 +1,5 @@
-//! The cluster under the names of kafka_exporter, as every node knows it from the metadata: dashboards made for it look at
-//! one instance and take it to speak for all. Offsets, which only leaders know, are in [`super::figures`].
+//! Cluster-wide metrics with the names of kafka_exporter. Its dashboards query a single instance, so every
+//! node reports them from its metadata. Offsets, which only leaders know, are in [`super::figures`].
 
 use std::net::Ipv6Addr;
 
@@ -11,7 +11,8 @@ use crate::metrics::{Family, Tell, gauge, yes};
 use crate::services::Services;
 
 impl Services {
-    /// Brokers, topics and partitions of the whole cluster. Where that are too many partitions, those that this node leads.
+    /// Reports the cluster's brokers, topics and partitions. Above [`MOST_PARTITIONS`], reports only the
+    /// partitions that this node leads.
     pub(super) fn tell_cluster(&self, image: &Image, tell: &mut Tell<'_>) {
         const BROKERS: Family = gauge("kafka_brokers", "Number of Brokers in the Kafka Cluster.");
         const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");

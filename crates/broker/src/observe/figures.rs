@@ -1,7 +1,10 @@
-//! The figures of a node under the names that dashboards of Apache Kafka know: those that its JMX exporter's rules for
-//! KRaft make (`kafka_<domain>_<type>_<name>`, meters as `_total`), and our own under `ottla_`. Everything is read when it
-//! is asked for; only what leads or coordinates something tells of it, so that nothing is counted twice when the figures
-//! of all nodes are added. Those of the whole cluster are in [`super::exporter`].
+//! The node's metrics. Names follow the KRaft rules of Apache Kafka's JMX exporter
+//! (`kafka_<domain>_<type>_<name>`, meters as `_total`), so existing dashboards work. Ottla's own metrics
+//! start with `ottla_`.
+//!
+//! Values are read at scrape time. Only the leader or coordinator reports a value, so sums over all nodes
+//! count nothing twice.
+//! Cluster-wide metrics are in [`super::exporter`].
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -13,11 +16,12 @@ use crate::metrics::{Count, Family, Tell, TopicTraffic, counter, gauge, yes};
 use crate::partition::{LedFigures, Partition, PartitionFigures};
 use crate::services::Services;
 
-/// Partitions of which each has figures of its own; a node with more gives their sums and says that it does.
+/// The limit for per-partition metrics. A node with more partitions reports only totals, and a gauge that
+/// shows it.
 pub(super) const MOST_PARTITIONS: usize = 10_000;
 
 impl Services {
-    /// Tells every figure of this node. The figures of a family come one after the other.
+    /// Reports every metric of this node. The samples of a family are consecutive.
     pub(crate) fn measure(&self, tell: &mut Tell<'_>) {
         let image = self.metadata.image();
         self.tell_node(tell);
@@ -39,8 +43,7 @@ impl Services {
             "kafka_server_kafkaserver_brokerstate",
             "State of the node: 1 starting, 2 recovering, 3 running, 6 and 7 stopping.",
         );
-        const REQUESTS: Family =
-            counter("kafka_network_requestmetrics_requests_total", "Requests that came, by API.");
+        const REQUESTS: Family = counter("Requests received, by API.", "Requests that came, by API.");
         const CONNECTIONS: Family = gauge(
             "kafka_server_socket_server_metrics_connection_count",
             "Connections that are open, by listener.",
@@ -74,11 +77,11 @@ impl Services {
         }
         const LEVEL: Family = gauge(
             "ottla_log_directory_full_level",
-            "Of a log directory's disk: 0 has room, 1 runs low, 2 refuses clients' records, 3 holds replicas, too.",
+            "Disk space state of a log directory: 0 ok, 1 low, 2 rejecting produce requests, 3 also pausing replication.",
         );
         const LEFT: Family = gauge(
             "ottla_log_directory_full_in_seconds",
-            "Until clients' records are refused, at the rate of the last minutes; none where the disk does not fill.",
+            "Estimated seconds until produce requests are rejected, at the recent write rate. Absent if the disk is not filling.",
         );
         let disks = self.volumes.standing();
         let each = || {
@@ -108,18 +111,18 @@ impl Services {
         self.cleaners.tell(&self.replicas, tell);
         const SHRINKS: Family = counter(
             "kafka_server_replicamanager_isrshrinks_total",
-            "Times that replicas fell out of sync with partitions led here.",
+            "ISR shrinks of partitions that this node leads.",
         );
         const EXPANDS: Family = counter(
             "kafka_server_replicamanager_isrexpands_total",
-            "Times that replicas came back into sync with partitions led here.",
+            "ISR expansions of partitions that this node leads.",
         );
         let (shrinks, expands) = self.replicas.isr_changes();
         tell(&SHRINKS, &[], shrinks as f64);
         tell(&EXPANDS, &[], expands as f64);
         const LEFT_OUT: Family = gauge(
             "ottla_metrics_partitions_without_figures",
-            "Partitions that have no figures of their own because there are too many.",
+            "Partitions whose per-partition metrics are omitted because the node has too many.",
         );
         let all = held.len() > MOST_PARTITIONS;
         tell(&LEFT_OUT, &[], if all { held.len() as f64 } else { 0.0 });
@@ -129,8 +132,8 @@ impl Services {
         }
     }
 
-    /// The controllers' view of the cluster. As in Kafka every controller tells it; `activecontrollercount` adds up to
-    /// one.
+    /// Reports the controller metrics. As in Kafka, every controller reports them, and
+    /// `activecontrollercount` sums to one.
     fn tell_controller(&self, image: &Image, tell: &mut Tell<'_>) {
         let is_active = self.controller.get().is_some_and(|host| host.is_active());
         let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
@@ -143,19 +146,17 @@ impl Services {
             "kafka_controller_kafkacontroller_activecontrollercount",
             "1 on the active controller, else 0.",
         );
-        const BROKERS: Family =
-            gauge("kafka_controller_kafkacontroller_activebrokercount", "Brokers that serve.");
+        const BROKERS: Family = gauge("Unfenced brokers.", "Brokers that serve.");
         const FENCED: Family =
             gauge("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.");
         const TOPICS: Family =
             gauge("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.");
         const PARTITIONS: Family =
             gauge("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.");
-        const OFFLINE: Family =
-            gauge("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions that nobody leads.");
+        const OFFLINE: Family = gauge("Partitions without a leader.", "Partitions that nobody leads.");
         const IMBALANCED: Family = gauge(
             "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-            "Partitions that another replica leads than the one that should.",
+            "Partitions whose leader is not the preferred replica.",
         );
         tell(&ACTIVE, &[], yes(is_active));
         tell(&BROKERS, &[], (image.brokers.len() - fenced) as f64);
@@ -184,7 +185,7 @@ impl Services {
             gauge("kafka_server_raftmetrics_number_of_voters", "Voters of the metadata quorum.");
         const APPLIED: Family = gauge(
             "kafka_server_brokermetadatametrics_last_applied_record_offset",
-            "Offset up to which this node knows the metadata.",
+            "Last metadata offset that this node has applied.",
         );
         let Some(host) = self.controller.get() else { return };
         let status = host.quorum().status();
@@ -200,7 +201,7 @@ impl Services {
 
 type Held = [(Arc<Partition>, PartitionFigures)];
 
-/// What went in and out, by topic.
+/// Reports the per-topic traffic counters (Kafka's `BrokerTopicMetrics`).
 fn tell_traffic(held: &Held, tell: &mut Tell<'_>) {
     type Read = fn(&TopicTraffic) -> &Count;
     const FAMILIES: &[(Family, Read)] = &[
@@ -272,7 +273,7 @@ fn tell_traffic(held: &Held, tell: &mut Tell<'_>) {
     }
 }
 
-/// What this node leads and follows, in numbers.
+/// Reports the partition counts of Kafka's `ReplicaManager`.
 fn tell_replicas(held: &Held, tell: &mut Tell<'_>) {
     const LEADERS: Family =
         gauge("kafka_server_replicamanager_leadercount", "Partitions that this node leads.");
@@ -280,15 +281,15 @@ fn tell_replicas(held: &Held, tell: &mut Tell<'_>) {
         gauge("kafka_server_replicamanager_partitioncount", "Partitions that this node has a replica of.");
     const UNDER: Family = gauge(
         "kafka_server_replicamanager_underreplicatedpartitions",
-        "Partitions led here of which a replica is missing or behind.",
+        "Under-replicated partitions that this node leads.",
     );
     const UNDER_MIN: Family = gauge(
         "kafka_server_replicamanager_underminisrpartitioncount",
-        "Partitions led here with fewer replicas in sync than min.insync.replicas.",
+        "Partitions that this node leads whose ISR is smaller than min.insync.replicas.",
     );
     const AT_MIN: Family = gauge(
         "kafka_server_replicamanager_atminisrpartitioncount",
-        "Partitions led here with just as many replicas in sync as min.insync.replicas.",
+        "Partitions that this node leads whose ISR size equals min.insync.replicas.",
     );
     let led = || held.iter().filter_map(|(_, figures)| figures.leads);
     tell(&LEADERS, &[], led().count() as f64);
@@ -298,7 +299,7 @@ fn tell_replicas(held: &Held, tell: &mut Tell<'_>) {
     tell(&AT_MIN, &[], led().filter(|leads| leads.is_at_min_isr).count() as f64);
 }
 
-/// The log of every partition that is here.
+/// Reports the log metrics of every local replica.
 fn tell_logs(held: &Held, tell: &mut Tell<'_>) {
     type Read = fn(&PartitionFigures) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
@@ -315,7 +316,7 @@ fn tell_logs(held: &Held, tell: &mut Tell<'_>) {
     }
 }
 
-/// Every partition that this node leads.
+/// Reports the replication metrics of every partition that this node leads.
 fn tell_led(held: &Held, tell: &mut Tell<'_>) {
     type Read = fn(&PartitionFigures, &LedFigures) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
@@ -327,19 +328,18 @@ fn tell_led(held: &Held, tell: &mut Tell<'_>) {
             |_, led| led.in_sync as f64,
         ),
         (
-            gauge("kafka_cluster_partition_underreplicated", "1 where a replica is missing or behind."),
+            gauge("1 if the partition is under-replicated.", "1 where a replica is missing or behind."),
             |_, led| yes(led.is_under_replicated),
         ),
-        (gauge("kafka_cluster_partition_underminisr", "1 where too few replicas are in sync."), |_, led| {
+        (gauge("kafka_cluster_partition_underminisr", "1 if the ISR is below min ISR."), |_, led| {
             yes(led.is_under_min_isr)
         }),
-        (gauge("kafka_cluster_partition_atminisr", "1 where just enough replicas are in sync."), |_, led| {
+        (gauge("kafka_cluster_partition_atminisr", "1 if the ISR is at min ISR."), |_, led| {
             yes(led.is_at_min_isr)
         }),
-        (
-            gauge("kafka_topic_partition_current_offset", "Offset behind the last committed record."),
-            |figures, _| figures.high_watermark as f64,
-        ),
+        (gauge("kafka_topic_partition_current_offset", "High watermark of a partition."), |figures, _| {
+            figures.high_watermark as f64
+        }),
         (gauge("kafka_topic_partition_oldest_offset", "First offset that is kept."), |figures, _| {
             figures.log_start as f64
         }),

@@ -1,7 +1,9 @@
-//! How a node is, as whoever operates it is told: whether it is ready and why not, and what it has counted.
+//! Health checks and monitoring: readiness, metrics, and the listeners that the console authenticates
+//! against.
 //!
-//! The figures live where things happen ([`crate::metrics`]); they are read and given their names when somebody asks
-//! ([`figures`]). Nothing here asks another node.
+//! Counters are updated where the events happen ([`crate::metrics`]). They are read and named at scrape time
+//! ([`figures`]).
+//! Nothing here contacts another node.
 
 mod doors;
 mod exporter;
@@ -18,23 +20,23 @@ use crate::controller::led_by;
 use crate::lifecycle::Phase;
 use crate::services::Services;
 
-/// How a node is at one moment.
+/// A snapshot of a node's health, returned by [`Node::observe`](crate::Node::observe).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observation {
     /// `node.id`.
     pub node_id: i32,
     /// The cluster's id.
     pub cluster_id: String,
-    /// Whether it serves clients.
+    /// Whether `process.roles` includes `broker`.
     pub is_broker: bool,
-    /// Whether it takes part in the quorum.
+    /// Whether `process.roles` includes `controller`.
     pub is_controller: bool,
-    /// Where it is in its life.
+    /// The node's lifecycle state.
     pub phase: Phase,
-    /// Why it is not ready; empty when it is. Never that another broker is missing: a cluster whose nodes wait for each
-    /// other to be ready would never start.
+    /// The reasons why the node is not ready; empty if it is ready. Another broker being down is never a
+    /// reason, because nodes that wait for each other's readiness would never start.
     pub obstacles: Vec<String>,
-    /// What is worth knowing although it may be ready.
+    /// Warnings that do not affect readiness, such as an offline log directory.
     pub notices: Vec<String>,
     /// The leader of the quorum, as far as this node knows.
     pub leader: Option<i32>,
@@ -42,12 +44,12 @@ pub struct Observation {
     pub epoch: i32,
     /// The ids of the voters.
     pub voters: Vec<i32>,
-    /// The offset up to which this node knows the metadata; -1 before it knows any.
+    /// The last metadata offset that this node has applied, or -1 if none.
     pub metadata_offset: i64,
 }
 
 impl Services {
-    /// How this node is. Cheap; asks nobody else.
+    /// Returns the node's health. Cheap, and contacts no other node.
     pub(crate) fn observe(&self) -> Observation {
         let config = self.config.file();
         let image = self.metadata.image();
@@ -82,15 +84,15 @@ impl Services {
         seen
     }
 
-    /// The log directories that failed, at the start or since.
+    /// Returns the log directories that failed at startup or since.
     fn offline_dirs(&self) -> impl Iterator<Item = &Path> {
         let since = self.replicas.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.path());
         self.replicas.failed_dirs().iter().map(|failed| failed.path.as_path()).chain(since)
     }
 }
 
-/// What keeps a node of this phase from being ready. A broker that runs goes on serving what it leads when the quorum
-/// is lost, so that it says so and stays ready; a node that is nothing but a controller is of no use then.
+/// Adds the reasons why the node is not ready. Without a quorum, a running broker still serves its
+/// partitions, so it stays ready with a warning. A controller-only node is not ready then.
 fn judge(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
     match seen.phase {
         Phase::Starting => {
@@ -98,7 +100,7 @@ fn judge(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
         }
         Phase::Recovering => {
             seen.obstacles.push(quorum.unwrap_or_else(|| {
-                "this broker registers with the active controller and opens its logs".to_owned()
+                "this broker is registering with the active controller and opening its logs".to_owned()
             }));
         }
         Phase::Running => {
@@ -106,7 +108,7 @@ fn judge(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
                 seen.notices.extend(quorum);
                 if is_fenced {
                     seen.obstacles.push(
-                        "this broker is fenced: the active controller does not hear its heartbeats"
+                        "this broker is fenced: the active controller is not receiving its heartbeats"
                             .to_owned(),
                     );
                 }
@@ -114,8 +116,8 @@ fn judge(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
                 seen.obstacles.extend(quorum);
             }
         }
-        Phase::Leaving => seen.obstacles.push("this node hands over what it leads, to stop".to_owned()),
-        Phase::Stopping => seen.obstacles.push("this node stops".to_owned()),
+        Phase::Leaving => seen.obstacles.push("controlled shutdown is in progress".to_owned()),
+        Phase::Stopping => seen.obstacles.push("this node is shutting down".to_owned()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! How share groups stand in the partitions that this node leads: what their members have, for how long, and how often records were handed
-//! out.
+//! Share group metrics for the partitions that this node leads: in-flight records, their age and delivery
+//! counts.
 
 use ottla_client::in_flight::Records;
 use ottla_metadata::Image;
@@ -15,26 +15,29 @@ const FAMILIES: [(Family, Read); 4] = [
     (
         gauge(
             "kafka_server_sharepartitionmetrics_inflightmessagecount",
-            "Records of a partition that members of a share group have.",
+            "Records of a partition that members of a share group have acquired.",
         ),
         |figures| of_members(figures).count as f64,
     ),
     (
         gauge(
             "ottla_share_group_oldest_in_flight_seconds",
-            "How long a member has had the oldest of them; renewed ones count anew.",
+            "Age of the oldest acquired record. Renewing a lock resets it.",
         ),
         |figures| of_members(figures).oldest_ms as f64 / 1000.0,
     ),
     (
         gauge(
             "ottla_share_group_most_deliveries",
-            "How often the record was handed out that came most often, of those that are not done with.",
+            "Highest delivery count among the records that are still in flight.",
         ),
         |figures| f64::from(figures.held.values().copied().sum::<Records>().most_deliveries),
     ),
     (
-        gauge("ottla_share_group_start_offset", "The first record that a share group is not done with."),
+        gauge(
+            "ottla_share_group_start_offset",
+            "Share-partition start offset: the first record that is not yet completed.",
+        ),
         |figures| figures.start_offset as f64,
     ),
 ];
@@ -44,7 +47,7 @@ fn of_members(figures: &ShareFigures) -> Records {
 }
 
 impl Services {
-    /// Tells of each partition that a share group reads here; of none, where there are too many.
+    /// Reports the metrics of each share partition, or nothing if there are more than [`MOST_PARTITIONS`].
     pub(super) fn tell_shares(&self, image: &Image, tell: &mut Tell<'_>) {
         let mut all = self.share.figures(None);
         if all.len() > MOST_PARTITIONS {

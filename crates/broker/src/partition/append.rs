@@ -1,4 +1,4 @@
-//! Appending to a partition that this node leads, and making durable what was appended.
+//! Appends to a leader replica, and flushes its log.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 
 use super::{AppendRefusal, Partition, State, Tools, TransactionCheck};
 
-/// What an append has done.
+/// The result of a leader append.
 pub(crate) struct Appended {
     done: ottla_replica::Appended,
-    /// What the answer has to wait for, when the topic asks for a flush before it.
+    /// The flush that the response must wait for, if the topic's flush policy requires one.
     pub(crate) durable: Option<Durable>,
 }
 
@@ -26,18 +26,19 @@ impl Deref for Appended {
     }
 }
 
-/// A flush that an answer waits for.
+/// A pending flush.
 pub(crate) struct Durable(oneshot::Receiver<bool>);
 
 impl Durable {
-    /// Whether the flush succeeded.
+    /// Waits for the flush and returns whether it succeeded.
     pub(crate) async fn flushed(self) -> bool {
         self.0.await.unwrap_or(false)
     }
 }
 
 impl Partition {
-    /// Appends what a client's produce request carries for this partition. `check` sees the batch's header first.
+    /// Validates and appends the records of a Produce request. `check` may reject the batch by its header
+    /// first.
     pub(crate) fn append_produced(
         self: &Arc<Self>,
         records: &[u8],
@@ -55,11 +56,11 @@ impl Partition {
             }
             rules
         };
-        // What cannot be parsed is refused below, with its reason.
+        // A malformed header is rejected below, with the reason.
         if let Ok(header) = BatchHeader::parse(records) {
             check(&header)?;
         }
-        // Checked outside of the lock: other producers append meanwhile.
+        // Validate outside the lock, so that other producers can append concurrently.
         rules.accept(records, now_ms, tools, |accepted| {
             let mut state = self.state.lock();
             let appended =
@@ -72,8 +73,9 @@ impl Partition {
         })
     }
 
-    /// Begins to verify a producer's transaction (KIP-890): the guard goes with the append once the transaction coordinator
-    /// has confirmed the transaction. `None` if the transaction is open here already.
+    /// Starts transaction verification for a producer (KIP-890). Pass the guard to the append once the
+    /// transaction coordinator has confirmed the transaction. Returns `None` if the transaction is already
+    /// open in this partition.
     pub(crate) fn begin_verification(
         &self,
         producer: (i64, i16),
@@ -86,8 +88,8 @@ impl Partition {
         })
     }
 
-    /// Appends a batch of this node's own making (coordinator records, markers): in this epoch only, or whenever this node
-    /// leads.
+    /// Appends a batch that the broker built itself: coordinator records or a transaction marker. With
+    /// `leader_epoch`, fails unless this node leads in exactly that epoch.
     pub(crate) fn append_own(
         self: &Arc<Self>,
         batch: &[u8],
@@ -102,7 +104,7 @@ impl Partition {
         Ok(self.appended(state, done))
     }
 
-    /// Has flushed what is to be, and lets everybody know.
+    /// Starts a flush if one is due, then releases the lock and dispatches the append's effects.
     fn appended(
         self: &Arc<Self>,
         mut state: MutexGuard<'_, State>,
@@ -125,7 +127,8 @@ impl Partition {
         self.act(|replica, around| replica.flushed(flushed, around));
     }
 
-    /// Hands the log's unflushed files to the directory's flusher; one round of fsyncs serves many partitions.
+    /// Submits the log's unflushed files to the directory's flusher, which batches the fsyncs of many
+    /// partitions.
     pub(super) fn flush_soon(self: &Arc<Self>, state: &mut State) -> Durable {
         let (done, durable) = oneshot::channel();
         let work = match state.replica.log_mut().map_or(Ok(None), |log| log.flush_work()) {

@@ -1,4 +1,4 @@
-//! The node as a partition's replica sees it.
+//! The broker's implementation of the replica's [`Host`] interface.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use crate::lifecycle::clock::wall_ms;
 use crate::quota::replication;
 use crate::storage::dirs::Dir;
 
-/// What [`Partition::call`] lends to a replica.
+/// The clock, broker states and checkpoints that [`Partition::call`] passes to a replica.
 pub(super) struct Around<'a> {
     pub(super) partition: &'a Partition,
     pub(super) dir: &'a Dir,
-    /// Whether what is sent to other replicas is measured, and may have to wait.
+    /// Whether the leader replication quota applies to this call.
     pub(super) is_throttled: bool,
 }
 
@@ -72,13 +72,15 @@ impl Host for Around<'_> {
 }
 
 impl Partition {
-    /// Whether what is sent of this partition to other replicas is throttled.
+    /// Returns whether the leader replication quota applies to this partition
+    /// (`leader.replication.throttled.replicas`).
     pub(super) fn is_sending_throttled(&self, state: &State) -> bool {
         let list = &state.replica.config().leader_throttled;
         self.brokers.sending.is_on() && replication::names(list, self.index, self.brokers.own())
     }
 
-    /// Whether what is fetched of it is.
+    /// Returns whether the follower replication quota applies to this partition
+    /// (`follower.replication.throttled.replicas`).
     pub(super) fn is_fetch_throttled(&self, state: &State) -> bool {
         let list = &state.replica.config().follower_throttled;
         self.brokers.fetching.is_on() && replication::names(list, self.index, self.brokers.own())

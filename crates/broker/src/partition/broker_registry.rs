@@ -1,5 +1,5 @@
-//! What a partition has to know of the rest of the cluster: who the other brokers are, and where to say that the
-//! in-sync replicas should change.
+//! State that all partitions share: the registered brokers, the AlterPartition queue, the fetcher queues and
+//! the replication quotas.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ struct RegisteredBroker {
     rack: Option<Arc<str>>,
 }
 
-/// The cluster around this node's partitions, shared by all of them.
+/// The cluster state that all of this node's partitions share.
 #[derive(Debug)]
 pub(crate) struct BrokerRegistry {
     own: BrokerId,
@@ -33,22 +33,22 @@ pub(crate) struct BrokerRegistry {
     fetch_backoff_ms: i64,
     clock: Instant,
     brokers: ArcSwap<HashMap<BrokerId, RegisteredBroker>>,
-    /// Changes of in-sync replicas that wait for their turn at the controller.
+    /// ISR changes that are waiting to be sent to the controller.
     proposals: Mutex<Vec<Proposed>>,
     proposed: Notify,
     /// The queues of the replica fetchers; none while there are no fetchers.
     queues: ArcSwap<Vec<Arc<FetchQueue>>>,
-    /// How fast throttled replicas are sent to others, and fetched from them.
+    /// The leader and follower replication quotas.
     pub(crate) sending: Throttle,
     pub(crate) fetching: Throttle,
-    /// Whether records of a transaction are taken only when its coordinator knows of it
-    /// (`transaction.partition.verification.enable`).
+    /// `transaction.partition.verification.enable`: accept transactional records only if the coordinator
+    /// confirms the transaction.
     verifies_transactions: AtomicBool,
-    /// When each broker fetched last as a replica, whatever it fetched.
+    /// The time of each broker's last follower fetch, for any partition.
     heard: ArcSwap<HashMap<BrokerId, AtomicI64>>,
 }
 
-/// A change of the in-sync replicas that a partition asks for.
+/// An ISR shrink or expansion that a partition leader proposes.
 #[derive(Debug)]
 pub(crate) struct Proposed {
     pub(crate) partition: Arc<Partition>,
@@ -56,7 +56,7 @@ pub(crate) struct Proposed {
 }
 
 impl BrokerRegistry {
-    /// No broker is known yet.
+    /// Creates a registry with no brokers.
     pub(crate) fn of(config: &NodeConfig) -> Arc<BrokerRegistry> {
         let (replication, settings) = (&config.replication, config.settings());
         let windows = (
@@ -69,8 +69,8 @@ impl BrokerRegistry {
         brokers
     }
 
-    /// As [`BrokerRegistry::of`]. Times are `replica.lag.time.max.ms` and `replica.fetch.backoff.ms`.
-    /// `windows` is what replication throttles are measured by.
+    /// Creates a registry from `replica.lag.time.max.ms`, `replica.fetch.backoff.ms` and the replication
+    /// quota's `windows` (count, seconds each).
     pub(crate) fn new(
         own: BrokerId,
         lag_time_max_ms: i64,
@@ -101,7 +101,7 @@ impl BrokerRegistry {
         self.verifies_transactions.store(verifies, Ordering::Relaxed);
     }
 
-    /// This broker.
+    /// Returns this broker's id.
     pub(crate) fn own(&self) -> BrokerId {
         self.own
     }
@@ -114,12 +114,12 @@ impl BrokerRegistry {
         self.fetch_backoff_ms
     }
 
-    /// Milliseconds on a clock that only goes forward.
+    /// Returns the monotonic time in milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
         self.clock.elapsed().as_millis() as i64
     }
 
-    /// The brokers of a new image.
+    /// Updates the brokers from a new metadata image.
     pub(crate) fn take(&self, image: &Image) {
         let brokers = image.brokers.iter().map(|(id, known)| {
             let broker = Broker {
@@ -141,25 +141,24 @@ impl BrokerRegistry {
         }
     }
 
-    /// The rack of a broker.
     pub(crate) fn rack(&self, id: BrokerId) -> Option<Arc<str>> {
         self.brokers.load().get(&id).and_then(|known| known.rack.clone())
     }
 
-    /// A broker fetches as a replica.
+    /// Records a follower fetch from broker `id`.
     pub(crate) fn heard(&self, id: BrokerId) {
         if let Some(at) = self.heard.load().get(&id) {
             at.store(self.now_ms(), Ordering::Relaxed);
         }
     }
 
-    /// Hands a change of the in-sync replicas to whoever tells the controller.
+    /// Queues an ISR change for the next AlterPartition request.
     pub(crate) fn propose(&self, partition: Arc<Partition>, proposal: Proposal) {
         self.proposals.lock().push(Proposed { partition, proposal });
         self.proposed.notify_one();
     }
 
-    /// Waits for changes to propose; all that there are.
+    /// Waits for ISR changes and takes all that are queued.
     pub(crate) async fn proposals(&self) -> Vec<Proposed> {
         loop {
             let proposals = std::mem::take(&mut *self.proposals.lock());
@@ -170,7 +169,7 @@ impl BrokerRegistry {
         }
     }
 
-    /// Tells its fetcher that a partition follows somebody else, or nobody any more.
+    /// Notifies the partition's fetcher thread that its leader or fetch state has changed.
     pub(crate) fn followers_changed(&self, partition: &Arc<Partition>) {
         let queues = self.queues.load();
         if !queues.is_empty() {
@@ -179,7 +178,7 @@ impl BrokerRegistry {
         }
     }
 
-    /// There are other fetchers: one for each queue.
+    /// Replaces the fetcher queues, one per fetcher thread.
     pub(crate) fn set_queues(&self, queues: Vec<Arc<FetchQueue>>) {
         self.queues.store(Arc::new(queues));
     }

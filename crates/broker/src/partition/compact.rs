@@ -1,7 +1,8 @@
-//! Compaction of one partition: its lock is held for moments only.
+//! Log compaction of one partition. The partition lock is held only briefly.
 //!
-//! A partition that moves to another directory is not compacted: its copy may have a record already, and would never get the
-//! tombstone or the marker that goes with it.
+//! A partition that is moving to another log directory is not compacted: the future log may already contain a
+//! record, and would
+//! never receive the tombstone or transaction marker that belongs to it.
 
 use std::sync::Arc;
 
@@ -13,11 +14,11 @@ use crate::lifecycle::clock::wall_ms;
 use crate::metadata::topic_names;
 use crate::storage::dirs::Dir;
 
-/// From this size on the coordinators' own logs are compacted without waiting for `segment.bytes`, so that a group that
-/// commits for weeks costs no more than its offsets.
+/// The size at which coordinator logs are compacted without waiting for `segment.bytes`. This keeps the log
+/// of a group that commits for weeks close to the size of its offsets.
 const COORDINATORS_BYTES: u32 = 1 << 20;
 
-/// A partition in the directory where its compaction began, and who writes the checkpoints of all directories.
+/// The cleaner's access to a partition, valid while the partition stays in `dir`.
 struct Held<'a> {
     partition: &'a Partition,
     dir: Arc<Dir>,
@@ -27,7 +28,7 @@ struct Held<'a> {
 impl Holder for Held<'_> {
     fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let mut state = self.partition.state.lock();
-        // In another directory lies another log of the same records.
+        // After a move the replica has a different log, so stop.
         let stays = Arc::ptr_eq(&state.dir, &self.dir) && state.relocation.is_none();
         stays.then(|| act(&mut state.replica))
     }
@@ -46,13 +47,13 @@ impl Holder for Held<'_> {
 }
 
 impl Partition {
-    /// Whether its topic is compacted, and it is there and does not move.
+    /// Returns whether the partition is open, has a compacting cleanup policy and is not moving.
     pub(crate) fn is_compacted(&self) -> bool {
         let state = self.state.lock();
         state.replica.is_compacted() && state.relocation.is_none()
     }
 
-    /// How much there is to compact; nothing where the topic is not compacted, or while it moves.
+    /// Returns the compaction backlog, or `None` if the topic is not compacted or the partition is moving.
     pub(crate) fn backlog(&self, now_ms: i64) -> Result<Option<Backlog>, Error> {
         let is_coordinators = [topic_names::OFFSETS, topic_names::TRANSACTIONS].contains(&&*self.topic);
         let mut state = self.state.lock();
@@ -62,7 +63,7 @@ impl Partition {
         state.replica.backlog(is_coordinators.then_some(COORDINATORS_BYTES), now_ms)
     }
 
-    /// Compacts it, as long as `pace` lets it. `None` if that ended it, or there was nothing to do.
+    /// Compacts the partition. Returns `None` if `pace` aborted the run or there was nothing to do.
     pub(crate) fn compact(
         &self,
         tools: &mut Compactor,

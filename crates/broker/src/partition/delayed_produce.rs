@@ -1,4 +1,5 @@
-//! Answers to producers that are not there yet (Kafka's `DelayedProduce`).
+//! Produce responses that wait for a flush or for replication (Kafka's `DelayedProduce` in the produce
+//! purgatory).
 
 use std::sync::Arc;
 
@@ -8,16 +9,16 @@ use tokio::time::{Instant, timeout_at};
 use crate::partition::wait::Parked;
 use crate::partition::{Appended, Durable, Partition};
 
-/// What an answer waits for: that the records are on the disk, that all in-sync replicas have them.
+/// One partition's pending acknowledgement: a flush, replication to the ISR (`acks=all`), or both.
 pub(crate) struct DelayedProduce {
-    /// The topic and the partition in the response.
+    /// The indexes of the topic and the partition in the response.
     pub(crate) place: (usize, usize),
     durable: Option<Durable>,
     replicated: Option<(Arc<Partition>, i32, i64)>,
 }
 
 impl DelayedProduce {
-    /// `None` when there is nothing to wait for.
+    /// Returns `None` if the append can be acknowledged immediately.
     pub(crate) fn of(
         (partition, done): (Arc<Partition>, Appended),
         acks: i16,

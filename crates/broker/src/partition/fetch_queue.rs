@@ -1,4 +1,4 @@
-//! Partitions on their way to a replica fetcher.
+//! The queue through which partitions notify a replica fetcher thread.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use crate::partition::Partition;
 
-/// The partitions of one thread that follow somebody else than before, or nobody any more.
+/// One fetcher thread's partitions whose leader or fetch state has changed.
 #[derive(Debug, Default)]
 pub(crate) struct FetchQueue {
     moved: Mutex<Vec<Arc<Partition>>>,
@@ -15,13 +15,13 @@ pub(crate) struct FetchQueue {
 }
 
 impl FetchQueue {
-    /// Puts a partition to the others; which it follows is looked up when its turn comes.
+    /// Queues a partition. Its leader is looked up when it is dequeued.
     pub(crate) fn push(&self, partition: Arc<Partition>) {
         self.moved.lock().push(partition);
         self.any.notify_one();
     }
 
-    /// Waits for partitions; all that there are.
+    /// Waits for partitions and takes all that are queued.
     pub(crate) async fn take(&self) -> Vec<Arc<Partition>> {
         loop {
             let moved = std::mem::take(&mut *self.moved.lock());

@@ -1,4 +1,5 @@
-//! Following: what the fetcher asks the leader, and what it brings back.
+//! The follower side of a partition: builds requests for the replica fetcher and applies the leader's
+//! responses.
 
 use std::sync::Arc;
 
@@ -10,16 +11,16 @@ use ottla_replication::follower::{Fetch, OffsetQuery};
 use super::{Partition, Question, State};
 use crate::metadata::topic_names;
 
-/// How long a replica rests whose throttle is exceeded.
+/// The fetch backoff while the follower replication quota is exceeded.
 const THROTTLED_MS: i64 = 100;
-/// How long a replica rests whose disk is full.
+/// The fetch backoff while the disk is full.
 const HELD_MS: i64 = 1_000;
 
 impl Partition {
-    /// What to ask the leader now. Cuts the own log first where that is due.
+    /// Returns the next request for the leader. Truncates the local log first if necessary.
     pub(crate) fn question(self: &Arc<Self>) -> Question {
         let mut state = self.state.lock();
-        // Who fetches is in sync sooner or later, and would be waited for.
+        // An offline replica must not fetch: it would join the ISR, and the leader would wait for it.
         if !state.dir.is_online() {
             return Question::Nothing;
         }
@@ -32,15 +33,16 @@ impl Partition {
         rest_ms.map_or(question, |rest_ms| Question::Wait { until_ms: self.brokers.now_ms() + rest_ms })
     }
 
-    /// How long it is not to fetch, if that has a reason here.
+    /// Returns how long to pause fetching because of a full disk or the replication quota.
     fn rest_ms(&self, state: &mut State, leader_epoch: i32) -> Option<i64> {
-        // One that has everything goes on to say so: else nobody could read on what the full disks have in common.
+        // On a full disk, keep fetching until the leader returns records. A caught-up follower must report
+        // its offset, or the high watermark could not cover the records that all replicas already have.
         match self.is_held(state) {
             true if state.held_in == Some(leader_epoch) => return Some(HELD_MS),
             true => {}
             false => state.held_in = None,
         }
-        // A replica that has everything is in sync, or soon will be.
+        // A caught-up replica is in the ISR, or soon will be, so it is not throttled.
         let is_behind =
             || state.replica.follower().is_some_and(|follower| follower.lag().is_none_or(|lag| lag > 0));
         let is_held = self.is_fetch_throttled(state)
@@ -49,13 +51,13 @@ impl Partition {
         is_held.then_some(THROTTLED_MS)
     }
 
-    /// Whether its disk has no room for records of other replicas. What coordinators write is little, and they cannot do
-    /// without it.
+    /// Returns whether the disk is too full for replication. Internal topics are exempt: they are small, and
+    /// the coordinators depend on them.
     fn is_held(&self, state: &State) -> bool {
         state.dir.log().level() == Level::Hold && !topic_names::is_internal(&self.topic)
     }
 
-    /// The leader's answer to a fetch: an error, the place where the logs part, or records.
+    /// Applies the leader's Fetch response: an error, a diverging epoch or records.
     pub(crate) fn fetched(self: &Arc<Self>, asked: &Fetch, answer: Result<Fetched<'_>, ErrorCode>) {
         let mut state = self.state.lock();
         if self.is_fetch_throttled(&state) {
@@ -75,7 +77,7 @@ impl Partition {
         self.traffic.replication_bytes_in.add(bytes as u64);
     }
 
-    /// The leader's answer to the question where its log begins or ends.
+    /// Applies the leader's ListOffsets response.
     pub(crate) fn offset_answered(self: &Arc<Self>, asked: &OffsetQuery, answer: Result<i64, ErrorCode>) {
         self.act(|replica, around| replica.offset_answered(asked, answer, around));
     }

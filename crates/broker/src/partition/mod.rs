@@ -1,7 +1,9 @@
-//! One partition of this node: its replica behind a lock, and who is woken when it moves.
+//! A local partition (Kafka's `Partition`): a replica behind a lock, and the requests that wait on it.
 //!
-//! What a partition does is decided in `ottla-replica`, which the simulator runs, too. Here each call takes the lock
-//! ([`Partition::act`]), and what came of it goes to whom it concerns: requests that wait, the fetcher, the controller.
+//! The replication logic is in `ottla-replica`, which the simulator also runs. This module takes the lock for
+//! each call
+//! ([`Partition::act`]) and dispatches the effects to delayed requests, the replica fetcher and the
+//! controller.
 
 mod append;
 mod around;
@@ -45,23 +47,23 @@ use crate::partition::wait::Waiters;
 use crate::storage::dirs::Dir;
 use around::Around;
 
-/// A partition that this node holds.
+/// A partition that has a replica on this node.
 pub(crate) struct Partition {
     topic: Arc<str>,
     topic_id: Uuid,
     index: i32,
-    /// Which of the node's directories it lies in.
+    /// The index of its log directory.
     dir: AtomicUsize,
     state: Mutex<State>,
     waiters: Waiters,
     brokers: Arc<BrokerRegistry>,
-    /// The high watermark, to be read without the lock.
+    /// A copy of the high watermark that can be read without the lock.
     high_watermark: AtomicI64,
-    /// What clients write and read, counted with the topic's other partitions.
+    /// The traffic counters, shared with the topic's other partitions.
     traffic: Arc<TopicTraffic>,
 }
 
-/// What a partition comes to at one moment.
+/// A snapshot of a partition's metrics.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PartitionFigures {
     pub(crate) log_start: i64,
@@ -69,11 +71,11 @@ pub(crate) struct PartitionFigures {
     pub(crate) high_watermark: i64,
     pub(crate) size_bytes: u64,
     pub(crate) segments: usize,
-    /// What its leader knows, where that is this node.
+    /// Present if this node is the leader.
     pub(crate) leads: Option<LedFigures>,
 }
 
-/// What the leader of a partition knows of its replicas.
+/// The replication metrics of a partition leader.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LedFigures {
     pub(crate) replicas: usize,
@@ -85,11 +87,11 @@ pub(crate) struct LedFigures {
 
 struct State {
     replica: Replica,
-    /// The directory that the log lies in.
+    /// The log directory.
     dir: Arc<Dir>,
-    /// The move to another one that is under way.
+    /// The move to another log directory, if one is in progress.
     relocation: Option<Arc<Relocation>>,
-    /// The leader epoch in which there were records for it that its disk had no room for.
+    /// The leader epoch in which fetched records were dropped because the disk was full.
     held_in: Option<i32>,
 }
 
@@ -98,7 +100,7 @@ impl Partition {
         &self.topic
     }
 
-    /// The topic's name, for who keeps it.
+    /// Returns the topic name without copying it.
     pub(crate) fn shared_topic(&self) -> Arc<str> {
         self.topic.clone()
     }
@@ -115,12 +117,12 @@ impl Partition {
         self.dir.load(Ordering::Acquire)
     }
 
-    /// What is counted of this partition's topic.
+    /// Returns the topic's traffic counters.
     pub(crate) fn traffic(&self) -> &Arc<TopicTraffic> {
         &self.traffic
     }
 
-    /// Counts with the topic's other partitions from now on.
+    /// Shares the topic's traffic counters with this partition.
     pub(crate) fn count_with(&mut self, traffic: Arc<TopicTraffic>) {
         self.traffic = traffic;
     }
@@ -129,12 +131,12 @@ impl Partition {
         &self.waiters
     }
 
-    /// The offset below which everything is committed.
+    /// Returns the high watermark without taking the lock.
     pub(crate) fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// Calls the replica under the lock, and lets everybody know what came of it.
+    /// Calls the replica under the lock, then dispatches its effects.
     fn act<R>(self: &Arc<Self>, act: impl FnOnce(&mut Replica, &Around<'_>) -> R) -> R {
         let mut state = self.state.lock();
         let done = self.call(&mut state, act);
@@ -142,13 +144,14 @@ impl Partition {
         done
     }
 
-    /// Calls the replica; [`Partition::settle`] follows.
+    /// Calls the replica. If that can produce effects, call [`Partition::settle`] afterwards.
     fn call<R>(&self, state: &mut State, act: impl FnOnce(&mut Replica, &Around<'_>) -> R) -> R {
         let State { replica, dir, .. } = state;
         act(replica, &Around { partition: self, dir, is_throttled: false })
     }
 
-    /// Gives the lock back, and brings what the replica did to whom it concerns.
+    /// Releases the lock and dispatches the replica's effects: high watermark, ISR change, segment flush and
+    /// wake-ups.
     fn settle(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let effects = state.replica.take_effects();
         if let Some(high_watermark) = effects.high_watermark {
@@ -171,12 +174,12 @@ impl Partition {
         }
     }
 
-    /// Gives the partition another configuration.
+    /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.configure(config, around));
     }
 
-    /// What its log and its replicas come to; nothing once it is closed.
+    /// Returns the partition's metrics, or `None` once it is closed.
     pub(crate) fn figures(&self) -> Option<PartitionFigures> {
         let state = self.state.lock();
         let log = state.replica.log()?;

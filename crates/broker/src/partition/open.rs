@@ -1,4 +1,4 @@
-//! Opening a partition's log, or making it.
+//! Opens or creates a partition's log.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dirs::Dir;
 
-/// Why a partition cannot be opened.
+/// A failure to open a partition's log.
 #[derive(Debug)]
 pub(crate) struct OpenError {
     pub(crate) path: PathBuf,
@@ -24,7 +24,7 @@ pub(crate) struct OpenError {
 }
 
 impl Partition {
-    /// Opens the partition's log in `dir`, which is the node's directory number `number`; makes it when it is new.
+    /// Opens or creates the partition's log in `dir`, whose index among the log directories is `number`.
     #[allow(clippy::too_many_arguments)]
     pub(crate) fn open(
         dir: &Arc<Dir>,
@@ -45,7 +45,7 @@ impl Partition {
         let said = dir.take_checkpointed(topic, index);
         let found = match was_held {
             true => Some(said),
-            // Nothing is said of a copy that takes the place of its original.
+            // A promoted future log has no checkpoints.
             false => dir.promote(topic, index).map_err(refused)?.then(Checkpoints::default),
         };
         let closed = dir.closed();
@@ -62,7 +62,7 @@ impl Partition {
         let (log, report) = loop {
             match opening.open().map_err(refused)? {
                 Opened::Log(log, report) => break (*log, report),
-                // The topic was deleted and made anew while this node was away.
+                // The topic was deleted and recreated while this node was down.
                 Opened::OfAnother { topic_id: other } => {
                     let aside = dir.put_aside(&name).map_err(refused)?;
                     warn!(
@@ -81,7 +81,7 @@ impl Partition {
         }
         if !dir.clean && report.bytes_checked > 0 {
             info!(
-                "[UnifiedLog partition={topic}-{index}] checked {} bytes after an unclean stop, log end offset {}",
+                "[UnifiedLog partition={topic}-{index}] checked {} bytes after an unclean shutdown, log end offset {}",
                 report.bytes_checked,
                 log.log_end()
             );

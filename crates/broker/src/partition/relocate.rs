@@ -1,5 +1,5 @@
-//! Moving a partition to another directory of this node: a copy grows there until it has everything, and takes the
-//! place of the log. Who leads, who follows and who reads notices nothing.
+//! Moves a partition to another log directory (AlterReplicaLogDirs). A copy, Kafka's future log, catches up
+//! there and then replaces the current log. Leaders, followers and clients do not notice.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -15,15 +15,15 @@ use super::Partition;
 use crate::lifecycle::clock::wall_ms;
 use crate::storage::dirs::Dir;
 
-/// A move under way.
+/// A move between log directories that is in progress.
 #[derive(Debug)]
 pub(crate) struct Relocation {
-    /// The number of the directory it goes to.
+    /// The index of the destination directory.
     pub(crate) to: usize,
-    /// What the copy is called until it is the partition.
+    /// The name of the future log's directory.
     pub(crate) name: PartitionDir,
     is_cancelled: AtomicBool,
-    /// Whether the controller takes the replica to lie there already.
+    /// Whether the controller may already have recorded the destination (AssignReplicasToDirs).
     is_assigned: AtomicBool,
     end: AtomicI64,
     size: AtomicU64,
@@ -57,7 +57,7 @@ impl Relocation {
         self.is_assigned.load(Ordering::Acquire)
     }
 
-    /// Bytes of the copy, and how many records it lacks of a log that ends at `end`.
+    /// Returns the future log's size in bytes and its offset lag behind `end`.
     pub(crate) fn progress(&self, end: i64) -> (u64, i64) {
         (self.size.load(Ordering::Relaxed), (end - self.end.load(Ordering::Relaxed)).max(0))
     }
@@ -68,25 +68,26 @@ impl Relocation {
     }
 }
 
-/// What one step of copying has come to.
+/// The result of one copy step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Copied {
     Bytes(usize),
-    /// There is nothing more to copy now.
+    /// The future log has caught up.
     All,
-    /// The disk that it goes to takes no more.
+    /// The destination disk is full.
     NoRoom,
-    /// The partition is gone, or is to stay where it is.
+    /// The partition was deleted or the move was cancelled.
     Over,
 }
 
 impl Partition {
-    /// The move under way.
+    /// Returns the move in progress, if any.
     pub(crate) fn relocation(&self) -> Option<Arc<Relocation>> {
         self.state.lock().relocation.clone()
     }
 
-    /// Moves from now on, and nowhere else; not if it is gone, or has come to lie there meanwhile.
+    /// Starts `relocation` and cancels any earlier move. Cancels `relocation` too if the partition is closed
+    /// or already in the destination.
     pub(crate) fn begin_relocation(&self, relocation: &Arc<Relocation>) {
         let mut state = self.state.lock();
         if let Some(former) = state.relocation.take() {
@@ -98,13 +99,13 @@ impl Partition {
         }
     }
 
-    /// Ends this move, and no other that has begun since.
+    /// Cancels `relocation`, leaving any later move in place.
     pub(crate) fn end_relocation(&self, relocation: &Arc<Relocation>) {
         self.state.lock().relocation.take_if(|now| Arc::ptr_eq(now, relocation));
         relocation.cancel();
     }
 
-    /// Whether it lies in this directory. Then it stays there: a move is taken back.
+    /// Returns whether the partition is in `dir`. If it is, cancels any move.
     pub(crate) fn stay_in(&self, dir: usize) -> bool {
         let mut state = self.state.lock();
         let lies_there = self.dir() == dir;
@@ -114,7 +115,7 @@ impl Partition {
         lies_there
     }
 
-    /// The directory that the controller is to know of.
+    /// Returns the directory that the cluster metadata should name.
     pub(crate) fn recorded_dir(&self) -> usize {
         let relocation = self.relocation().filter(|relocation| relocation.is_assigned());
         relocation.map_or_else(|| self.dir(), |relocation| relocation.to)
@@ -126,20 +127,22 @@ impl Partition {
         Arc::new(log_config(state.replica.config(), expiry_ms))
     }
 
-    /// Makes the copy, empty: from now on a start knows of the move.
+    /// Creates the empty future log. From then on, the move resumes after a restart.
     pub(crate) fn make_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<(), Error> {
         dir.make_copy(&relocation.name, self.topic_id, self.config_of_copy())
     }
 
-    /// Opens the copy, which may be an earlier process's. `None` if it is that of another topic of this name.
+    /// Opens the future log, which may date from before a restart. Returns `None` if it has a different topic
+    /// id.
     pub(crate) fn open_copy(&self, relocation: &Relocation, dir: &Dir) -> Result<Option<Log>, Error> {
         let (name, config) = (&relocation.name, self.config_of_copy());
         let mut copy = dir.open_copy(name, config.clone())?;
         if copy.topic_id().is_some_and(|id| id != self.topic_id) {
             return Ok(None);
         }
-        // While the copy's disk was away the log may have been compacted, and have lost the tombstones and markers of records
-        // that the copy has. And in the copy of a compacted log nothing tells a gap from what a power cut took.
+        // Start over for a compacted topic. While the destination disk was offline, compaction may have
+        // removed the tombstones and markers of records in the copy. Also, a compaction gap in the copy
+        // cannot be told from data lost in a power failure.
         if copy.topic_id().is_none() || (config.compact && copy.size() > 0) {
             drop(copy);
             dir.discard_copy(name);
@@ -150,7 +153,8 @@ impl Partition {
         Ok(Some(copy))
     }
 
-    /// Brings the copy nearer: cuts off what the log has not, or appends what it has.
+    /// Performs one copy step: truncates the future log if it has diverged, and otherwise appends up to
+    /// `max_bytes`.
     pub(crate) fn copy(
         &self,
         relocation: &Relocation,
@@ -183,7 +187,7 @@ impl Partition {
         let read = slice.to_vec();
         let bytes =
             read.map_err(|source| Error::Io { action: "read", path: copy.path().to_owned(), source })?;
-        // Deleted records may end in the middle of the first batch.
+        // The log start offset may fall inside the first batch.
         let first =
             Entry::parse(&bytes).ok().and_then(|entry| entry.as_batch().map(|batch| batch.base_offset));
         if let Some(first) = first.filter(|first| *first < copy.log_end() && copy.size() == 0) {
@@ -196,8 +200,8 @@ impl Partition {
         Ok(Copied::Bytes(appended.bytes))
     }
 
-    /// Puts the copy in the log's place, if it has everything at this moment; else gives it back. What of it is not durable
-    /// yet becomes so while appends wait.
+    /// Replaces the log with the future log if that has caught up, and otherwise returns the future log.
+    /// Appends block while its remaining data is flushed.
     pub(crate) fn move_in(
         self: &Arc<Self>,
         relocation: &Arc<Relocation>,
@@ -217,27 +221,31 @@ impl Partition {
         state.relocation = None;
         let delay_ms = state.replica.config().file_delete_delay_ms;
         self.settle(state);
-        // Reads under way hold the files open.
+        // Reads in progress keep the files open.
         let due_ms = wall_ms() + delay_ms;
         let deleted = former.map_or(Ok(()), |former| from.delete(former, &self.topic, self.index, due_ms));
         if let Err(error) = deleted {
-            // The metadata says which of the two counts.
-            error!("{self:?} has left {}, but not without a trace: {error}", from.path().display());
+            // The cluster metadata determines which of the two logs is current.
+            error!(
+                "failed to delete the old log of {self:?} in {} after its move: {error}",
+                from.path().display()
+            );
         }
         Ok(None)
     }
 }
 
-/// What the copy has and the log has not.
+/// The truncation that a diverged future log needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Parting {
-    /// What lies behind this offset.
+    /// Truncate to this offset.
     Cut(i64),
-    /// All of it: the log begins here by now.
+    /// Truncate fully and restart at this offset, the source's log start offset.
     Anew(i64),
 }
 
-/// The log may have been cut since the last step, and may have lost its beginning.
+/// Checks whether the future log has diverged. Since the last step, the source may have been truncated or had
+/// its start deleted.
 fn parting(source: &Log, copy: &Log) -> Option<Parting> {
     let (start, end, own) = (source.log_start(), source.log_end(), copy.log_end());
     let common = match compare_ends(own, copy.latest_epoch(), start, end, |epoch| source.end_of_epoch(epoch))
@@ -245,13 +253,13 @@ fn parting(source: &Log, copy: &Log) -> Option<Parting> {
         Ends::Match => return None,
         Ends::OutOfRange if own < start => return Some(Parting::Anew(start)),
         Ends::OutOfRange if own > end => end,
-        // An epoch that the log has lost as a whole.
+        // The source no longer has this epoch at all.
         Ends::OutOfRange => {
             let known = source.latest_epoch().and_then(|epoch| copy.end_of_epoch(epoch));
             known.map_or(start, |(_, end)| end)
         }
         Ends::Diverging(at) => copy.end_of_epoch(at.epoch).map_or(start, |(_, end)| end.min(at.end_offset)),
     };
-    // Each step cuts something, so that there is a last one.
+    // Always remove at least one offset, so that truncation terminates.
     Some(Parting::Cut(common.clamp(0, own - 1)))
 }

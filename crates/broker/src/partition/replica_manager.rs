@@ -1,4 +1,4 @@
-//! What this node holds: its partitions, the directories that they lie in, and what all of them need (Kafka's `ReplicaManager`).
+//! This node's partitions, log directories and the state that they share (Kafka's `ReplicaManager`).
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ use crate::start_error::FailedDir;
 use crate::storage::dirs::{Dir, Dirs};
 use crate::storage::disk_pool::DiskPool;
 
-/// Partitions that are not here and are wished into a directory, at most.
+/// The limit on remembered preferred log directories.
 const MOST_WISHES: usize = 100_000;
 
 /// The replicas of this node.
@@ -34,9 +34,9 @@ pub(crate) struct ReplicaManager {
     partitions: PartitionTable,
     brokers: Arc<BrokerRegistry>,
     dirs: Vec<Arc<Dir>>,
-    /// Directories that could not be taken into use.
+    /// Log directories that failed at startup.
     failed_dirs: Vec<FailedDir>,
-    /// Directories that were asked for partitions which are not here yet.
+    /// Preferred log directories (AlterReplicaLogDirs) of partitions that are not on this node yet.
     wishes: Mutex<HashMap<(String, i32), usize>>,
     disk: Arc<DiskPool>,
     traffic: TrafficBook,
@@ -45,7 +45,7 @@ pub(crate) struct ReplicaManager {
 }
 
 impl ReplicaManager {
-    /// No partition is here yet.
+    /// Creates a manager with no partitions.
     pub(crate) fn new(
         config: Arc<DynamicConfig>,
         metadata: Arc<MetadataCache>,
@@ -73,17 +73,16 @@ impl ReplicaManager {
         self.config.node_id()
     }
 
-    /// The configuration that holds now.
+    /// Returns the effective configuration.
     pub(crate) fn config(&self) -> Arc<NodeConfig> {
         self.config.current()
     }
 
-    /// The configuration of the file, without what was set dynamically.
+    /// Returns the static configuration, without dynamic overrides.
     pub(crate) fn static_config(&self) -> &NodeConfig {
         self.config.file()
     }
 
-    /// The levels of the configuration.
     pub(crate) fn dynamic_config(&self) -> &Arc<DynamicConfig> {
         &self.config
     }
@@ -92,22 +91,22 @@ impl ReplicaManager {
         &self.metadata
     }
 
-    /// The metadata as clients see it.
+    /// Returns the metadata image that clients see.
     pub(crate) fn image(&self) -> Arc<Image> {
         self.metadata.image()
     }
 
-    /// Changes whenever there is a new image; the value is its offset.
+    /// Subscribes to new metadata images. The value is the image's offset.
     pub(crate) fn image_changes(&self) -> watch::Receiver<i64> {
         self.metadata.changes()
     }
 
-    /// This life of the node.
+    /// Returns the node's lifecycle state.
     pub(crate) fn life(&self) -> &Arc<Lifecycle> {
         &self.life
     }
 
-    /// The node cannot go on, for this reason.
+    /// Reports a fatal error. See [`Lifecycle::fail`].
     pub(crate) fn fail(&self, why: &str) {
         self.life.fail(why);
     }
@@ -120,10 +119,11 @@ impl ReplicaManager {
         &self.partitions
     }
 
-    /// A partition by its topic's name.
+    /// Looks up a local partition by topic name.
     ///
     /// # Errors
-    /// Why there is none here.
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, `NOT_LEADER_OR_FOLLOWER`, or `KAFKA_STORAGE_ERROR` if the replica is
+    /// offline.
     pub(crate) fn by_name(&self, topic: &str, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         self.partitions.by_name(topic, index).ok_or_else(|| {
             let image = self.image();
@@ -132,10 +132,10 @@ impl ReplicaManager {
         })
     }
 
-    /// A partition by its topic's id.
+    /// Looks up a local partition by topic id.
     ///
     /// # Errors
-    /// As [`ReplicaManager::by_name`].
+    /// As [`ReplicaManager::by_name`], and `UNKNOWN_TOPIC_ID`.
     pub(crate) fn by_id(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         self.partitions.by_id(topic, index).ok_or_else(|| match self.image().topics.by_id(topic) {
             Some(known) => absence(self.partitions.is_offline(topic, index), known.partition(index)),
@@ -143,7 +143,7 @@ impl ReplicaManager {
         })
     }
 
-    /// The other brokers, as the partitions know them.
+    /// Returns the cluster state that the partitions share.
     pub(crate) fn brokers(&self) -> &Arc<BrokerRegistry> {
         &self.brokers
     }
@@ -152,17 +152,17 @@ impl ReplicaManager {
         &self.dirs
     }
 
-    /// Directories that are not there until the node starts anew.
+    /// Returns the log directories that failed at startup. They stay offline until a restart.
     pub(crate) fn failed_dirs(&self) -> &[FailedDir] {
         &self.failed_dirs
     }
 
-    /// Whether there are partitions that this node cannot look at.
+    /// Returns whether any log directory is offline.
     pub(crate) fn has_offline_dir(&self) -> bool {
         !self.failed_dirs.is_empty() || self.dirs.iter().any(|dir| !dir.is_online())
     }
 
-    /// What lies in a failed directory is not fetched any more.
+    /// Stops fetching the partitions in offline log directories.
     pub(crate) fn stop_following_offline(&self) {
         for partition in self.partitions.all() {
             if !self.dirs[partition.dir()].is_online() {
@@ -171,7 +171,7 @@ impl ReplicaManager {
         }
     }
 
-    /// A partition that is not here yet is to lie in this directory when it comes.
+    /// Remembers the preferred log directory of a partition that is not on this node yet.
     pub(crate) fn wish(&self, topic: &str, index: i32, dir: usize) {
         let mut wishes = self.wishes.lock();
         if wishes.len() < MOST_WISHES {
@@ -179,13 +179,13 @@ impl ReplicaManager {
         }
     }
 
-    /// The directory that was asked for a partition, once.
+    /// Removes and returns a partition's preferred log directory.
     pub(crate) fn take_wish(&self, topic: &str, index: i32) -> Option<usize> {
         let mut wishes = self.wishes.lock();
         if wishes.is_empty() { None } else { wishes.remove(&(topic.to_owned(), index)) }
     }
 
-    /// Threads for what may block on a disk.
+    /// Returns the thread pool for blocking disk I/O.
     pub(crate) fn disk(&self) -> &Arc<DiskPool> {
         &self.disk
     }
@@ -194,7 +194,7 @@ impl ReplicaManager {
         self.config().log.producer_id_expiration_ms.into()
     }
 
-    /// The configuration of a topic: its own values over those of the broker.
+    /// Returns a topic's configuration: its overrides on top of the broker defaults.
     pub(crate) fn topic_config(&self, image: &Image, topic: &str) -> Arc<TopicRules> {
         let config = self.config();
         let of_node = || Arc::new(TopicRules::of_node(config.settings(), config.topic_defaults.clone()));
@@ -203,19 +203,19 @@ impl ReplicaManager {
         match TopicRules::of_topic(config.settings(), &overrides) {
             Ok(config) => Arc::new(config),
             Err(error) => {
-                // A record of a node with other rules: what cannot be understood is not applied.
-                warn!("configuration of topic {topic} is not applied: {error}");
+                // A controller with different validation rules wrote this. Fall back to the defaults.
+                warn!("ignoring the configuration overrides of topic {topic}: {error}");
                 of_node()
             }
         }
     }
 
-    /// What is counted by topic.
+    /// Returns the per-topic traffic counters.
     pub(crate) fn traffic(&self) -> &TrafficBook {
         &self.traffic
     }
 
-    /// Counts a change of in-sync replicas.
+    /// Counts an ISR shrink or expansion, given the ISR sizes.
     pub(crate) fn note_isr(&self, before: usize, after: usize) {
         match before.cmp(&after) {
             Ordering::Less => self.isr_expands.add(1),
@@ -224,14 +224,15 @@ impl ReplicaManager {
         }
     }
 
-    /// How often replicas fell out of sync with what this node leads, and how often they came back.
+    /// Returns the numbers of ISR shrinks and expansions.
     pub(crate) fn isr_changes(&self) -> (u64, u64) {
         (self.isr_shrinks.get(), self.isr_expands.get())
     }
 }
 
-/// Why a partition that the metadata may know is not in the table. It may be about to come or have just gone while the
-/// image says otherwise for a moment: a replica of Apache Kafka takes a storage error for a fault and reports it.
+/// Returns the error for a partition that is not in the table. The table and the image can briefly disagree,
+/// so only an offline replica gives a storage error: an Apache Kafka follower treats that as a fault and
+/// reports it.
 fn absence(offline: bool, known: Option<&image::Partition>) -> ErrorCode {
     match known {
         None => ErrorCode::UnknownTopicOrPartition,

@@ -1,4 +1,4 @@
-//! What this node is to a partition, as the metadata, the controller and the clock say.
+//! Role changes of a partition (become leader, become follower) and the leader's ISR maintenance.
 
 use std::sync::Arc;
 
@@ -10,45 +10,45 @@ use ottla_replication::leader::{AlterPartitionAnswer, Assignment, Proposal};
 use super::Partition;
 
 impl Partition {
-    /// Leads the partition as `assignment` says, which may be as before but for its replicas.
+    /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.lead(assignment, config, around));
     }
 
-    /// Follows another broker from now on.
+    /// Becomes a follower of `leader` (Kafka's `makeFollower`).
     pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>) {
         self.act(|replica, around| replica.follow(leader, leader_epoch, config, around));
     }
 
-    /// Nobody leads it.
+    /// Stops leading or following, because the partition has no leader.
     pub(crate) fn resign(self: &Arc<Self>, leader_epoch: i32) {
         self.act(|replica, _| replica.resign(leader_epoch));
     }
 
-    /// The controller's answer to a proposal.
+    /// Applies the controller's AlterPartition response to `proposal`.
     pub(crate) fn answered(self: &Arc<Self>, proposal: &Proposal, answer: AlterPartitionAnswer) {
         self.act(|replica, around| replica.answered(proposal, answer, around));
     }
 
-    /// The leader's work by the clock. Returns in how many milliseconds it has to be done again; nothing where this
-    /// node does not lead other replicas.
+    /// Runs the leader's timed work, such as shrinking the ISR. Returns the milliseconds until the next call,
+    /// or `None` if this node leads no followers.
     pub(crate) fn poll_replicas(self: &Arc<Self>) -> Option<i64> {
         self.act(|replica, around| replica.poll(around))
     }
 
-    /// A replica said at `since_ms` that it does not fetch this partition any more.
+    /// Records that `replica` removed this partition from its fetch session at `since_ms`.
     pub(crate) fn follower_left(self: &Arc<Self>, replica: BrokerId, since_ms: i64) {
         self.act(|led, around| led.follower_left(replica, since_ms, around));
     }
 
-    /// The leader that this node follows, and in which epoch.
+    /// Returns the leader and leader epoch, if this node is a follower.
     pub(crate) fn following(&self) -> Option<(BrokerId, i32)> {
         let state = self.state.lock();
         state.replica.follower().map(|follower| (follower.leader(), follower.leader_epoch()))
     }
 
-    /// Whether a produce with acks=all that was appended in `leader_epoch` and ends before `required` may be answered:
-    /// `None` while it has to wait.
+    /// Returns the outcome of an `acks=all` append in `leader_epoch`, or `None` while it must wait.
+    /// `required` is the offset after its last record.
     pub(crate) fn acked(&self, leader_epoch: i32, required: i64) -> Option<Result<(), ErrorCode>> {
         self.state.lock().replica.acked(leader_epoch, required)
     }

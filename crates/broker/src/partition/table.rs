@@ -28,7 +28,7 @@ struct Topics {
 #[derive(Default)]
 pub(crate) struct PartitionTable {
     topics: RwLock<Topics>,
-    /// Those whose logs could not be opened.
+    /// The partitions whose logs failed to open.
     offline: RwLock<HashSet<(Uuid, i32), RandomState>>,
 }
 
@@ -47,17 +47,17 @@ impl PartitionTable {
         self.topics.read().by_id.get(&topic)?.get(index)
     }
 
-    /// The topic's name as this node keeps it, so that requests need no copy of their own.
+    /// Returns the interned topic name, so that requests need not allocate a copy.
     pub(crate) fn name(&self, topic: &str) -> Option<Arc<str>> {
         self.topics.read().by_name.get_key_value(topic).map(|(name, _)| name.clone())
     }
 
-    /// How many partitions there are, nearly: places between them count too.
+    /// Returns an upper bound on the number of partitions: gaps between indexes count too.
     pub(crate) fn count(&self) -> usize {
         self.topics.read().by_id.values().map(|topic| topic.partitions.read().len()).sum()
     }
 
-    /// Every partition, in no order.
+    /// Returns every partition, in no particular order.
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         let topics: Vec<Arc<Topic>> = self.topics.read().by_id.values().cloned().collect();
         topics
@@ -72,7 +72,7 @@ impl PartitionTable {
         found.map_or_else(Vec::new, |t| t.partitions.read().iter().flatten().cloned().collect())
     }
 
-    /// This node should hold the partition and cannot open its log.
+    /// Marks an assigned partition whose log cannot be opened as offline.
     pub(crate) fn set_offline(&self, topic: Uuid, index: i32) {
         self.offline.write().insert((topic, index));
     }
@@ -108,7 +108,7 @@ impl PartitionTable {
         partitions[index] = Some(partition);
     }
 
-    /// Takes a partition out; the topic goes with its last one.
+    /// Removes a partition, and its topic if no partition remains.
     pub(crate) fn remove(&self, topic: Uuid, index: i32) -> Option<Arc<Partition>> {
         if !self.offline.read().is_empty() {
             self.offline.write().remove(&(topic, index));

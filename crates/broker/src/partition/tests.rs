@@ -1,4 +1,5 @@
-//! Replicas of one partition in one process: what the handlers and the fetchers would carry goes from hand to hand.
+//! Tests with several replicas of one partition. Requests and responses are passed directly, without a
+//! network.
 
 mod relocation;
 
@@ -59,7 +60,7 @@ fn brokers(id: i32) -> Arc<BrokerRegistry> {
     registry
 }
 
-/// Opens the partition as a process would that starts on this directory.
+/// Opens the partition as a broker does at startup.
 fn open(path: &Path, id: i32, topic_id: Uuid) -> Replica {
     if !path.join("meta.properties").exists() {
         let log = LogDir::open(path, DirOptions::default()).expect("a directory");
@@ -74,7 +75,7 @@ fn open(path: &Path, id: i32, topic_id: Uuid) -> Replica {
     Replica { id, partition: Arc::new(opened.expect("opened")), dir, config }
 }
 
-/// Partitions of one topic in a directory of their own, which nobody leads.
+/// Creates leaderless partitions of one topic in a temporary directory.
 pub(crate) fn partitions(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     let path = tempfile::tempdir().expect("a directory");
     let first = open(path.path(), 1, TOPIC);
@@ -87,7 +88,7 @@ pub(crate) fn partitions(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     (path, [first.partition].into_iter().chain(others).collect())
 }
 
-/// The same, led by this node alone, each with a record.
+/// Creates partitions that this node leads as the only replica, with one record each.
 pub(crate) fn led(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     let (path, partitions) = partitions(count);
     let config = Arc::new(config(path.path(), 1).topic_defaults.into());
@@ -95,7 +96,7 @@ pub(crate) fn led(count: i32) -> (TempDir, Vec<Arc<Partition>>) {
     (path, partitions)
 }
 
-/// A partition in a directory that is there, led by this node alone, with a record.
+/// Creates a partition in `dir` that this node leads as the only replica, with one record.
 pub(crate) fn led_in(dir: &Arc<Dir>, topic: &str) -> Arc<Partition> {
     let config = Arc::new(TopicRules::from(config(dir.path(), 1).topic_defaults));
     let opened = Partition::open(dir, 0, &topic.into(), TOPIC, 0, config.clone(), 86_400_000, 0, &brokers(1));
@@ -116,7 +117,7 @@ fn lead_alone(partition: &Arc<Partition>, config: &Arc<TopicRules>) {
     append(partition, 1, "a record");
 }
 
-/// Appends one record; returns the offset behind it.
+/// Appends one record and returns the next offset.
 pub(crate) fn append(partition: &Arc<Partition>, leader_epoch: i32, value: &str) -> i64 {
     let mut batch = BatchBuilder::new(0);
     batch.append(&NewRecord::new(1, None, Some(value.as_bytes())));
@@ -150,7 +151,7 @@ impl Replica {
         append(&self.partition, leader_epoch, value)
     }
 
-    /// One fetch from `leader` and its answer; what the leader said if that is an error.
+    /// Fetches once from `leader` and applies the response. Returns the leader's error, if any.
     fn fetch(&self, leader: &Replica) -> Result<(), ErrorCode> {
         let Question::Fetch(asked) = self.partition.question() else { panic!("{} does not fetch", self.id) };
         let reader = Reader::Replica { id: self.id, broker_epoch: epoch_of(self.id), counts: true };

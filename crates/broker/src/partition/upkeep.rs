@@ -1,4 +1,4 @@
-//! What happens to a partition by the clock, and at its end: retention, checkpoints, flushes, deletion, closing.
+//! Periodic maintenance of a partition (retention, checkpoints, flushes), and its deletion and closing.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use ottla_replica::Checkpoints;
 use super::Partition;
 
 impl Partition {
-    /// Deletes what is past its retention. Returns how many segments went.
+    /// Applies retention and returns the number of deleted segments.
     pub(crate) fn apply_retention(self: &Arc<Self>, now_ms: i64) -> Result<usize, Error> {
         let deleted = self.act(|replica, around| replica.maintain(around, |log| log.apply_retention(now_ms)));
         deleted.map_or(Ok(0), |deleted| deleted.map(|deleted| deleted.segments()))
     }
 
-    /// The completed segments that may go for want of room, the oldest first: none of a topic that is compacted or kept for
-    /// ever.
+    /// Returns the inactive segments that may be deleted to free space, oldest first. Compacted topics and
+    /// topics with unlimited retention have none.
     pub(crate) fn expendable(&self) -> Vec<(i64, u32)> {
         let mut state = self.state.lock();
         let config = state.replica.config();
@@ -33,7 +33,7 @@ impl Partition {
         deleted.unwrap_or(Ok(0))
     }
 
-    /// Forgets producers that have been silent for long.
+    /// Expires idle producer ids (`producer.id.expiration.ms`).
     pub(crate) fn expire_producers(&self, now_ms: i64) {
         let expired = self.state.lock().replica.log_mut().map_or(0, |log| log.expire_producers(now_ms));
         if expired > 0 {
@@ -41,7 +41,7 @@ impl Partition {
         }
     }
 
-    /// Flushes in the background when `flush.ms` asks for it.
+    /// Starts a background flush if `flush.ms` has elapsed.
     pub(crate) fn flush_if_due(self: &Arc<Self>, now_ms: i64) {
         let mut state = self.state.lock();
         if state.replica.log().is_some_and(|log| log.flush_due(now_ms)) {
@@ -49,7 +49,7 @@ impl Partition {
         }
     }
 
-    /// Gives back memory and open files of a partition that nobody uses.
+    /// Releases the memory and open files of an idle partition.
     pub(crate) fn release(&self) -> Result<(), Error> {
         self.state.lock().replica.log_mut().map_or(Ok(()), Log::release)
     }
@@ -58,7 +58,7 @@ impl Partition {
         self.state.lock().replica.log().map(Checkpoints::of)
     }
 
-    /// Puts the partition's directory aside for deletion; its files go after `file.delete.delay.ms`.
+    /// Renames the partition's directory for deletion. Its files are removed after `file.delete.delay.ms`.
     pub(crate) fn delete(self: &Arc<Self>, now_ms: i64) -> Result<(), Error> {
         let mut state = self.state.lock();
         let Some(log) = state.replica.end() else { return Ok(()) };
@@ -70,20 +70,20 @@ impl Partition {
         dir.delete(log, &self.topic, self.index, now_ms + delay_ms)
     }
 
-    /// Lets go of the log as a crash would. Nothing is served afterwards.
+    /// Drops the log without closing it, as in a crash. The partition serves nothing afterwards.
     pub(crate) fn abandon(&self) {
         drop(self.state.lock().replica.end());
         self.waiters.wake_all();
     }
 
-    /// Closes the log so that the next start can trust its files. Nothing is served afterwards.
+    /// Closes the log for a clean shutdown. The partition serves nothing afterwards.
     ///
-    /// Durable it becomes with the rest of the directory: the checkpoints count only after that.
+    /// This does not sync. Write the returned checkpoints only after syncing the log directory.
     pub(crate) fn close(&self) -> Result<Option<(Checkpoints, Option<ClosedLog>)>, Error> {
         let mut state = self.state.lock();
         let Some(log) = state.replica.end() else { return Ok(None) };
         drop(state);
-        // Its fetcher has stopped before, and would keep what it is told of.
+        // Do not notify the fetcher: it has stopped, and its queue would keep the partition alive.
         self.waiters.wake_all();
         let checkpoints = Checkpoints { recovery_point: log.log_end(), ..Checkpoints::of(&log) };
         let closed = log.close_at_shutdown()?;

@@ -1,7 +1,8 @@
-//! Who waits for a partition: requests that sleep until it moves, and listeners that are told each time it does.
+//! The purgatory: delayed requests that wait on a partition, and listeners that are notified of every change.
 //!
-//! A sleeping request is one [`Parked`] that stands in the [`Waiters`] of each of its partitions. Whoever moves a
-//! partition forward wakes all that stand there; they look again and, if it was not enough, park again.
+//! A delayed request registers one [`Parked`] in the [`Waiters`] of each of its partitions. When a partition
+//! advances, all of
+//! them are woken. Each checks its condition and parks again if it is not yet met.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// One sleeping request.
+/// The wake-up handle of one delayed request.
 #[derive(Debug, Default)]
 pub(crate) struct Parked {
     notify: Notify,
@@ -22,7 +23,7 @@ impl Parked {
         Arc::new(Parked::default())
     }
 
-    /// Wakes the request. Before it sleeps again it has to park anew.
+    /// Wakes the request. To wait again, it must park a new handle.
     pub(crate) fn wake(&self) {
         if !self.woken.swap(true, Ordering::AcqRel) {
             self.notify.notify_one();
@@ -37,15 +38,15 @@ impl Parked {
     }
 }
 
-/// Told of every move of a partition for as long as both are there: nobody has to park again and again.
+/// A persistent subscription to a partition's changes, which avoids parking again after each one.
 pub(crate) trait PartitionListener: Debug + Send + Sync {
-    /// The partition has moved.
+    /// Called when the partition's offsets or leadership have changed.
     fn moved(&self);
-    /// Whether nobody is interested any more.
+    /// Returns whether the listener can be removed.
     fn is_closed(&self) -> bool;
 }
 
-/// The requests that wait for one partition, and the listeners that follow it.
+/// The delayed requests and listeners of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     parked: Mutex<Vec<Arc<Parked>>>,
@@ -55,16 +56,16 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// Lets `parked` wait here. The caller must look at the partition again afterwards: it may have moved before.
+    /// Registers `parked`. The caller must check the partition again afterwards, or it may miss a change.
     pub(crate) fn park(&self, parked: &Arc<Parked>) {
         let mut waiting = self.parked.lock();
-        // Requests that another partition woke are swept out here, so that a quiet partition gathers none.
+        // Purge completed requests here, so that they do not accumulate on an idle partition.
         waiting.retain(|other| !other.woken.load(Ordering::Relaxed) && Arc::strong_count(other) > 1);
         waiting.push(parked.clone());
         self.any.store(true, Ordering::SeqCst);
     }
 
-    /// Lets `listener` stay here. The caller must look at the partition afterwards: it may have moved before.
+    /// Registers `listener`. The caller must check the partition afterwards, or it may miss a change.
     pub(crate) fn listen(&self, listener: Arc<dyn PartitionListener>) {
         let mut listeners = self.listeners.lock();
         listeners.retain(|other| !other.is_closed());
@@ -72,7 +73,7 @@ impl Waiters {
         self.has_listeners.store(true, Ordering::SeqCst);
     }
 
-    /// Wakes everyone who waits here.
+    /// Notifies all listeners and wakes all delayed requests.
     pub(crate) fn wake_all(&self) {
         if self.has_listeners.load(Ordering::SeqCst) {
             let mut listeners = self.listeners.lock();

@@ -1,17 +1,17 @@
-//! What to do when the voters have changed in the configuration file alone.
+//! Advice for an operator who has changed `controller.quorum.voters` of an existing quorum.
 
 use super::FILE;
 
-/// The key that allows an only voter to get one more beside it.
+/// The config key that lets a single-voter quorum add a second voter.
 pub(crate) const VOTER_CHANGE: &str = "ottla.voter.change.enable";
 
-/// The ways out of a list of voters that changed in the file alone, with what to type.
+/// The values for the commands that fix a changed voter list.
 pub(crate) struct Remedies {
-    /// The stored list, as the key has it.
+    /// The stored voters, in the format of `controller.quorum.voters`.
     pub(crate) old: String,
-    /// The addresses of its controllers.
+    /// The addresses of the stored voters.
     pub(crate) controllers: String,
-    /// How the tools reach this node.
+    /// The bootstrap option with which the tools reach this node.
     pub(crate) broker: String,
     pub(crate) cluster: String,
     pub(crate) directories: String,
@@ -20,7 +20,7 @@ pub(crate) struct Remedies {
 }
 
 impl Remedies {
-    /// The lines, in which `FILE` stands for the configuration file.
+    /// Returns the advice, with `FILE` in place of the configuration file's name.
     pub(crate) fn text(&self) -> String {
         let Remedies { old, controllers, broker, cluster, directories, safe } = self;
         let typed = |line: String| format!("           {line}");
@@ -67,7 +67,7 @@ impl Remedies {
     }
 }
 
-/// Their text for a node whose configuration file is `file`. Directories and hosts keep their names, whatever they are.
+/// Substitutes `file` for the placeholder, without touching directory or host names that contain `FILE`.
 pub(super) fn with_file(text: &str, file: &str) -> String {
     let named = |text: String, before| text.replace(&format!("{before} {FILE}"), &format!("{before} {file}"));
     ["back into", "-daemon", " -c"].into_iter().fold(text.to_owned(), named)

@@ -1,4 +1,5 @@
-//! The log directories of this node: opened, locked, checked against each other, with their checkpoints.
+//! Opens, locks and cross-checks this node's log directories (`log.dirs`), and manages their checkpoint
+//! files.
 
 mod copies;
 mod ensemble;
@@ -27,7 +28,7 @@ use ensemble::Ensemble;
 pub(crate) use placement::place;
 pub(crate) use volumes::{DiskEvents, Volumes};
 
-/// Bytes of log files that are mapped at most, for all readers together.
+/// The limit on memory-mapped log bytes, across all readers.
 const MAPPED_BYTES: usize = 16 << 20;
 
 /// One log directory.
@@ -35,17 +36,17 @@ pub(crate) struct Dir {
     log: LogDir,
     id: Uuid,
     cordoned: AtomicBool,
-    /// Whether the last process that worked here closed everything: its files are trusted.
+    /// Whether the last shutdown was clean, so that the logs need no recovery.
     pub(crate) clean: bool,
-    /// The broker epoch of that process, if it left one.
+    /// The broker epoch in the clean shutdown marker, if any.
     pub(crate) clean_broker_epoch: Option<i64>,
-    /// Partition directories that wait for their removal, and when it is due.
+    /// Partition directories that are scheduled for deletion, with their deadlines.
     doomed: Mutex<Vec<(PartitionDir, i64)>>,
     checkpoints: Mutex<CheckpointFiles>,
     unopened: Mutex<Unopened>,
-    /// Copies of partitions that are on their way here.
+    /// The future logs of partitions that are moving here.
     copies: Mutex<Copies>,
-    /// What is known of the partitions here from when they were closed.
+    /// Log summaries from the last clean shutdown, which speed up opening.
     closed: Mutex<Option<Arc<ClosedLogs>>>,
 }
 
@@ -66,17 +67,17 @@ impl Dir {
         self.log.offline().is_none()
     }
 
-    /// Whether it gets no new partitions (`cordoned.log.dirs`).
+    /// Returns whether the directory is closed to new partitions (`cordoned.log.dirs`).
     pub(crate) fn is_cordoned(&self) -> bool {
         self.cordoned.load(Ordering::Relaxed)
     }
 
-    /// Takes another `cordoned.log.dirs`.
+    /// Applies a new value of `cordoned.log.dirs`.
     pub(crate) fn cordon(&self, cordoned: &[String]) {
         self.cordoned.store(names(cordoned, self.path()), Ordering::Relaxed);
     }
 
-    /// Whether its disk takes no more records of clients.
+    /// Returns whether the disk is too full to accept produce requests.
     pub(crate) fn is_full(&self) -> bool {
         self.log.level() >= Level::Refuse
     }
@@ -87,7 +88,7 @@ impl Dir {
         Some((stat.f_blocks * stat.f_frsize, stat.f_bavail * stat.f_frsize))
     }
 
-    /// What is told to those whose records there is no room for.
+    /// Returns the error message for producers when the disk is full.
     pub(crate) fn no_room(&self) -> String {
         format!(
             "no room on the disk of {}: records are taken again by themselves once topics are deleted, retention is \
@@ -102,38 +103,38 @@ impl Dir {
         let _ = self.log.patient().disk().open(self.path(), OpenMode::Read);
     }
 
-    /// Whether a partition of this name lies here and is not opened yet.
+    /// Returns whether this directory contains the partition and it has not been opened yet.
     pub(crate) fn holds(&self, topic: &Arc<str>, index: i32) -> bool {
         self.unopened.lock().holds(topic, index)
     }
 
-    /// What is known of the partitions here from when they were closed.
+    /// Returns the log summaries from the last clean shutdown.
     pub(crate) fn closed(&self) -> Option<Arc<ClosedLogs>> {
         self.closed.lock().clone()
     }
 
-    /// All that lies here is open.
+    /// Drops the log summaries once every log has been opened.
     pub(crate) fn forget_closed(&self) {
         self.closed.lock().take();
     }
 
-    /// What the checkpoints say of a partition that is about to be opened, once.
+    /// Removes and returns the checkpointed offsets of a partition that is about to be opened.
     pub(crate) fn take_checkpointed(&self, topic: &Arc<str>, index: i32) -> Checkpoints {
         self.unopened.lock().take(topic, index)
     }
 
-    /// A partition was opened or made: the checkpoints say no more than its log has, whatever they `said` of that name.
+    /// Lowers a partition's checkpoints if they are beyond the log that was just opened or created.
     pub(crate) fn opened(&self, said: &Checkpoints, log: &Log, topic: &str, index: i32) -> Result<(), Error> {
-        // Most logs have what was said: their openings do not wait for each other.
+        // Take the lock only if needed, so that logs open in parallel.
         if said.exceed(log) { self.checkpoints.lock().opened(said, log, topic, index) } else { Ok(()) }
     }
 
-    /// Removes a partition's directory, which has its `-delete` name already, once `due_ms` has come.
+    /// Schedules a partition directory, already renamed to `-delete`, for removal at `due_ms`.
     pub(crate) fn doom(&self, partition: PartitionDir, due_ms: i64) {
         self.doomed.lock().push((partition, due_ms));
     }
 
-    /// Removes what is due: directories of deleted partitions, files of deleted segments.
+    /// Removes the deleted partitions and segments whose delay has expired.
     pub(crate) fn remove_doomed(&self, now_ms: i64) {
         let due: Vec<PartitionDir> = {
             let mut doomed = self.doomed.lock();
@@ -151,14 +152,14 @@ impl Dir {
         }
     }
 
-    /// How often logs here were cut, for [`Dir::write_checkpoint`].
+    /// Returns the number of log truncations so far, for [`Dir::write_checkpoint`].
     pub(crate) fn cuts(&self) -> u64 {
         self.checkpoints.lock().cuts()
     }
 
-    /// Writes a checkpoint file. Returns whether it says so now: not where a log was cut since there were so many `cuts`.
+    /// Writes a checkpoint file, keeping the entries of unopened partitions.
     ///
-    /// What the file said of partitions that nobody has opened yet goes on to hold.
+    /// Returns false on error, or if a log was truncated since `cuts` was read, which makes `entries` stale.
     pub(crate) fn write_checkpoint(
         &self,
         kind: CheckpointKind,
@@ -176,14 +177,14 @@ impl Dir {
         written.unwrap_or(false)
     }
 
-    /// Whether the next process may trust the files here once all that is open was closed. Partitions that came out
-    /// of an unclean stop and were not opened since have not been checked; nor have such copies.
+    /// Returns whether the clean shutdown marker may be written once the open logs are closed. After an
+    /// unclean shutdown, that requires every log and future log to have been recovered.
     pub(crate) fn may_be_marked_clean(&self) -> bool {
         let is_checked = self.clean || self.unopened.lock().is_empty();
         self.is_online() && is_checked && self.copies.lock().are_closed()
     }
 
-    /// Makes the checkpoints say no more than these offsets of a partition that was cut.
+    /// Lowers a truncated partition's checkpoints to at most these offsets.
     pub(crate) fn lower_checkpoints(
         &self,
         topic: &str,
@@ -194,14 +195,14 @@ impl Dir {
         self.checkpoints.lock().lower(topic, index, recovery_point, first_dirty)
     }
 
-    /// Deletes a partition that is not served from here any more: its files go once `due_ms` has come. On a full disk none of
-    /// this needs room that it does not make.
+    /// Deletes a partition that is no longer served from here. Its files are removed at `due_ms`. Works on a
+    /// full disk, by freeing the space that it needs.
     pub(crate) fn delete(&self, log: Log, topic: &str, index: i32, due_ms: i64) -> Result<(), Error> {
         let doomed = PartitionDir::current(topic, index).with_kind(DirKind::Delete(Uuid::new_v4()));
         if log.put_aside(&doomed)? {
             self.doom(doomed, due_ms);
         }
-        // A partition of the same name that is made soon must not inherit what this one had on the disk.
+        // A recreated partition with the same name must not inherit these checkpoints.
         match self.lower_checkpoints(topic, index, 0, 0) {
             Err(Error::DiskFull { .. }) => {
                 self.remove_doomed(i64::MAX);
@@ -211,7 +212,7 @@ impl Dir {
         }
     }
 
-    /// Puts a partition's directory aside as stray, as if it had never been found here. Returns its new name.
+    /// Renames a partition's directory to `-stray` and forgets it. Returns the new name.
     pub(crate) fn put_aside(&self, partition: &PartitionDir) -> Result<PartitionDir, Error> {
         let aside = partition.with_kind(DirKind::Stray(Uuid::new_v4()));
         self.log.rename_partition(partition, &aside)?;
@@ -219,38 +220,38 @@ impl Dir {
         Ok(aside)
     }
 
-    /// Partitions on the disk that nobody opened: the metadata does not know them.
+    /// Returns the stray partitions: those on disk that were never opened because the metadata does not list
+    /// them.
     pub(crate) fn strays(&self) -> Vec<PartitionDir> {
         self.unopened.lock().names().map(|(topic, index)| PartitionDir::current(topic, index)).collect()
     }
 }
 
-/// All directories of a node, and what they agree on.
+/// All of a node's directories, and the ids that they share.
 pub(crate) struct Dirs {
     pub(crate) all: Vec<Arc<Dir>>,
-    /// Those that could not be taken into use. What lies there stays offline.
+    /// The directories that failed to open. Their partitions stay offline.
     pub(crate) failed: Vec<FailedDir>,
     pub(crate) cluster_id: String,
     /// The broker epoch before this start, if every directory was closed and agrees on it (ELR, KIP-966).
     pub(crate) previous_broker_epoch: i64,
     pub(crate) metadata_dir_id: Uuid,
-    /// Where the metadata quorum keeps its log: one of `all`, or a directory of its own.
+    /// The metadata log directory: one of `all`, or a separate one.
     pub(crate) metadata: LogDir,
-    /// Whether the quorum's log was closed by the last process.
+    /// Whether the metadata log was closed cleanly.
     pub(crate) metadata_clean: bool,
 }
 
 impl Dirs {
-    /// From here on a crash means an unclean stop. Not earlier: a start that is refused leaves the directories as
-    /// they were.
+    /// Removes the clean shutdown markers, so that a crash from here on triggers recovery. Call this after
+    /// the startup checks, so that a rejected start leaves the directories unchanged.
     ///
-    /// A directory in which that fails is offline from here on, which is no reason not to start as long as it is not
-    /// the metadata's.
+    /// A directory where this fails goes offline. That is an error only for the metadata log directory.
     pub(crate) fn begin(&self) -> Result<(), StartError> {
         for dir in &self.all {
             let Err(error) = dir.log.forget_clean_shutdown() else { continue };
             tracing::error!("Error while loading log dir {}: {error}", dir.path().display());
-            // A full disk is one failure more than the directory notices by itself.
+            // A full disk does not take a directory offline by itself, so force it.
             dir.log.poison(|| error.to_string());
             if dir.path() == self.metadata.path() {
                 return Err(StartError::storage(dir.path(), &error));
@@ -259,7 +260,7 @@ impl Dirs {
         Ok(())
     }
 
-    /// Takes [`Dirs::begin`] back: nothing was opened for clients, and what was clean is clean.
+    /// Undoes [`Dirs::begin`] by restoring the markers. Valid only if no partition has been opened.
     pub(crate) fn end(&self) {
         for dir in self.all.iter().filter(|dir| dir.clean && dir.is_online()) {
             if let Err(error) = dir.log.mark_clean_shutdown(dir.clean_broker_epoch.unwrap_or(-1)) {
@@ -269,8 +270,9 @@ impl Dirs {
     }
 }
 
-/// Opens, locks and reads every directory; writes nothing but the id of one that has none, once all are locked. One that
-/// cannot be read is left out, as in Apache Kafka, as long as there is another one and it is not the metadata's.
+/// Opens, locks and reads every directory. The only write adds a missing `directory.id`, once all are locked.
+/// As in Apache Kafka, an unreadable directory is skipped unless it is the last one or holds the metadata
+/// log.
 pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let is_synced = config.settings().boolean("ottla.disk.sync");
     let disk: Arc<dyn Disk> = if is_synced { Arc::new(RealDisk) } else { Arc::new(UnsyncedDisk) };
@@ -290,7 +292,8 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
         match take_in(&path, id, &options, is_data, names(&config.dirs.cordoned, &path)) {
             Ok((log, dir)) => {
                 if path == metadata_path {
-                    // Without its log there is no quorum member, and on a full disk there may be room soon.
+                    // The quorum cannot run without its log, so wait for space on a full disk instead of
+                    // failing.
                     metadata = Some((id, log.patient(), dir.as_ref().is_some_and(|dir| dir.clean)));
                 }
                 all.extend(dir.map(Arc::new));
@@ -319,10 +322,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
         let found = all.iter().map(|dir| dir.log()).find(|log| log.path() == path);
         let log = found.unwrap_or(&metadata);
         if log.path() == path {
-            tracing::info!(
-                "Rewriting {}/meta.properties: the directory has had no directory.id",
-                path.display()
-            );
+            tracing::info!("Rewriting {}/meta.properties to add a directory.id", path.display());
             match log.write_meta_properties(&properties) {
                 Err(error) if path == metadata_path => return Err(StartError::storage(&path, &error)),
                 Err(error) => tracing::error!("Failed to write meta.properties: {error}"),
@@ -342,14 +342,14 @@ fn names(dirs: &[String], path: &Path) -> bool {
     dirs.iter().any(|dir| Path::new(dir) == path)
 }
 
-/// The topic whose partition is the quorum's, not a broker's.
+/// The metadata topic, whose log belongs to the quorum and not to the broker.
 const METADATA: &str = "__cluster_metadata";
 
-/// Why a directory that was formatted for this node is not taken into use.
+/// The reason why a formatted directory cannot be used.
 enum Unusable {
-    /// Its disk does not work, or what lies there is damaged: the node may go on without it.
+    /// A disk failure or corruption. The node can start without the directory.
     Failed(String),
-    /// A person has to look at it.
+    /// A problem that an operator must fix before the node starts.
     Refused(StartError),
 }
 
@@ -359,7 +359,7 @@ impl From<Error> for Unusable {
     }
 }
 
-/// Opens one directory. It is a broker's where it `is_data`, else the quorum's alone.
+/// Opens one directory. Returns a [`Dir`] only if it `is_data`, that is, listed in `log.dirs`.
 fn take_in(
     path: &Path,
     id: Uuid,
@@ -376,12 +376,12 @@ fn take_in(
     }
     let shutdown = log.clean_shutdown()?;
     let found = log.partitions().map_err(|error| match error {
-        // A name that is no partition's.
+        // A subdirectory's name is not a valid partition name.
         error @ Error::Corrupt { .. } => Unusable::Refused(StartError::storage(path, &error)),
         error => error.into(),
     })?;
     let (copies, spare) = Copies::among(&log, &found, shutdown.is_some());
-    // What an earlier process had put aside for deletion goes now.
+    // Finish the deletions that were pending before the restart.
     let deleted = found.iter().filter(|p| matches!(p.kind, DirKind::Delete(_))).cloned();
     let doomed = deleted.chain(spare).map(|p| (p, 0)).collect();
     let partitions = found.into_iter().filter(|p| p.kind == DirKind::Current && p.topic != METADATA);
@@ -402,7 +402,7 @@ fn take_in(
     Ok((log, Some(dir)))
 }
 
-/// A metadata log that lies elsewhere would be left behind, and with it the votes of this node.
+/// Rejects a metadata log outside `metadata.log.dir`. Ignoring it would lose this node's Raft votes.
 fn no_metadata_elsewhere(all: &[Arc<Dir>], metadata: &LogDir) -> Result<(), StartError> {
     for dir in all.iter().filter(|dir| dir.path() != metadata.path()) {
         let path = dir.path().join(ottla_quorum::METADATA_DIRECTORY);
@@ -413,7 +413,7 @@ fn no_metadata_elsewhere(all: &[Arc<Dir>], metadata: &LogDir) -> Result<(), Star
     Ok(())
 }
 
-/// The directory `/data` of this disk, as a process finds it that starts.
+/// Opens `/data` on a simulated disk, as at startup.
 #[cfg(test)]
 pub(crate) fn simulated(disk: &ottla_log::fs::SimDisk) -> Arc<Dir> {
     let options = DirOptions { disk: Arc::new(disk.clone()), lock: false, ..DirOptions::default() };
@@ -429,7 +429,7 @@ mod tests {
 
     use super::*;
 
-    /// A directory in which `orders-0` lies.
+    /// Creates a directory that contains `orders-0`.
     pub(super) fn dir(path: &Path, clean: bool, id: u128) -> Dir {
         dir_of(LogDir::open(path, DirOptions::default()).unwrap(), clean, id)
     }
@@ -459,7 +459,7 @@ mod tests {
         }
     }
 
-    /// A node that was killed, started, and stopped before it knew the metadata has checked nothing.
+    /// A node that was killed, restarted and stopped before it loaded the metadata has recovered no logs.
     #[test]
     fn a_directory_is_clean_only_when_everything_in_it_was_checked() {
         let temp = tempfile::tempdir().unwrap();

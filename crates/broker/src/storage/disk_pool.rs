@@ -1,4 +1,4 @@
-//! A few threads for what may block on a disk: fsync, loading, retention, deletion. Never the hot path.
+//! A thread pool for blocking disk work outside the hot path: fsync, loading, retention and deletion.
 
 use std::io;
 use std::sync::{Arc, mpsc};
@@ -12,7 +12,7 @@ use crate::lifecycle::supervise::{Supervised, panic_if_requested};
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The threads. Jobs run in the order they came, several at a time.
+/// The pool. Jobs start in FIFO order and run concurrently.
 pub(crate) struct DiskPool {
     jobs: Mutex<Option<mpsc::Sender<Job>>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -44,7 +44,7 @@ impl DiskPool {
         }
     }
 
-    /// Its threads stand still as long as the node does.
+    /// Blocks the pool's threads for as long as the node is paused.
     pub(crate) fn stand_still(&self, pause: &Arc<Pause>) {
         let threads = self.threads.lock().len();
         for thread in (0..threads).map(|_| pause.thread()) {
@@ -61,9 +61,10 @@ impl DiskPool {
     }
 }
 
-/// Runs `work` on each item and waits for all. Each group has up to `threads` threads of its own: groups are log
-/// directories, and a slow disk holds up only its own (Kafka's `num.recovery.threads.per.data.dir`). What comes of the
-/// items is in the order of the groups, and in no order within.
+/// Runs `work` on every item and waits for the results, which are ordered by group but not within one.
+///
+/// Each group (a log directory) gets up to `threads` threads, so that a slow disk delays only its own items
+/// (`num.recovery.threads.per.data.dir`).
 pub(crate) fn in_parallel<T: Send, R: Send>(
     groups: Vec<Vec<T>>,
     threads: usize,
@@ -123,7 +124,7 @@ mod tests {
     #[test]
     fn each_group_has_threads_of_its_own() {
         let groups = |sizes: &[usize]| sizes.iter().enumerate().map(|(g, n)| vec![g; *n]).collect::<Vec<_>>();
-        // All of them at once, or none would end.
+        // This ends only if all of them run concurrently.
         let barrier = std::sync::Barrier::new(6);
         let mut done = in_parallel(groups(&[2, 2, 2]), 2, |group| {
             barrier.wait();

@@ -1,4 +1,4 @@
-//! The log directories, the disks that they lie on, and the threads for what may block on one.
+//! Log directories, disk space monitoring and the thread pool for blocking disk I/O.
 
 pub(crate) mod dirs;
 pub(crate) mod disk_pool;

@@ -1,5 +1,5 @@
-//! Which pushes are taken, and when a client may ask again (Kafka's `ClientMetricsManager`). A machine: it takes what comes and the time,
-//! and says what follows.
+//! Validates GetTelemetrySubscriptions and PushTelemetry requests (Kafka's `ClientMetricsManager`). A pure
+//! state machine: the caller supplies the time.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use uuid::Uuid;
 use super::last_values::LastValues;
 use super::subscription::{ClientMetadata, Subscribed, Subscription};
 
-/// Clients that are known at a time; who was silent for longest is forgotten first.
+/// The capacity of the client instance cache, which evicts the least recently used.
 const MOST_CLIENTS: usize = 16_384;
-/// A client is known for three intervals without a word, and for this long at least.
+/// A client instance expires after three idle push intervals, but no sooner than this.
 const SHORTEST_LIFE_MS: i64 = 60_000;
-/// How often those are looked for who are silent.
+/// The interval between scans for expired instances.
 const SWEEP_MS: i64 = 10_000;
-/// Before every time that there is.
+/// A timestamp earlier than any real one.
 const NEVER: i64 = i64::MIN / 2;
 
-/// A client that came up with an id of its own must not have one of these.
+/// Client instance ids up to this value are reserved.
 const RESERVED: u128 = 1;
 
-/// What a client pushes.
+/// A PushTelemetry request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Push<'a> {
     /// The client's instance id.
     pub(crate) id: Uuid,
     pub(crate) subscription_id: i32,
-    /// It is the last one.
+    /// Whether this is the client's final push.
     pub(crate) is_terminating: bool,
     pub(crate) compression: i8,
     pub(crate) metrics: &'a [u8],
@@ -42,7 +42,7 @@ impl Push<'_> {
     }
 }
 
-/// Whose metrics are taken.
+/// A client whose push was accepted.
 pub(super) struct Pushed {
     pub(super) id: Uuid,
     pub(super) client: Arc<ClientMetadata>,
@@ -55,23 +55,23 @@ impl Pushed {
     }
 }
 
-/// A client, as far as it matters here.
+/// The state of one client instance.
 struct Instance {
     client: Arc<ClientMetadata>,
     subscribed: Subscribed,
-    /// Of the subscriptions by which that was found.
+    /// The subscription version from which `subscribed` was computed.
     version: u64,
     got_ms: i64,
     pushed_ms: i64,
     is_terminating: bool,
-    /// It was told to ask anew, and need not wait with that.
+    /// Set after an error that makes the client refetch its subscription, which is then not throttled.
     may_ask_at_once: bool,
     expires_ms: i64,
-    /// Where it stands among those who spoke last.
+    /// The position in the LRU order.
     turn: u64,
-    /// Over which it spoke last.
+    /// The connection of its last request.
     connection: u64,
-    /// It has pushed something.
+    /// Whether a push has been accepted.
     is_seen: bool,
     values: Arc<Mutex<LastValues>>,
 }
@@ -101,21 +101,20 @@ impl ClientMetricsManager {
         }
     }
 
-    /// These are the subscriptions from now on. Who asks next is told them at once.
+    /// Replaces the subscriptions. Each client gets the new ones on its next request, without throttling.
     pub(super) fn subscribe(&mut self, subscriptions: Vec<Subscription>) {
         self.subscriptions = subscriptions;
         self.version += 1;
     }
 
-    /// Whether there are any.
     pub(super) fn has_subscriptions(&self) -> bool {
         !self.subscriptions.is_empty()
     }
 
-    /// A client asks what it shall push.
+    /// Handles GetTelemetrySubscriptions.
     ///
     /// # Errors
-    /// Too soon after it asked or pushed last.
+    /// `THROTTLING_QUOTA_EXCEEDED` within one push interval of the client's last request.
     pub(super) fn get(
         &mut self,
         now_ms: i64,
@@ -133,10 +132,10 @@ impl ClientMetricsManager {
         Ok(instance.subscribed.clone())
     }
 
-    /// A client pushes. What it pushes is looked into afterwards.
+    /// Validates a PushTelemetry request. The caller decodes the payload afterwards.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// The error code for the response.
     pub(super) fn push(
         &mut self,
         now_ms: i64,
@@ -158,14 +157,14 @@ impl ClientMetricsManager {
         Ok(Pushed { id: push.id, client: instance.client.clone(), values: instance.values.clone() })
     }
 
-    /// A connection has ended; with it the client, unless it spoke over another one since.
+    /// Forgets a client whose connection has closed, unless it has used another connection since.
     pub(super) fn disconnected(&mut self, id: Uuid, connection: u64) {
         if self.instances.get(&id).is_some_and(|instance| instance.connection == connection) {
             self.forget(id);
         }
     }
 
-    /// Everybody who has pushed something, in the order of their ids.
+    /// Returns the clients that have pushed, ordered by instance id.
     pub(super) fn seen(&self) -> Vec<Pushed> {
         let seen = self.instances.iter().filter(|(_, instance)| instance.is_seen);
         let mut seen: Vec<Pushed> = seen
@@ -175,7 +174,7 @@ impl ClientMetricsManager {
         seen
     }
 
-    /// The client, with what is asked of it now.
+    /// Looks up or creates a client instance with its current subscription, and marks it as recently used.
     fn instance(
         &mut self,
         now_ms: i64,
@@ -191,7 +190,7 @@ impl ClientMetricsManager {
         }
         let mut instance = match kept {
             Some(instance) if instance.version == self.version => instance,
-            // Under new subscriptions a client begins anew, and only what it showed is kept.
+            // New subscriptions reset the instance, except for its metadata and pushed values.
             kept => {
                 let (client, is_seen, values) = match kept {
                     Some(instance) => (instance.client, instance.is_seen, instance.values),
@@ -224,7 +223,7 @@ impl ClientMetricsManager {
         self.instances.entry(id).or_insert(instance)
     }
 
-    /// Forgets who is silent for too long.
+    /// Removes expired instances.
     fn sweep(&mut self, now_ms: i64) {
         if (0..SWEEP_MS).contains(&(now_ms - self.swept_ms)) {
             return;
@@ -248,7 +247,7 @@ impl Instance {
         if self.is_terminating {
             return Err(ErrorCode::InvalidRequest);
         }
-        // Clients come at any moment of their first interval, so that they do not all come at once.
+        // Clients jitter their first push, so it may arrive at any time.
         let is_first = self.got_ms > self.pushed_ms;
         if is_first || now_ms - self.pushed_ms >= i64::from(self.subscribed.interval_ms) {
             self.pushed_ms = now_ms;

@@ -1,4 +1,4 @@
-//! What a connection says of the client behind it, and what ends with it.
+//! Per-connection telemetry state: the client's software, and the client instance to forget on close.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -9,10 +9,10 @@ use uuid::Uuid;
 
 use super::ClientTelemetry;
 
-/// The software of clients that never said it.
+/// The software name and version of a client that has not reported them.
 const UNKNOWN: &str = "unknown";
 
-/// A connection, as telemetry sees it.
+/// The telemetry state of one connection.
 #[derive(Default)]
 pub(crate) struct TelemetryConnection {
     /// Name and version, from ApiVersions.
@@ -27,7 +27,7 @@ struct Spoken {
 }
 
 impl TelemetryConnection {
-    /// The client says what it is.
+    /// Records the client software from ApiVersions.
     pub(crate) fn software_is(&self, name: &str, version: &str) {
         *self.software.borrow_mut() = Some((name.to_owned(), version.to_owned()));
     }
@@ -37,12 +37,12 @@ impl TelemetryConnection {
         self.software.borrow().clone().unwrap_or_else(|| (UNKNOWN.to_owned(), UNKNOWN.to_owned()))
     }
 
-    /// The same connection, now that its client has logged in.
+    /// Returns the state that carries over once the client has authenticated.
     pub(crate) fn known(&self) -> TelemetryConnection {
         TelemetryConnection { software: self.software.clone(), spoken: RefCell::default() }
     }
 
-    /// The connection's number, on which the client `id` speaks from now on.
+    /// Associates client instance `id` with this connection and returns the connection's number.
     pub(super) fn speaks_for(&self, telemetry: &Arc<ClientTelemetry>, id: Uuid) -> u64 {
         let mut spoken = self.spoken.borrow_mut();
         let spoken = spoken.get_or_insert_with(|| Spoken {

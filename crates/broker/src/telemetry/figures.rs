@@ -1,5 +1,5 @@
-//! What clients pushed last, among the figures of the node. Their metrics keep the names that they have in the clients, as a label: a
-//! subscription may ask for any.
+//! Exposes the latest client metrics on `/metrics`. A subscription can request any metric, so its original
+//! name is a label.
 
 use super::client_metrics_manager::Pushed;
 use super::last_values::Series;
@@ -14,7 +14,7 @@ fn shortened(value: &str) -> &str {
 }
 
 impl ClientTelemetry {
-    /// Tells who pushes, what, and what became of it.
+    /// Reports the push counters, the clients and their latest values.
     pub(crate) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
         self.counts.tell(tell);
         let clients = self.manager.lock().seen();
@@ -24,8 +24,10 @@ impl ClientTelemetry {
         const CLIENTS: Family = gauge("ottla_client_info", "Clients that push metrics to this node.");
         const AGE: Family =
             gauge("ottla_client_metrics_age_seconds", "Seconds since a client has pushed its metrics.");
-        const LEFT_OUT: Family =
-            counter("ottla_client_metrics_left_out_total", "Metrics of a client that had no room here.");
+        const LEFT_OUT: Family = counter(
+            "ottla_client_metrics_left_out_total",
+            "Metrics of a client that were dropped because of size limits.",
+        );
         for client in &clients {
             let id = client.id_text();
             let mut attributes = client.client.attributes(&id);
@@ -42,10 +44,9 @@ impl ClientTelemetry {
         }
         const TOTALS: Family = counter(
             "ottla_client_metric_total",
-            "What clients count, by the name of the metric, since they came to this node.",
+            "Counters that clients push, by metric name, summed since the client connected to this node.",
         );
-        const GAUGES: Family =
-            gauge("ottla_client_metric", "What clients measure, by the name of the metric.");
+        const GAUGES: Family = gauge("ottla_client_metric", "Gauges that clients push, by metric name.");
         for client in &clients {
             for figure in client.values.lock().totals() {
                 tell_figure(client, &TOTALS, figure, tell);
@@ -72,11 +73,10 @@ fn tell_figure(client: &Pushed, family: &Family, (series, value): (&Series, &f64
 
 impl Counts {
     fn tell(&self, tell: &mut Tell<'_>) {
-        const PUSHES: Family =
-            counter("ottla_client_pushes_total", "Pushes of metrics by clients, by what became of them.");
+        const PUSHES: Family = counter("ottla_client_pushes_total", "Client metric pushes, by outcome.");
         const FORWARDED: Family = counter(
             "ottla_client_pushes_forwarded_total",
-            "Pushes that were given on to a collector, and those that it had no room for.",
+            "Client metric pushes that were forwarded to a collector or dropped because its queue was full.",
         );
         for (outcome, count) in [
             ("accepted", &self.accepted),

@@ -1,4 +1,4 @@
-//! What a client has told last, as `/metrics` shows it.
+//! Stores the latest metric values of each client for `/metrics`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::otlp::{Kind, Point};
 
-/// Bytes that the figures of all clients may take, and those of one: about 30,000 figures, and 1,500.
+/// The memory limits for all clients together and for one: about 30,000 and 1,500 series.
 const MOST_BYTES: usize = 8 << 20;
 const MOST_OF_ONE: usize = 512 << 10;
-/// What a figure takes besides its text.
+/// The overhead of a series, excluding its strings.
 const FIGURE_BYTES: usize = 160;
 
-/// Labels that are given here.
+/// The labels that the broker adds.
 const OWN_LABELS: [&str; 3] = ["client_id", "client_instance_id", "metric"];
 
 /// Labels that Prometheus sets itself, or reads as the bounds of histograms and summaries.
 const RESERVED_LABELS: [&str; 4] = ["instance", "job", "le", "quantile"];
 
-/// What the figures of all clients take.
+/// The bytes that all clients' series use.
 #[derive(Debug, Default)]
 pub(super) struct Budget(AtomicUsize);
 
@@ -37,7 +37,7 @@ impl Budget {
     }
 }
 
-/// By what one figure is told from the others of its client.
+/// The identity of a series within one client.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Series {
     pub(super) metric: String,
@@ -51,7 +51,7 @@ impl Series {
     }
 }
 
-/// The figures of one client.
+/// The series of one client.
 #[derive(Debug, Default)]
 pub(super) struct LastValues {
     totals: BTreeMap<Series, f64>,
@@ -63,7 +63,7 @@ pub(super) struct LastValues {
 }
 
 impl LastValues {
-    /// The client pushes now.
+    /// Records the time of a push.
     pub(super) fn pushed(&mut self, now_ms: i64) {
         self.pushed_ms = now_ms;
     }
@@ -72,7 +72,7 @@ impl LastValues {
         self.pushed_ms
     }
 
-    /// Figures that came and had no room, so far.
+    /// Returns the number of data points dropped because of the limits.
     pub(super) fn left_out(&self) -> u64 {
         self.left_out
     }
@@ -94,7 +94,7 @@ impl LastValues {
         let bytes = series.bytes();
         let figures = if point.kind == Kind::Gauge { &mut self.gauges } else { &mut self.totals };
         match figures.entry(series) {
-            // An average of nothing.
+            // NaN, such as an average of no samples, removes the series.
             Entry::Occupied(known) if point.value.is_nan() => {
                 known.remove();
                 self.bytes -= bytes;

@@ -1,7 +1,8 @@
-//! What clients tell of themselves (KIP-714): which of them push which metrics, what they pushed last, and who else is told.
+//! Client metrics (KIP-714): subscriptions, pushed values and forwarding.
 //!
-//! [`ClientMetricsManager`] decides; it takes the time and says what follows. Apache Kafka hands what is pushed to a plug-in, and hides
-//! the two APIs where there is none. Here it is read, shown in `/metrics`, and given to whoever asked for it.
+//! [`ClientMetricsManager`] validates the requests. Apache Kafka passes pushed metrics to a plug-in, and
+//! hides the two APIs if
+//! there is none. Ottla decodes them, exposes them on `/metrics` and can forward them to a collector.
 
 mod client_metrics_manager;
 mod connection;
@@ -32,10 +33,10 @@ pub(crate) use client_metrics_manager::Push;
 pub(crate) use connection::TelemetryConnection;
 pub(crate) use subscription::{ClientMetadata, Subscribed};
 
-/// Takes what clients push, as `MetricsData` of OpenTelemetry; false where there is no room for it now.
+/// A receiver of pushed OpenTelemetry `MetricsData`. Returns false if it had to drop the push.
 type Forward = dyn Fn(Vec<u8>) -> bool + Send + Sync;
 
-/// Why metrics are of no use.
+/// The reason why a pushed payload cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 enum Unreadable {
     #[error("{0}; next: a larger telemetry.max.bytes, or fewer metrics in the subscription")]
@@ -58,7 +59,7 @@ pub(crate) struct ClientTelemetry {
     counts: Counts,
 }
 
-/// What became of the pushes.
+/// Push counters by outcome.
 #[derive(Default)]
 struct Counts {
     accepted: Count,
@@ -83,10 +84,10 @@ impl ClientTelemetry {
         }
     }
 
-    /// Gives what clients push to somebody else, too, from now on. Only the first who asks is told.
+    /// Forwards all further pushes to `take`. Only the first call has an effect.
     pub(crate) fn forward_to(&self, take: Box<Forward>) {
         if self.forward.set(take).is_err() {
-            warn!("client metrics are sent on already");
+            warn!("ignoring a second receiver of client metrics: they are already being forwarded");
         }
     }
 
@@ -95,29 +96,27 @@ impl ClientTelemetry {
         i32::try_from(self.most_bytes).unwrap_or(i32::MAX)
     }
 
-    /// The subscriptions of the cluster have changed.
+    /// Reloads the client metrics subscriptions from `image`.
     pub(crate) fn subscribe(&self, image: &Image) {
         let own = image.configs.iter().filter(|(resource, _)| resource.kind == CLIENT_METRICS);
         let read = own.filter_map(|(resource, values)| {
             Subscription::read(values)
-                // A broker of Apache Kafka may have taken an expression that only Java can read.
-                .map_err(|error| {
-                    warn!("the client metrics subscription {} is left out: {error}", resource.name)
-                })
+                // An Apache Kafka node may have accepted a regular expression that only Java supports.
+                .map_err(|error| warn!("ignoring the client metrics subscription {}: {error}", resource.name))
                 .ok()
         });
         self.manager.lock().subscribe(read.collect());
     }
 
-    /// Whether anybody wants to know anything of clients.
+    /// Returns whether any client metrics subscription exists.
     pub(crate) fn has_subscriptions(&self) -> bool {
         self.manager.lock().has_subscriptions()
     }
 
-    /// What a client is asked for.
+    /// Handles GetTelemetrySubscriptions.
     ///
     /// # Errors
-    /// It asks again too soon.
+    /// `THROTTLING_QUOTA_EXCEEDED` if the client asks again too soon.
     pub(crate) fn get(
         self: &Arc<Self>,
         now_ms: i64,
@@ -132,10 +131,10 @@ impl ClientTelemetry {
         asked
     }
 
-    /// Takes what a client pushes.
+    /// Handles PushTelemetry.
     ///
     /// # Errors
-    /// In the words of the API.
+    /// The error code for the response.
     pub(crate) fn push(
         self: &Arc<Self>,
         now_ms: i64,
@@ -188,7 +187,7 @@ impl ClientTelemetry {
         Ok(())
     }
 
-    /// A connection has ended over which the client `id` spoke.
+    /// Handles the close of a connection that client instance `id` used.
     fn disconnected(&self, id: Uuid, connection: u64) {
         self.manager.lock().disconnected(id, connection);
     }
@@ -201,7 +200,7 @@ mod tests {
     use super::subscription::tests::{client, subscription};
     use super::*;
 
-    /// One field that nobody knows, of so many zeros, whose length is `varint`.
+    /// Builds a compressed message with one unknown field of `size` zeros, whose encoded length is `varint`.
     fn packed(codec: Compression, size: usize, varint: &[u8]) -> Vec<u8> {
         let (mut data, mut out) = ([&[0x7a][..], varint].concat(), Vec::new());
         data.resize(data.len() + size, 0);

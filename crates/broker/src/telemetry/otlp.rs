@@ -1,9 +1,9 @@
-//! `MetricsData` of OpenTelemetry, as far as clients of Kafka use it: gauges and sums of single numbers. What is nested is walked through in
-//! place, and only its leaves become values: decoded at once, a message of empty ones would take thirty times its bytes.
+//! Decodes the subset of OpenTelemetry `MetricsData` that Kafka clients use: gauges and sums. Nested messages
+//! are walked in place, because fully decoding a payload of empty messages would take thirty times its size.
 
 use prost::Message;
 
-/// Labels that one point may have.
+/// The most labels per data point.
 const MOST_LABELS: usize = 10;
 
 // The fields of the messages, by their numbers in OpenTelemetry's `.proto` files.
@@ -15,39 +15,39 @@ const SUM: usize = 7;
 const DATA_POINTS: usize = 1;
 const ATTRIBUTES: usize = 7;
 
-/// How a key says that bytes follow: a text, or a message.
+/// The protobuf wire type of length-delimited fields.
 const EMBEDDED: usize = 2;
 
-/// What metrics may become when each resource says whose they are: so many times as large, and a little.
+/// The limit on a payload's growth when client attributes are added: this factor, plus [`ROOM_BYTES`].
 const MOST_GROWTH: usize = 4;
 const ROOM_BYTES: usize = 64 << 10;
 
-/// `AggregationTemporality`: what came since the last push.
+/// `AGGREGATION_TEMPORALITY_DELTA`.
 const DELTA: i32 = 1;
 
-/// These are no metrics of OpenTelemetry.
+/// The payload is not valid OpenTelemetry `MetricsData`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no metrics of OpenTelemetry")]
+#[error("the payload is not valid OpenTelemetry MetricsData")]
 pub(super) struct Malformed;
 
-/// What a number means.
+/// The type of a data point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// As it is at this moment.
+    /// A current value.
     Gauge,
-    /// So much came since the last push.
+    /// The increase since the last push.
     Delta,
-    /// So much came since the client began.
+    /// The total since the client started.
     Total,
 }
 
-/// One number.
+/// One data point.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Point<'a> {
     pub(super) metric: &'a str,
     pub(super) kind: Kind,
     pub(super) value: f64,
-    /// Nothing where there are too many.
+    /// `None` if there are too many.
     pub(super) labels: Option<Vec<(String, String)>>,
 }
 
@@ -113,10 +113,10 @@ impl AnyValue {
     }
 }
 
-/// Tells every number.
+/// Calls `tell` with every data point.
 ///
 /// # Errors
-/// Bytes that are something else; what came before them has been told.
+/// The payload is malformed. The points before the error have already been reported.
 pub(super) fn points(data: &[u8], mut tell: impl FnMut(Point<'_>)) -> Result<(), Malformed> {
     for resource in Embedded::of(data, RESOURCE_METRICS) {
         for scope in Embedded::of(resource?, SCOPE_METRICS) {
@@ -128,10 +128,11 @@ pub(super) fn points(data: &[u8], mut tell: impl FnMut(Point<'_>)) -> Result<(),
     Ok(())
 }
 
-/// The same metrics, each resource of which says which client it is. Nothing else is touched: what stands behind a message adds to it.
+/// Adds the client's attributes to every resource. Protobuf merges appended fields, so the original bytes are
+/// copied unchanged.
 ///
 /// # Errors
-/// Bytes that are something else, or resources that would become many times as large.
+/// The payload is malformed or would grow too much.
 pub(super) fn of_client(data: &[u8], client: &[(&str, &str)]) -> Result<Vec<u8>, Malformed> {
     let attribute = |(key, value): &(&str, &str)| KeyValue {
         key: (*key).to_owned(),
@@ -197,7 +198,7 @@ fn leaf<M: Message + Default>(bytes: &[u8]) -> Result<M, Malformed> {
     M::decode(bytes).map_err(|_| Malformed)
 }
 
-/// The embedded messages of one field, one after the other.
+/// An iterator over the embedded messages of one field.
 struct Embedded<'a> {
     rest: &'a [u8],
     field: usize,
@@ -208,7 +209,7 @@ impl<'a> Embedded<'a> {
         Embedded { rest: message, field }
     }
 
-    /// Takes a field: its number, and what is embedded in it.
+    /// Reads one field: its number, and its bytes if it is length-delimited.
     fn take(&mut self) -> Result<(usize, Option<&'a [u8]>), Malformed> {
         let key = self.number()?;
         let (field, kind) = (key >> 3, key & 7);

@@ -1,4 +1,4 @@
-//! Subscriptions, and which clients they are for.
+//! Client metrics subscriptions, and matching them to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,24 +11,24 @@ use ottla_records::crc::crc32c;
 use ottla_records::uuid_text;
 use uuid::Uuid;
 
-/// Asks for every metric.
+/// The prefix that selects every metric.
 const ALL: &str = "*";
-/// How often clients ask anew whom no subscription is for; and no subscription asks for less.
+/// The push interval of a client without a subscription, and the upper limit for all others.
 const LONGEST_MS: i32 = 300_000;
 
-/// What is known of a client besides its instance id.
+/// The attributes of a client other than its instance id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClientMetadata {
     pub(crate) client_id: Option<String>,
     pub(crate) software_name: String,
     pub(crate) software_version: String,
-    /// As Java writes it.
+    /// Formatted as in Java.
     pub(crate) address: String,
     pub(crate) port: String,
 }
 
 impl ClientMetadata {
-    /// Under the names by which subscriptions ask for it.
+    /// Returns the attributes under the names that a subscription's `match` uses.
     pub(crate) fn attributes<'a>(&'a self, id: &'a str) -> Vec<(&'static str, &'a str)> {
         let mut all = vec![
             ("client_instance_id", id),
@@ -42,20 +42,20 @@ impl ClientMetadata {
     }
 }
 
-/// What an operator asks of some clients.
+/// A client metrics subscription.
 #[derive(Debug)]
 pub(super) struct Subscription {
     metrics: Vec<String>,
     interval_ms: i32,
-    /// All of them have to match; of two for the same thing the last one counts.
+    /// All must match. For a repeated attribute, the last pattern wins.
     matchers: BTreeMap<String, JavaPattern>,
 }
 
 impl Subscription {
-    /// Reads the configuration of a subscription.
+    /// Parses a subscription's configuration.
     ///
     /// # Errors
-    /// An expression that cannot be read.
+    /// A `match` pattern is invalid.
     pub(super) fn read(own: &Overrides) -> Result<Subscription, Refusal> {
         let value = |name: &str| {
             let key = client_metrics_key(name)?;
@@ -86,12 +86,12 @@ impl Subscription {
     }
 }
 
-/// What one client is asked for, by all subscriptions together.
+/// The union of the subscriptions that match one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Subscribed {
-    /// Changes with what is asked for, and is the same on every broker.
+    /// A hash of the subscription, which is the same on every broker.
     pub(crate) id: i32,
-    /// Beginnings of names; empty for none, `*` for all.
+    /// Metric name prefixes: empty for none, `*` for all.
     pub(crate) metrics: Vec<String>,
     pub(crate) interval_ms: i32,
 }
@@ -113,7 +113,7 @@ impl Subscribed {
     }
 }
 
-/// The id that Apache Kafka gives, too, but for the order of several metrics.
+/// Computes the same id as Apache Kafka, except that several metrics may be ordered differently.
 fn subscription_id(metrics: &[String], interval_ms: i32, client: Uuid) -> i32 {
     let asked = crc32c(format!("[{}]{interval_ms}", metrics.join(", ")).as_bytes());
     let (high, low) = client.as_u64_pair();

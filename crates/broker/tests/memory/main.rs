@@ -1,4 +1,4 @@
-//! What a node holds while strangers send it the worst they can, measured as the memory of this process.
+//! Checks the node's resident memory while clients send hostile input.
 
 #[path = "../wire/support.rs"]
 #[allow(dead_code)]
@@ -16,7 +16,7 @@ fn resident_mib() -> usize {
     (ottla_platform::resident_bytes().unwrap() >> 20) as usize
 }
 
-/// One test, so that nothing else is measured.
+/// A single test, so that no other test affects the measurement.
 #[test]
 fn strangers_make_a_node_hold_no_more_than_they_send() {
     let server = Server::with("auto.create.topics.enable=false\nconnections.max.idle.ms=60000");
@@ -31,10 +31,10 @@ fn strangers_make_a_node_hold_no_more_than_they_send() {
         assert!(now <= before + allowed, "{what}: {before} MiB before, {now} MiB now");
     };
 
-    // Lengths of 100 MB, of which almost nothing comes.
+    // Frames that announce 100 MB but send almost nothing.
     let mut held = Vec::new();
     for n in 0..200 {
-        // Fewer at once than the system's backlog holds.
+        // Stay below the listen backlog.
         if n % 25 == 0 {
             server.assert_serves();
         }
@@ -45,7 +45,7 @@ fn strangers_make_a_node_hold_no_more_than_they_send() {
     look("announced frames", 30);
     held.clear();
 
-    // Counts of 2^31-1, tags without end, names by the hundred thousand, in frames of up to 8 MB.
+    // Counts of 2^31-1, endless tagged fields and hundreds of thousands of names, in frames of up to 8 MB.
     let count = [0x7f, 0xff, 0xff, 0xff];
     let tags: Vec<u8> = [&[0xff, 0xff, 0xff, 0xff, 0x0f][..], &[0; 1_000_000]].concat();
     let short_names: Vec<u8> = [&1_000_000i32.to_be_bytes()[..], &[0, 1, b'a'].repeat(1_000_000)].concat();
@@ -66,7 +66,7 @@ fn strangers_make_a_node_hold_no_more_than_they_send() {
     }
     look("counts and names", 120);
 
-    // A million groups and producers that there are not.
+    // A million nonexistent groups and producers.
     for n in 0..100 {
         let names: Vec<String> = (0..10_000).map(|m| format!("nobody-{n}-{m}")).collect();
         let mut client = server.client();
@@ -77,7 +77,7 @@ fn strangers_make_a_node_hold_no_more_than_they_send() {
     }
     look("ids that nobody has", 120);
 
-    // Many that ask for everything and read nothing.
+    // Many clients that request everything and read no responses.
     let all = MetadataRequest { topics: None, ..Default::default() };
     let mut silent = Vec::new();
     for _ in 0..25 {
@@ -91,7 +91,7 @@ fn strangers_make_a_node_hold_no_more_than_they_send() {
     look("clients that do not read", 200);
     drop(silent);
 
-    // More than a thousand that come and go.
+    // More than a thousand short-lived connections.
     for _ in 0..60 {
         let visitors: Vec<_> = (0..20).map(|_| server.client()).collect();
         drop(visitors);

@@ -1,4 +1,4 @@
-//! Batches that a producer must not send, and what it is told about each.
+//! Invalid record batches and their Produce errors.
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -11,7 +11,7 @@ use crate::fetch::{fetch, part};
 use crate::offsets::moment;
 use crate::support::{Client, Server, batch, code, frame, large, now_ms, produce};
 
-/// Changes a batch's header and makes its CRC right again.
+/// Changes a batch's header and recomputes its CRC.
 fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
     let mut header = *Batch::parse(bytes).unwrap().header();
     change(&mut header);
@@ -96,7 +96,7 @@ fn what_is_asked_for_wrongly_has_its_error_too() {
     let mut request = produce("t", 0, 1, transactional.build());
     assert_eq!(told(9, &request), code(ErrorCode::TransactionalIdAuthorizationFailed));
     request.transactional_id = Some("someone".into());
-    // Nobody knows of the transaction yet who could say that it does not exist: the client tries again.
+    // No coordinator can confirm or deny the transaction yet, so the error is retriable.
     assert_eq!(told(9, &request), code(ErrorCode::NotEnoughReplicas));
     let mut null = produce("t", 0, 1, vec![]);
     null.topic_data[0].partition_data[0].records = None;
@@ -148,14 +148,14 @@ fn what_a_batch_becomes_is_no_reason_to_refuse_it() {
     for (at, codec) in
         [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd].iter().enumerate()
     {
-        // Far more than is held at once, in a batch that the topic takes by its size.
+        // Decompresses to far more than is buffered at once, although the batch is within the size limit.
         let size = if *codec == Compression::Snappy { 18 << 20 } else { 150 << 20 };
         let bytes = large(size, *codec);
         assert!(bytes.len() < 1_000_000, "{codec}: {}", bytes.len());
         for topic in ["zstd", "compact", "recent"] {
             assert_eq!(client.append(topic, 0, bytes.clone()), at as i64, "{codec} {topic}");
         }
-        // Larger than the topic allows once it is stored the way the topic asks for.
+        // Exceeds the limit after recompression to the topic's codec.
         for bytes in [bytes, large(2_000_000, *codec)] {
             let answer = client.produce("plain", 0, bytes);
             assert_eq!(answer.error_code, code(ErrorCode::MessageTooLarge), "{codec}");

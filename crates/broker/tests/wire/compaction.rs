@@ -1,4 +1,4 @@
-//! Compacted topics, as those see them who write, read and operate.
+//! Log compaction as producers, consumers and operators see it.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::fetch::{fetch, part, read};
 use crate::figures::figures;
 use crate::support::{PATIENCE, Server, batch_at, now_ms};
 
-/// Looks for logs to compact all the time.
+/// Makes the log cleaner check for work continuously.
 const EAGER: &str = "log.cleaner.backoff.ms=20";
 
 fn put(server: &Server, topic: &str, rows: &[(&str, &str)]) {
@@ -43,7 +43,7 @@ pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// Sets a key of a topic, or without one of all brokers.
+/// Sets a topic config, or a cluster-wide broker config if `topic` is `None`.
 pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) {
     let config = AlterableConfig { name: key.to_owned(), config_operation: 0, value: Some(value.to_owned()) };
     let resource = AlterConfigsResource {
@@ -101,7 +101,7 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
 #[test]
 fn a_log_whose_age_cannot_be_read_is_named() {
     let server = Server::with(EAGER);
-    // Nothing is due: only the look at its first batch finds the damage.
+    // No compaction is due: only reading the first batch's timestamp finds the corruption.
     let (lag, ratio) = (("max.compaction.lag.ms", "86400000"), ("min.cleanable.dirty.ratio", "1"));
     server.topic("bad", 1, &[("cleanup.policy", "compact"), ("segment.ms", "1"), lag, ratio]);
     for age_ms in [2_000, 1_000] {

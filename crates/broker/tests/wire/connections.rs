@@ -1,4 +1,4 @@
-//! How many connections there may be, where, and for how long.
+//! Connection limits and idle timeouts.
 
 use std::io::Read;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ fn is_served(client: &mut Client) -> bool {
     client.stream.read_exact(&mut [0; 4]).is_ok()
 }
 
-/// Listeners for clients inside and outside, and two more limits on the latter.
+/// An internal and an external client listener.
 const TWO: &str = "listeners=PLAINTEXT://127.0.0.1:0,OUTSIDE://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
     inter.broker.listener.name=PLAINTEXT\n\
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n";
@@ -59,7 +59,7 @@ fn an_address_with_too_many_is_turned_away() {
     assert!(three.is_closed());
     drop(one);
     let begun = Instant::now();
-    // The node notices that one has left when it reads from it.
+    // The node notices a closed connection only when it reads from it.
     while !is_served(&mut server.client()) {
         assert!(begun.elapsed() < Duration::from_secs(5));
         std::thread::sleep(Duration::from_millis(20));
@@ -83,7 +83,7 @@ fn connections_that_say_nothing_are_closed() {
 fn visitors_give_their_places_back() {
     let server = Server::with("max.connections=30");
     for _ in 0..40 {
-        // Fewer than the system's backlog holds.
+        // Stay below the listen backlog.
         let visitors: Vec<Client> = (0..25).map(|_| server.client()).collect();
         drop(visitors);
         server.assert_serves();
@@ -136,7 +136,7 @@ fn the_controller_refuses_a_fetch_that_knows_the_topic_by_its_name() {
     };
     for version in 4..=12 {
         let answer = client.ask(version, &request);
-        // The field came with version 7; before that there is nothing but an empty answer.
+        // The top-level error code exists from version 7. Earlier versions get an empty response.
         let expected = if version >= 7 { 42 } else { 0 };
         assert_eq!((answer.error_code, answer.responses.len()), (expected, 0), "version {version}");
     }
@@ -145,7 +145,7 @@ fn the_controller_refuses_a_fetch_that_knows_the_topic_by_its_name() {
 #[test]
 fn a_controller_counts_its_connections_by_itself() {
     let server = Server::with("max.connections.per.ip=4");
-    // One of them is the broker's own, perhaps.
+    // One of them may be the broker's own connection.
     let mut clients: Vec<Client> = (0..4).map(|_| server.client()).collect();
     assert!(is_served(&mut clients[0]) && server.client().is_closed());
     let versions = ottla_protocol::messages::ApiVersionsRequest::default();

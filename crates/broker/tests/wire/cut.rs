@@ -1,4 +1,4 @@
-//! What goes from the start of a log: on request and by retention.
+//! Deleting records from the start of a log, by DeleteRecords and by retention.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use crate::fetch::{fetch, part, read};
 use crate::offsets::moment;
 use crate::support::{Client, PATIENCE, Server, batch, batch_at, code, large};
 
-/// Deletes what is before `offset`; the error and the low watermark.
+/// Deletes the records before `offset`. Returns the error code and the low watermark.
 fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];

@@ -1,4 +1,5 @@
-//! Dead-letter queues of share groups (KIP-1191): what members give up is found in the topic that the group names.
+//! Dead-letter queues of share groups (KIP-1191): rejected records are written to the group's dead-letter
+//! topic.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +25,7 @@ pub(crate) struct Member {
     client: Client,
     id: String,
     topic_id: Uuid,
-    /// Of its session.
+    /// The share session epoch.
     epoch: i32,
 }
 
@@ -49,7 +50,7 @@ impl Member {
         }
     }
 
-    /// The records that it gets, with how often they were handed out.
+    /// Fetches until records are acquired, and returns their ranges with the delivery counts.
     pub(crate) fn get(&mut self) -> Vec<(i64, i64, i16)> {
         let since = Instant::now();
         loop {
@@ -61,7 +62,7 @@ impl Member {
         }
     }
 
-    /// What one fetch of so many bytes gets.
+    /// Returns the ranges that one fetch of `max_bytes` acquires.
     pub(crate) fn ask_for(&mut self, max_bytes: i32) -> Vec<(i64, i64, i16)> {
         let partition = fetching::FetchPartition { partition_index: 0, ..Default::default() };
         let topic = fetching::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
@@ -123,8 +124,8 @@ pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// Value, offset, delivery count and reason of each record in a queue, once there are so many, by their offsets: what is given up at
-/// different times is written side by side.
+/// Waits for dead letters and returns the value, offset, delivery count and reason of each. Sorted by offset,
+/// because they are written concurrently.
 fn letters(
     server: &Server,
     queue: &'static str,
@@ -199,7 +200,7 @@ fn what_is_given_up_lies_in_the_dead_letter_queue() {
             letter("never done", "1", "2", "Offset delivery count exceeded the threshold."),
         ]
     );
-    // The group goes on behind them.
+    // The group continues after them.
     server.client().append("t", 0, batch(&["next"]));
     assert_eq!(member.get(), [(2, 2, 1)]);
 }

@@ -1,4 +1,5 @@
-//! Those who have not shown who they are: they get little time, and no answer but those that a login needs.
+//! Unauthenticated connections: they time out quickly and may send only the requests that authentication
+//! needs.
 
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use ottla_protocol::{APIS, ApiKey, ErrorCode};
 use crate::figures::figures;
 use crate::support::{Client, PATIENCE, Server, batch, code, decode, frame, framed};
 
-/// A node that asks for a password at `LOGIN`, and for TLS before it at `BOTH`.
+/// Starts a node with SASL on the listener `LOGIN`, and TLS plus SASL on `BOTH`.
 fn server(more: &str) -> Server {
     let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\";";
@@ -51,7 +52,7 @@ fn versions() -> ApiVersionsRequest {
 #[test]
 fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
     let server = server("connections.max.idle.ms=600");
-    // The beginning of a handshake and of a login, both of which announce 500 bytes.
+    // The start of a TLS handshake and of a SASL request, each announcing 500 bytes.
     for (listener, first) in
         [("BOTH", &[0x16, 3, 1, 1, 0xf4, 1, 0, 1, 0xf0, 3, 3][..]), ("LOGIN", &[0, 0, 1, 0xf4, 0, 18, 0, 3])]
     {
@@ -75,7 +76,7 @@ fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
 #[test]
 fn a_head_full_of_tags_is_passed_over_or_refused() {
     let server = server("");
-    // ApiVersions 3, correlation id 7, no client id, and then so many fields that nobody knows.
+    // ApiVersions v3, correlation id 7, no client id, followed by unknown tagged fields.
     let ask = |count: &[u8], tags: &[u8]| {
         let head = [&[0, 18, 0, 3, 0, 0, 0, 7, 0xff, 0xff][..], count, tags].concat();
         let body = [2, b't', 2, b'1', 0];
@@ -91,13 +92,13 @@ fn a_head_full_of_tags_is_passed_over_or_refused() {
     server.assert_serves();
 }
 
-/// Begins a login; what comes back is the request that ends it, with this password of Ann's.
+/// Sends SaslHandshake and returns the SaslAuthenticate request for Ann with `password`.
 fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
     assert_eq!(client.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).error_code, 0);
     SaslAuthenticateRequest { auth_bytes: format!("\0ann\0{password}").into() }
 }
 
-/// Ann, who has logged in, and for how many milliseconds that counts.
+/// Authenticates as Ann. Returns the client and the session lifetime in milliseconds.
 fn logged_in(server: &Server) -> (Client, i64) {
     let mut ann = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut ann, "a");
@@ -145,7 +146,7 @@ fn a_login_that_is_over_ends_the_connection_unless_it_is_done_again() {
     std::thread::sleep(Duration::from_millis(1_100));
     late.send(9, &MetadataRequest::default());
     assert!(late.is_closed());
-    // In one piece, so that the new login is young when the question is read.
+    // One write, so that the new session has not expired when the request is read.
     let login = as_ann(&mut careful, "a");
     careful.write(&[frame(7, 2, &login), frame(8, 9, &MetadataRequest::default())].concat());
     assert_eq!(careful.receive::<SaslAuthenticateRequest>(2).1.error_code, 0);
@@ -191,7 +192,7 @@ fn what_comes_in_one_piece_with_a_login_is_answered() {
     assert_eq!(hasty.receive::<MetadataRequest>(9).0, 4);
 }
 
-/// Tokens that nobody has signed are taken at `LOGIN`.
+/// Accepts unsecured OAUTHBEARER tokens on `LOGIN`.
 const UNSIGNED: &str = "listener.name.login.sasl.enabled.mechanisms=OAUTHBEARER\n\
     listener.name.login.oauthbearer.sasl.jaas.config=\
     org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";

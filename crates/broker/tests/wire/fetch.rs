@@ -1,4 +1,4 @@
-//! Fetch over the wire: waits that end when they should, limits, offsets and epochs, every version.
+//! Fetch over the wire: long polling, size limits, offsets and epochs, in every version.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,14 @@ use uuid::Uuid;
 
 use crate::support::{Client, Server, batch, code, large, values};
 
-/// A topic, a partition of it, and what is wanted of that.
+/// Returns a topic name with a partition's fetch parameters.
 pub(crate) type Part = (&'static str, FetchPartition);
 
 pub(crate) fn part(topic: &'static str, partition: i32, fetch_offset: i64) -> Part {
     (topic, FetchPartition { partition, fetch_offset, partition_max_bytes: 10 << 20, ..Default::default() })
 }
 
-/// A fetch outside of any session that waits for nothing.
+/// Returns a sessionless fetch that does not wait.
 pub(crate) fn fetch(parts: &[Part]) -> FetchRequest {
     let topic = |(topic, part): &Part| FetchTopic {
         topic: (*topic).to_owned(),
@@ -33,7 +33,7 @@ pub(crate) fn fetch(parts: &[Part]) -> FetchRequest {
     }
 }
 
-/// The same by id.
+/// Returns a fetch that identifies the topic by id.
 fn by_id(id: Uuid, part: Part) -> FetchRequest {
     let mut request = fetch(&[part]);
     request.topics[0].topic_id = id;
@@ -81,7 +81,7 @@ fn a_waiting_fetch_gives_up_when_its_time_has_come() {
     let took = begun.elapsed();
     assert_eq!((answer.error_code, answer.high_watermark, read(&answer).len()), (0, 0, 0));
     assert!(took >= Duration::from_millis(245) && took < Duration::from_millis(900), "{took:?}");
-    // Too little comes: it is given when the time is up, not before.
+    // Less than `min_bytes` arrives, so the response waits for `max_wait_ms`.
     let patient = FetchRequest { max_wait_ms: 400, min_bytes: 5_000, ..fetch(&[part("t", 0, 0)]) };
     consumer.send(12, &patient);
     let begun = Instant::now();
@@ -89,7 +89,7 @@ fn a_waiting_fetch_gives_up_when_its_time_has_come() {
     let (_, answer) = consumer.receive::<FetchRequest>(12);
     assert!(begun.elapsed() >= Duration::from_millis(350), "{:?}", begun.elapsed());
     assert_eq!(read(&answer.responses[0].partitions[0]), ["little"]);
-    // Enough comes, in two steps.
+    // `min_bytes` is reached in two appends.
     consumer.send(12, &FetchRequest { max_wait_ms: 8_000, ..patient });
     std::thread::sleep(Duration::from_millis(30));
     producer.append("t", 0, large(2_000, Compression::None));
@@ -112,7 +112,7 @@ fn a_topic_that_is_gone_is_no_reason_to_hurry() {
     let begun = Instant::now();
     client.ask(12, &FetchRequest { max_wait_ms: 5_000, min_bytes: 1, ..fetch(&wanted[..1]) });
     assert!(begun.elapsed() < Duration::from_secs(2), "nothing else is asked for");
-    // Deleted while the fetch waits: told at once.
+    // Deleting the topic completes the waiting fetch immediately.
     let id = client.send(12, &FetchRequest { max_wait_ms: 8_000, min_bytes: 1, ..fetch(&wanted[1..]) });
     crate::topics::delete(&mut server.client(), "t");
     let (answered, answer) = client.receive::<FetchRequest>(12);
@@ -152,7 +152,7 @@ fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
         parts.map(|p| read(&p).len()).collect()
     };
     assert_eq!(sizes(&mut client, &fetch(&wanted)), [2, 2]);
-    // The first batch of all is always given.
+    // The first batch of the response is always returned.
     for max_bytes in [0, 1, 5_000] {
         assert_eq!(sizes(&mut client, &FetchRequest { max_bytes, ..fetch(&wanted) }), [1, 0], "{max_bytes}");
     }
@@ -181,7 +181,7 @@ fn offsets_and_epochs_that_are_none_have_their_errors() {
     assert_eq!(error(3, -1), code(ErrorCode::OffsetOutOfRange));
     assert_eq!(error(-1, -1), code(ErrorCode::OffsetOutOfRange));
     assert_eq!(error(0, 1), code(ErrorCode::UnknownLeaderEpoch));
-    // A restart begins a new epoch; who still believes in the old one is told.
+    // A restart bumps the leader epoch, so the old one is fenced.
     let server = server.restart();
     let mut client = server.client();
     let (topic, wanted) = part("t", 0, 0);
@@ -208,7 +208,7 @@ fn every_version_reads_the_same() {
         let answer = client.ask(version, &by_id(Uuid::from_u128(9), part("t", 0, 0)));
         let refused = &answer.responses[0].partitions[0];
         assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicId));
-        // Empty, where a read without errors that did not look for them has null.
+        // Empty, whereas a successful `read_uncommitted` fetch has null.
         assert!(refused.aborted_transactions.as_ref().is_some_and(Vec::is_empty));
     }
     let committed = FetchRequest { isolation_level: 1, ..fetch(&[part("t", 0, 0)]) };

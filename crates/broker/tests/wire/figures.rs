@@ -1,4 +1,4 @@
-//! The figures of a node, against what was done to it.
+//! Checks a node's metrics against the requests that it has handled.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::fetch::{fetch, part};
 use crate::producers::{numbered, producer_id};
 use crate::support::{Server, batch, code};
 
-/// Every figure under its name, with its labels as `{a="b",...}`. None is told twice.
+/// Returns every sample, keyed by `name{a="b",...}`. Asserts that none is duplicated.
 pub(crate) fn figures(server: &Server) -> BTreeMap<String, f64> {
     let mut all = BTreeMap::new();
     let mut families: Vec<&str> = Vec::new();
@@ -38,7 +38,7 @@ fn what_goes_in_and_out_is_counted_by_topic() {
     let written = first.len() + second.len();
     client.append("t", 0, first);
     client.append("t", 1, second.clone());
-    // One that fails for what its producer did, and one that is nobody's failure.
+    // One request that counts as failed, and one whose error does not count.
     let me = producer_id(&mut client);
     let third = numbered((me, 0), 0, 1);
     let written = written + third.len();
@@ -79,7 +79,7 @@ fn what_a_node_holds_and_leads_is_told_by_partition_and_in_sums() {
         (sum("leadercount"), sum("partitioncount"), sum("underreplicatedpartitions")),
         (3.0, 3.0, 0.0)
     );
-    // No topic needs more replicas in sync than it has.
+    // The effective min ISR is capped at the replication factor.
     assert_eq!((sum("underminisrpartitioncount"), sum("atminisrpartitioncount")), (0.0, 3.0));
     assert_eq!((sum("isrshrinks_total"), sum("isrexpands_total")), (0.0, 0.0));
     let one = |name: &str, topic: &str, index: i32| {
@@ -105,7 +105,7 @@ fn what_a_node_holds_and_leads_is_told_by_partition_and_in_sums() {
         assert_eq!(one("kafka_cluster_partition_underminisr", topic, 0), 0.0, "{topic}");
         assert_eq!(one("kafka_cluster_partition_atminisr", topic, 0), 1.0, "{topic}");
     }
-    // The controller of this one node.
+    // The controller metrics of this single node.
     let of = |name: &str| all[&format!("kafka_controller_kafkacontroller_{name}")];
     assert_eq!(
         (of("activecontrollercount"), of("activebrokercount"), of("fencedbrokercount")),

@@ -1,4 +1,4 @@
-//! Disks that run low or are full, and the budget that keeps them from it.
+//! Low and full disks, and `ottla.topics.max.bytes`.
 
 use ottla_protocol::ErrorCode;
 
@@ -8,10 +8,10 @@ use crate::offsets::{self, find_group, moment};
 use crate::support::{Server, batch, batch_at, code, now_ms};
 use crate::transactions::{committed, end, init, records, started, write};
 
-/// With it batches of different times lie in different segments.
+/// Puts batches with different timestamps in different segments.
 const SHORT_SEGMENTS: (&str, &str) = ("segment.ms", "1");
 
-/// Appends three batches, a second apart, the first one so many minutes old. Returns the bytes of one.
+/// Appends three batches, a second apart, the first one `minutes` old. Returns the size of one.
 fn three_segments(server: &Server, topic: &str, minutes: i64) -> usize {
     let first_ms = now_ms() - minutes * 60_000;
     let batches = [0, 1, 2].map(|second| batch_at(first_ms + second * 1_000, &["v"]));
@@ -41,11 +41,11 @@ fn a_disk_that_runs_low_takes_topics_and_records() {
 
 #[test]
 fn a_lower_retention_frees_a_full_disk_at_once() {
-    // Neither comes round by itself.
+    // Neither the retention check nor the deletion delay expires during the test.
     let server = Server::with("log.retention.check.interval.ms=3600000\nlog.segment.delete.delay.ms=3600000");
     server.topic("t", 1, &[SHORT_SEGMENTS]);
     let size = three_segments(&server, "t", 10);
-    // Also of those that wait for their removal.
+    // This includes the files that are waiting for deletion.
     let bytes_of_segments = || -> u64 {
         let files = std::fs::read_dir(server.path().join("t-0")).unwrap().flatten();
         let segments = files.filter(|file| file.file_name().to_string_lossy().contains(".log"));
@@ -105,7 +105,7 @@ fn over_the_budget_the_oldest_segments_go_of_topics_that_allow_it() {
     wait_until("three of eighteen go", || starts() == [0, 0, 0, 2, 1, 0]);
     set(&server, None, "ottla.topics.max.bytes", "0");
     wait_until("all go that may and are not written to", || starts() == [0, 0, 0, 2, 2, 2]);
-    // The stop waits for what is being deleted.
+    // Stopping waits for deletions in progress.
     let server = server.restart();
     assert_eq!(topics.map(|(topic, _)| log_start(&server, topic)), [0, 0, 0, 2, 2, 2]);
 }

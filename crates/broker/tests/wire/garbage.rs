@@ -1,4 +1,5 @@
-//! Every API in every version with bodies of rubbish: an answer or a closed connection, and nothing else happens.
+//! Sends random bodies to every API and version. The node must respond or close the connection, and keep
+//! running.
 
 use std::io::{ErrorKind, Read};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use ottla_protocol::{APIS, ApiKey};
 
 use crate::support::{Client, Server, framed};
 
-/// The same numbers in every run.
+/// A deterministic random number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -20,13 +21,13 @@ impl Dice {
         (0..count).map(|_| self.next() as u8).collect()
     }
 
-    /// Small numbers and short lengths: more of this passes for a request.
+    /// Returns bytes biased to small values, which parse as a request more often.
     fn plausible(&mut self, count: usize) -> Vec<u8> {
         (0..count).map(|_| if self.next().is_multiple_of(3) { (self.next() % 4) as u8 } else { 0 }).collect()
     }
 }
 
-/// What came back: an answer to request 1, or the end.
+/// Returns the response to request 1, or `None` if there is none.
 fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     if let Err(error) = client.stream.read_exact(&mut length) {
@@ -46,14 +47,14 @@ fn rubbish_in_every_api_and_version_harms_nobody() {
     let mut dice = Dice(20_260_101);
     let (mut answered, mut closed) = (0, 0);
     for api in APIS.iter().filter(|api| api.on_broker) {
-        // These may have reason to wait, or to say nothing (acks=0).
+        // These may legitimately wait, or not respond (acks=0).
         let waits =
             matches!(api.key, ApiKey::Produce | ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         for version in api.min_version..=api.max_version {
             for length in [0, 1, 7, 40, 200, 3000] {
                 for body in [dice.bytes(length), dice.plausible(length), vec![0; length], vec![0xff; length]]
                 {
-                    // Among so much rubbish is a request to forget this very node, and it would be granted.
+                    // A random body could unregister this very broker, and would succeed.
                     if api.key == ApiKey::UnregisterBroker && body.starts_with(&1i32.to_be_bytes()) {
                         continue;
                     }

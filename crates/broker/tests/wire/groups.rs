@@ -1,4 +1,5 @@
-//! Consumer groups frame by frame: members come, rebalance, leave, fall silent, return; their coordinator goes away.
+//! Classic consumer groups, request by request: joins, rebalances, leaves, session timeouts and coordinator
+//! loss.
 
 use std::time::{Duration, Instant};
 
@@ -19,9 +20,9 @@ use ottla_protocol::messages::{
 use crate::offsets::{committed, find_group};
 use crate::support::{Client, PATIENCE, Server, code};
 
-/// The version in which old clients join: no member id is asked for first.
+/// A JoinGroup version without the `MEMBER_ID_REQUIRED` round trip.
 const OLD: i16 = 2;
-/// The first version that knows static members.
+/// The first version with static membership.
 const STATIC: i16 = 5;
 
 /// A member of group g and its connection.
@@ -44,7 +45,7 @@ impl Member {
         if self.instance.is_some() { STATIC } else { OLD }
     }
 
-    /// Sends a JoinGroup, which may be parked.
+    /// Sends a JoinGroup without waiting for the response.
     fn ask_to_join(&mut self) {
         let request = JoinGroupRequest {
             group_id: "g".into(),
@@ -59,7 +60,7 @@ impl Member {
         self.client.send(self.join_version(), &request);
     }
 
-    /// The answer to [`Member::ask_to_join`].
+    /// Receives the response to [`Member::ask_to_join`].
     fn joined(&mut self) -> JoinGroupResponse {
         let (_, answer) = self.client.receive::<JoinGroupRequest>(self.join_version());
         if answer.error_code == 0 {
@@ -182,7 +183,7 @@ fn a_static_member_returns_without_a_rebalance() {
     a.instance = Some("one".into());
     a.join_alone("everything");
 
-    // The process starts anew, and knows nothing of its member id.
+    // The process restarts and has lost its member id.
     let mut again = Member::of(&server);
     again.instance = Some("one".into());
     assert_eq!(again.join().generation_id, a.generation);
@@ -192,7 +193,7 @@ fn a_static_member_returns_without_a_rebalance() {
     again.ask_for_assignment(&[]);
     assert_eq!(again.assigned(), (0, "everything".into()));
 
-    // An administrator takes it out by its name.
+    // An administrator removes it by its instance id.
     let member = MemberIdentity { group_instance_id: Some("one".into()), ..Default::default() };
     let leave = LeaveGroupRequest { group_id: "g".into(), members: vec![member], ..Default::default() };
     let left = again.client.ask(3, &leave);
@@ -207,7 +208,7 @@ fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
     let mut a = Member::of(&server);
     a.session_timeout_ms = 1_000;
     a.join_alone("everything");
-    // Longer than a session, but never silent.
+    // Heartbeats keep it in the group for longer than one session timeout.
     for _ in 0..6 {
         std::thread::sleep(Duration::from_millis(250));
         assert_eq!(a.heartbeat(), 0);
@@ -268,7 +269,7 @@ fn a_parked_join_is_answered_when_its_coordinator_goes() {
     let server = Server::start();
     let (mut a, mut b) = (Member::of(&server), Member::of(&server));
     a.join_alone("everything");
-    // Parked for the rebalance timeout: the first member does not come.
+    // This join waits for the rebalance timeout, because the first member does not rejoin.
     b.ask_to_join();
     let begun = Instant::now();
     while described(&mut server.client()).1.len() != 2 {
@@ -282,7 +283,7 @@ fn a_parked_join_is_answered_when_its_coordinator_goes() {
     assert!(begun.elapsed() < Duration::from_secs(3), "at once, not with a timeout");
     assert_eq!(a.heartbeat(), code(ErrorCode::NotCoordinator));
 
-    // As clients of every age do: they find the coordinator, and join.
+    // Like any client, find the coordinator again and rejoin.
     for version in 0..=2 {
         let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
         let found = b.client.ask(version, &request);

@@ -1,11 +1,12 @@
-//! Frames that no client sends: the protocol's error where there is one, else the connection closes; the node goes on.
+//! Malformed frames. The node returns the protocol's error if there is one, otherwise closes the connection,
+//! and keeps running.
 
 use ottla_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use ottla_protocol::{ApiKey, ErrorCode};
 
 use crate::support::{Server, code, decode, frame, framed};
 
-/// Sends bytes on a new connection and expects it to be closed without an answer.
+/// Sends bytes on a new connection and expects it to be closed without a response.
 fn refused(server: &Server, what: &str, bytes: &[u8]) {
     let mut client = server.client();
     client.write(bytes);
@@ -48,7 +49,7 @@ fn keys_and_versions_that_nobody_has_close_the_connection() {
     ] {
         refused(&server, &format!("{api:?} {version}"), &framed(api, version, 1, &[0; 30]));
     }
-    // Of the controllers' and brokers' own requests, a client's listener serves none.
+    // A client listener does not serve controller requests.
     refused(&server, "Vote", &framed(ApiKey::Vote, 0, 1, &[0; 30]));
     refused(&server, "BrokerHeartbeat", &framed(ApiKey::BrokerHeartbeat, 0, 1, &[0; 30]));
 }
@@ -64,7 +65,7 @@ fn unknown_versions_of_api_versions_are_answered_in_version_0() {
         let told: Vec<_> =
             answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         assert_eq!(told, [(18, 0, 5)]);
-        // The client may go on with what it was told.
+        // The client can retry with a supported version.
         client.write(&frame(78, 0, &ApiVersionsRequest::default()));
         assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 0).1.error_code, 0);
     }
@@ -102,7 +103,7 @@ fn floods_of_tags_are_passed_over_or_refused() {
     for tag in 0..65536u32 {
         tags.extend([0x80 | (tag & 0x7f) as u8, 0x80 | (tag >> 7 & 0x7f) as u8, (tag >> 14) as u8, 1, 0xaa]);
     }
-    // In the body: a software name and version, then 65,536 fields that nobody knows.
+    // The body: a software name and version, then 65,536 unknown tagged fields.
     let body = [&[5, b't', b'e', b's', b't', 2, b'1'][..], &tags].concat();
     let mut client = server.client();
     client.write(&framed(ApiKey::ApiVersions, 3, 9, &body));
@@ -113,21 +114,21 @@ fn floods_of_tags_are_passed_over_or_refused() {
     refused(&server, "a tag longer than all", &framed(ApiKey::ApiVersions, 3, 9, &long));
 }
 
-/// Bodies of small requests about `count` things each.
+/// Returns small request bodies with `count` entries each.
 fn about_many(count: i32) -> [(ApiKey, i16, Vec<u8>); 3] {
-    // Topics by names of three letters.
+    // Topics with three-letter names.
     let mut names = count.to_be_bytes().to_vec();
     for n in 0..count {
         names.extend([0, 3, b'a' + (n % 26) as u8, b'a' + (n / 26 % 26) as u8, b'0' + (n / 676 % 10) as u8]);
     }
-    // Partitions of one topic, most of which there are not.
+    // Partitions of one topic, most of them nonexistent.
     let mut partitions = [&(-1i32).to_be_bytes()[..], &[0; 8], &[0, 0x10, 0, 0], &[0]].concat();
     partitions.extend([&1i32.to_be_bytes()[..], &[0, 1, b't'], &count.to_be_bytes()].concat());
     for n in 0..count {
         partitions.extend(n.to_be_bytes());
         partitions.extend([0; 12]);
     }
-    // Offsets of one and the same partition.
+    // The same partition repeatedly.
     let mut offsets = [&[0, 1, b'g'][..], &[0xff; 4], &[0; 2], &[0xff; 8], &1i32.to_be_bytes()].concat();
     offsets.extend([&[0, 1, b't'][..], &count.to_be_bytes()].concat());
     offsets.extend([0; 14].repeat(count as usize));

@@ -1,4 +1,5 @@
-//! When the controller takes a broker for dead before its session expires. The broker is played by the test.
+//! Early fencing: when the controller considers a broker dead before its session expires. The test plays the
+//! broker.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -18,7 +19,7 @@ use crate::support::{CLUSTER, Client, PATIENCE, Server};
 struct Broker {
     heartbeats: Client,
     listener: TcpListener,
-    /// The connection by which the controller watches it.
+    /// The controller's liveness connection to it.
     watched: TcpStream,
 }
 

@@ -1,4 +1,4 @@
-//! A whole node in this process, spoken to over its sockets by a client that writes its own bytes.
+//! Tests of a whole in-process node through its sockets, with a raw protocol client.
 
 mod batches;
 mod compaction;

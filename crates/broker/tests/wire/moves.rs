@@ -1,4 +1,4 @@
-//! Replicas that move between the two directories of a node: restarts at every stage, moves that are taken back or fail.
+//! Moves between a node's two log directories: restarts at every stage, cancellations and failures.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,15 +14,15 @@ use uuid::Uuid;
 use crate::fetch::{fetch, part, read};
 use crate::support::{CLUSTER, PATIENCE, Server, batch};
 
-/// The first move copies its records and then holds the only thread.
+/// A throttle under which the first move copies its records and then blocks the only thread.
 const STUCK: &str = "replica.alter.log.dirs.io.max.bytes.per.second=1";
 
-/// The directories of a node, which outlive it.
+/// A node's log directories, which survive restarts.
 struct Disks {
     dirs: [PathBuf; 2],
-    /// Where the test keeps things.
+    /// The root of the test's files.
     temp: TempDir,
-    /// Has formatted the first one.
+    /// The node that formatted the first directory.
     _first: Server,
 }
 
@@ -41,7 +41,7 @@ impl Disks {
         Server::with(&format!("log.dirs={first},{second}\nnum.replica.alter.log.dirs.threads=1\n{extra}"))
     }
 
-    /// The next start takes the last stop for a crash.
+    /// Makes the last shutdown look like a crash.
     fn crashed(&self) {
         self.dirs.iter().for_each(|dir| fs::remove_file(dir.join(".kafka_cleanshutdown")).unwrap());
     }
@@ -54,12 +54,12 @@ impl Disks {
         self.log(dir, index).exists() && !self.log(1 - dir, index).exists()
     }
 
-    /// A name for a copy of partition 0 in the second directory.
+    /// Returns a future log path for partition 0 in the second directory.
     fn future(&self) -> PathBuf {
         self.dirs[1].join(format!("t-0.{}-future", Uuid::new_v4().simple()))
     }
 
-    /// What lies in both under a name that ends so.
+    /// Returns the entries of both directories whose names end in `suffix`.
     fn named(&self, suffix: &str) -> Vec<PathBuf> {
         let all = self.dirs.iter().flat_map(|dir| fs::read_dir(dir).unwrap());
         all.map(|entry| entry.unwrap().path())
@@ -74,7 +74,7 @@ impl Disks {
         assert_eq!(answer.results[0].partitions[0].error_code, 0);
     }
 
-    /// A node with partitions that have a record each; and where they lie.
+    /// Starts a node with `count` partitions of one record each. Also returns their directories.
     fn with_topic(&self, extra: &str, count: i32) -> (Server, Vec<usize>) {
         let server = self.start(extra);
         server.topic("t", count, &[]);
@@ -86,8 +86,8 @@ impl Disks {
         (server, homes)
     }
 
-    /// Partition 0 has moved to the second directory, the controller knows it, and the node has stopped. The log has the records
-    /// `one` and `two`; returns what it was before the second.
+    /// Moves partition 0 to the second directory, lets the controller record it and stops the node. The log
+    /// has the records `one` and `two`. Returns a copy of the log from before `two`.
     fn moved(&self) -> PathBuf {
         let (server, homes) = self.with_topic("", 1);
         assert_eq!(homes, [0]);
@@ -121,7 +121,7 @@ fn values(server: &Server, index: i32) -> Vec<String> {
     read(&ask())
 }
 
-/// The bytes of each copy that the node tells of.
+/// Returns the size of each future log in DescribeLogDirs.
 fn copies(server: &Server) -> Vec<i64> {
     let answer = server.client().ask(4, &DescribeLogDirsRequest { topics: None });
     let all = answer.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
@@ -212,7 +212,7 @@ fn a_crash_after_the_controller_has_accepted_loses_nothing_that_the_copy_lacks()
     let shorter = disks.moved();
     copy_dir(&disks.log(1, 0), &disks.log(0, 0));
     fs::remove_dir_all(disks.log(1, 0)).unwrap();
-    // One of them is of a move that was taken back just before.
+    // One of them belongs to a move that was cancelled just before.
     copy_dir(&shorter, &disks.future());
     copy_dir(&shorter, &disks.future());
     disks.crashed();

@@ -1,4 +1,4 @@
-//! Offsets of moments, of epochs and of groups.
+//! ListOffsets, OffsetForLeaderEpoch and committed offsets.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -25,7 +25,7 @@ pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListO
     ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
-/// Finds a group's coordinator, which is to be loaded soon.
+/// Finds a group's coordinator, retrying while it is unavailable.
 pub(crate) fn find_group(client: &mut Client, group: &str) {
     let begun = std::time::Instant::now();
     loop {
@@ -40,7 +40,7 @@ pub(crate) fn find_group(client: &mut Client, group: &str) {
     }
 }
 
-/// Commits `offset` for partition `index`; the error.
+/// Commits `offset` for partition `index` and returns the error code.
 pub(crate) fn commit(client: &mut Client, group: &str, topic: &str, index: i32, offset: i64) -> i16 {
     let partition = OffsetCommitRequestPartition {
         partition_index: index,

@@ -1,4 +1,4 @@
-//! Answers come in the order of the requests, however the bytes arrive and whoever else is there.
+//! Responses keep the order of requests, regardless of how the bytes arrive and of other connections.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -38,7 +38,7 @@ fn produce_requests_that_wait_for_the_disk_are_answered_in_order_even_to_who_sen
     const COUNT: i32 = 200;
     let mut bytes = Vec::new();
     for id in 0..COUNT {
-        // What is refused at once waits for its turn, too; so does what is no Produce.
+        // Immediate errors and other APIs wait for their turn too.
         let (topic, acks) = (if id % 10 == 3 { "none" } else { "t" }, if id % 2 == 0 { -1 } else { 1 });
         bytes.extend(frame(id, 9, &produce(topic, 0, acks, batch(&["one"]))));
         if id % 50 == 49 {
@@ -93,7 +93,7 @@ fn long_frames_that_come_in_pieces_stay_apart_from_each_other_and_from_other_con
     let server = Server::with("num.network.threads=1");
     server.topic("t", 2, &[]);
     let mut clients = [server.client(), server.client()];
-    // Shorter and longer than what is carried, read at once, and kept for the next one.
+    // Sizes on both sides of the limits for carrying over, reading at once and reusing a buffer.
     let sizes = [100, 30_000, 40_000, 300_000, 900_000, 20_000, 600_000];
     for piece in [5_000, 33_000, 100_000, 270_000] {
         let bytes = [0, 1].map(|client: i32| {
@@ -108,7 +108,7 @@ fn long_frames_that_come_in_pieces_stay_apart_from_each_other_and_from_other_con
         for client in &mut clients {
             for id in 0..sizes.len() as i32 {
                 let (answered, response) = decode::<ProduceRequest>(&client.receive_bytes(), 9);
-                // Each batch has its checksum: with a byte of another it would not be taken.
+                // A byte from another frame would fail the batch's CRC.
                 assert_eq!((answered, response.responses[0].partition_responses[0].error_code), (id, 0));
             }
         }
@@ -145,7 +145,7 @@ fn a_flood_on_one_connection_does_not_stop_the_others() {
             }
             client
         });
-        // The flood lasts until the others were served: if they had to wait for its end, this would not end.
+        // The flood lasts until the others are served, so this would hang if they had to wait for it.
         for _ in 0..20 {
             let before = sent.load(Relaxed);
             server.assert_serves();
@@ -157,7 +157,7 @@ fn a_flood_on_one_connection_does_not_stop_the_others() {
         flooder.join().unwrap()
     });
     let sent = sent.into_inner();
-    // The connection is whole: acks=0 has no answers, the next request has one.
+    // The connection is intact: acks=0 gets no responses, and the next request gets one.
     client.write(&frame(7, 3, &versions()));
     assert_eq!(decode::<ApiVersionsRequest>(&client.receive_bytes(), 3).0, 7);
     let mut reader = server.client();

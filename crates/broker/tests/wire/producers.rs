@@ -1,4 +1,4 @@
-//! Idempotent producers over the wire: duplicates are answered with their first offset, gaps are refused.
+//! Idempotent producers: duplicates get their original offset, and sequence gaps are rejected.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;

@@ -1,4 +1,4 @@
-//! Quotas: what is answered to whoever has used too much, and when his next request is read.
+//! Client quotas: `throttle_time_ms` in responses, and muting of throttled connections.
 
 #[cfg(target_os = "linux")]
 use std::io::{Read as _, Write as _};
@@ -25,10 +25,10 @@ use crate::figures::figures;
 use crate::offsets::find_group;
 use crate::support::{Client, PATIENCE, Server, code, large, produce};
 
-/// One whole window is all that may pass at once.
+/// Limits the burst to one full quota window.
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
 
-/// Sets a quota of an entity, or takes it away.
+/// Sets or removes an entity's quota.
 fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> i16 {
     let named = |(kind, name): &(&str, Option<&str>)| EntityData {
         entity_type: (*kind).to_owned(),
@@ -42,7 +42,7 @@ fn alter(server: &Server, entity: &[(&str, Option<&str>)], key: &str, value: Opt
 
 const CLIENT: [(&str, Option<&str>); 1] = [("client-id", Some("test"))];
 
-/// Appends a batch of about `bytes`; says how long the client is told to rest.
+/// Appends a batch of about `bytes` and returns `throttle_time_ms`.
 fn write(client: &mut Client, bytes: usize) -> i32 {
     let answer = client.ask(11, &produce("t", 0, -1, large(bytes, Compression::None)));
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
@@ -61,7 +61,7 @@ fn who_writes_too_much_is_answered_at_once_and_read_later() {
     let throttle_ms = write(&mut client, 10_000);
     assert!((400..2_000).contains(&throttle_ms), "{throttle_ms}");
     assert!(began.elapsed() < Duration::from_millis(300), "the answer does not wait");
-    // Whatever comes next on this connection does, and nothing on another one.
+    // The next request on this connection is delayed, but other connections are not.
     server.assert_serves();
     write(&mut client, 10);
     assert!(began.elapsed() >= Duration::from_millis(throttle_ms as u64), "{:?}", began.elapsed());
@@ -130,7 +130,7 @@ fn who_reads_too_much_gets_nothing_and_then_all_of_it() {
     };
     let first = fetch(&mut client, (0, 0));
     assert!(first.throttle_time_ms == 0 && size(&first) > 8_000 && first.session_id != 0, "{first:?}");
-    // More is written, and asked for too soon.
+    // More is produced, and fetched while still over the quota.
     write(&mut server.client(), 8_000);
     let began = Instant::now();
     let empty = fetch(&mut client, (first.session_id, 1));
@@ -238,7 +238,7 @@ fn who_shares_too_much_gets_it_and_waits_afterwards() {
         client.ask(1, &request)
     };
     assert_eq!(ask(0).error_code, 0);
-    // A group reads what comes once it is there, which takes a moment.
+    // The group reads only records produced after it is initialized, which takes a moment.
     let read = (1..100).find_map(|epoch| {
         write(&mut server.client(), 50_000);
         let answer = ask(epoch);
@@ -253,7 +253,7 @@ fn who_shares_too_much_gets_it_and_waits_afterwards() {
     assert!(began.elapsed().as_millis() + 50 >= throttle_ms as u128, "{:?}", began.elapsed());
 }
 
-/// How many of 20 connections from this address are served, one right after the other.
+/// Opens 20 connections from this address in quick succession and counts those that are served.
 #[cfg(target_os = "linux")]
 fn served(from: [u8; 4], to: SocketAddr) -> usize {
     let connect = || {
@@ -261,13 +261,13 @@ fn served(from: [u8; 4], to: SocketAddr) -> usize {
         socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
         socket.connect(&to.into()).unwrap();
         let mut stream = TcpStream::from(socket);
-        // One that is closed already is none that came in.
+        // A connection that is already closed was not accepted.
         let _ = stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]);
         stream.set_nonblocking(true).unwrap();
         stream
     };
     let mut open: Vec<TcpStream> = std::iter::repeat_with(connect).take(20).collect();
-    // Those that are left alone are closed much later.
+    // Throttled connections are closed much later.
     std::thread::sleep(Duration::from_millis(200));
     open.iter_mut().filter_map(|stream| stream.read_exact(&mut [0; 8]).ok()).count()
 }
@@ -279,7 +279,7 @@ fn strangers_come_to_a_controller_no_faster_than_they_may_and_nodes_do() {
     let controller = server.at("CONTROLLER");
     assert_eq!(served([127, 0, 0, 2], controller), 20, "nobody has a quota");
     assert_eq!(alter(&server, &[("ip", None)], "connection_creation_rate", Some(2.0)), 0);
-    // Where the nodes are is looked up first.
+    // The nodes' addresses must be resolved first.
     let began = Instant::now();
     while served([127, 0, 0, 2], controller) > 6 {
         assert!(began.elapsed() < PATIENCE, "strangers come as they like");

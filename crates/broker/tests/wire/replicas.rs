@@ -1,5 +1,5 @@
-//! What a leader owes its replicas and those who wait for them. The other replica is this test: a broker that registers
-//! and fetches as one, and only when the test wants it to.
+//! A leader's behaviour towards followers and `acks=all` producers. The test plays the follower: it registers
+//! as a broker and controls every fetch.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::fetch::read;
 use crate::support::{CLUSTER, Client, PATIENCE, Server, batch, produce};
 
-/// The node of these tests leaves the replica in peace for longer than they run.
+/// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
 
 /// The second replica of one partition.
@@ -27,14 +27,14 @@ struct Follower {
     client: Client,
     epoch: i64,
     topic: Uuid,
-    /// Where the node may see that somebody listens.
+    /// The listener that the controller's liveness check connects to.
     _listener: TcpListener,
 }
 
 impl Follower {
     const ID: i32 = 2;
 
-    /// Registers as a broker and makes `topic`, which the node leads and this replica follows.
+    /// Registers as a broker and creates `topic`, which the node leads and this replica follows.
     fn of(server: &Server, topic: &str) -> Follower {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut control = Client::connect(server.at("CONTROLLER"));
@@ -110,7 +110,7 @@ impl Follower {
         answer
     }
 
-    /// What the leader has from `offset` on, which tells it that this replica has what is below; in no session.
+    /// Fetches from `offset` without a session, which acknowledges the records before it.
     fn fetch(&mut self, offset: i64) -> PartitionData {
         let answer = self.ask(offset, (0, -1), 0);
         let part = answer.responses[0].partitions[0].clone();
@@ -118,7 +118,7 @@ impl Follower {
         part
     }
 
-    /// Waits until the leader's log holds these values; this replica still has none of them then.
+    /// Waits until the leader's log has these values, without acknowledging any of them.
     fn await_log(&mut self, values: &[&str]) {
         let begun = Instant::now();
         while read(&self.fetch(0)) != values {
@@ -135,7 +135,7 @@ fn a_produce_is_appended_while_another_waits_for_its_replicas() {
     let mut producer = server.client();
     let sent = ["a", "b", "c"].map(|value| producer.send(11, &produce("t", 0, -1, batch(&[value]))));
     follower.await_log(&["a", "b", "c"]);
-    // No answer before the replica has what it is about, and then all of them, in their order.
+    // No response is sent before the follower has its records. Then all arrive, in order.
     producer.stream.set_nonblocking(true).unwrap();
     let early = producer.stream.peek(&mut [0; 1]).expect_err("an answer before its time");
     assert_eq!(early.kind(), ErrorKind::WouldBlock);
@@ -154,12 +154,13 @@ fn a_replica_is_told_of_a_watermark_that_no_records_follow() {
     let mut follower = Follower::of(&server, "t");
     let mut producer = server.client();
     producer.send(11, &produce("t", 0, -1, batch(&["a"])));
-    // A session's first fetch is owed a watermark, too, and would not wait long for the record.
+    // A session's first fetch also returns early, to deliver the high watermark.
     follower.await_log(&["a"]);
     let first = follower.ask(0, (0, 0), 60_000);
     assert_eq!(read(&first.responses[0].partitions[0]), ["a"]);
     assert_eq!(first.responses[0].partitions[0].high_watermark, 0);
-    // It has the record by now. That alone is to be told, long before the minute is over.
+    // The follower has the record now. The new high watermark alone must complete the fetch, long before
+    // `max_wait_ms`.
     let second = follower.ask(1, (first.session_id, 1), 60_000);
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
     let (_, answer) = producer.receive::<ProduceRequest>(11);

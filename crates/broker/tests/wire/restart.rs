@@ -1,4 +1,4 @@
-//! What a node knows when it comes back: records, offsets of groups, epochs; and what it does not, sessions.
+//! Records, committed offsets and epochs survive a restart; fetch sessions do not.
 
 use std::io::{Read, Write};
 
@@ -27,7 +27,7 @@ fn a_node_goes_on_where_it_stopped() {
         let data = client.ask(12, &fetch(&[part("t", 1, 0)])).responses[0].partitions[0].clone();
         let mut values = read(&data);
         if values.len() < expected.len() {
-            // One answer does not go beyond a segment.
+            // One response does not span segments.
             let rest = part("t", 1, values.len() as i64);
             values.extend(read(&client.ask(12, &fetch(&[rest])).responses[0].partitions[0]));
         }
@@ -67,7 +67,7 @@ fn a_second_node_does_not_touch_what_the_first_one_uses() {
     assert_eq!(server.client().append("t", 0, batch(&["x"])), 0);
 }
 
-/// What metadata says of the only partition's leader, again and again until the connection closes.
+/// Polls Metadata for the only partition's leader until the connection closes.
 fn leaders_until_the_end(at: std::net::SocketAddr) -> Vec<(i32, i32)> {
     let mut client = Client::connect(at);
     let (request, mut told) = (MetadataRequest { topics: None, ..Default::default() }, Vec::new());

@@ -10,12 +10,12 @@ use ottla_records::Compression;
 use crate::fetch::{Part, fetch, part};
 use crate::support::{Client, Server, batch, code, large};
 
-/// A request of a session; (0, 0) begins one.
+/// Returns a fetch in a session; (0, 0) opens one.
 fn of((session_id, session_epoch): (i32, i32), parts: &[Part]) -> FetchRequest {
     FetchRequest { session_id, session_epoch, ..fetch(parts) }
 }
 
-/// The partitions in an answer.
+/// Returns the partitions in a response.
 fn told(answer: &FetchResponse) -> Vec<i32> {
     assert_eq!(answer.error_code, 0);
     answer.responses.iter().flat_map(|t| t.partitions.iter().map(|p| p.partition_index)).collect()
@@ -40,13 +40,13 @@ fn a_session_tells_only_what_changed() {
     assert_eq!(ask(&mut client, &of((id, 2), &[])), [1]);
     assert_eq!(ask(&mut client, &of((id, 3), &[])), [1], "data is told until the client has moved on");
     assert!(ask(&mut client, &of((id, 4), &[part("t", 1, 1)])).is_empty());
-    // A wait in a session ends with what came.
+    // A waiting incremental fetch returns the new records.
     let waiting = FetchRequest { max_wait_ms: 8_000, min_bytes: 1, ..of((id, 5), &[]) };
     client.send(12, &waiting);
     std::thread::sleep(Duration::from_millis(20));
     producer.append("t", 2, batch(&["y"]));
     assert_eq!(told(&client.receive::<FetchRequest>(12).1), [2]);
-    // Forgotten partitions are told no more; a session without any ends.
+    // Forgotten partitions are omitted, and an empty session is closed.
     let forget = |partitions| vec![ForgottenTopic { topic: "t".into(), partitions, ..Default::default() }];
     producer.append("t", 0, batch(&["z"]));
     let request = FetchRequest { forgotten_topics_data: forget(vec![2]), ..of((id, 6), &[]) };

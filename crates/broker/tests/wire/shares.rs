@@ -46,7 +46,7 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
     let mut client = server.client();
     client.append("t", 0, batch(&["first"]));
     Member::join(&server, "t", topic_id);
-    // That Bob may read it shuts everybody else out.
+    // An ACL that allows Bob to read denies everyone else.
     let of_bob = AclCreation {
         resource_type: 2,
         resource_name: "t".to_owned(),
@@ -62,7 +62,8 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
         assert!(began.elapsed() < PATIENCE, "the entry never counts");
     }
     let mut epochs = 0..;
-    // Of the one partition that is told of: the errors of the fetch and of what was acknowledged, and how many ranges came.
+    // For the one partition in the response: the fetch error, the acknowledge error and the number of
+    // acquired ranges.
     let mut fetch = |named: Option<(Uuid, Vec<AcknowledgementBatch>)>| {
         let topic = |(topic_id, acknowledgement_batches)| FetchTopic {
             topic_id,

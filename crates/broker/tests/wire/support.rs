@@ -1,4 +1,4 @@
-//! What every test here needs: a formatted directory, a node on free ports, a client of raw frames, batches.
+//! Test support: a formatted directory, a node on free ports, a raw protocol client and record batches.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -23,7 +23,7 @@ use ottla_protocol::{ApiKey, ErrorCode};
 use ottla_records::{BatchBuilder, BatchIter, Compression, NewRecord};
 use uuid::Uuid;
 
-/// How long a test waits for what has to come.
+/// The hang guard for anything that must eventually happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The cluster of the directories that are formatted here.
@@ -48,7 +48,7 @@ impl Server {
         Server::on(dir, extra.to_owned())
     }
 
-    /// The same with every feature that there is.
+    /// Like [`Server::with`], at the newest metadata version.
     pub(crate) fn newest(extra: &str) -> Server {
         let dir = tempfile::tempdir().unwrap();
         format(dir.path(), MetadataVersion::HIGHEST);
@@ -85,7 +85,7 @@ impl Server {
         Server { node: Node::start(config).unwrap(), dir: Some(dir), extra }
     }
 
-    /// The same directory under another process, so to say.
+    /// Restarts the node on the same directory.
     pub(crate) fn restart(mut self) -> Server {
         self.node.stop();
         let (dir, extra) = (self.dir.take().unwrap(), self.extra.clone());
@@ -125,7 +125,7 @@ impl Server {
         created.topics[0].topic_id
     }
 
-    /// That the node serves a new client.
+    /// Asserts that the node serves a new client.
     pub(crate) fn assert_serves(&self) {
         let answer = self.client().ask(9, &MetadataRequest { topics: Some(vec![]), ..Default::default() });
         assert_eq!(answer.brokers.len(), 1);
@@ -153,7 +153,7 @@ pub(crate) fn frame<R: Request>(correlation_id: i32, version: i16, request: &R) 
     framed(api, version, correlation_id, &request.to_vec(version).unwrap())
 }
 
-/// The frame of any bytes that claim to be a request.
+/// Frames an arbitrary request body.
 pub(crate) fn framed(api: ApiKey, version: i16, correlation_id: i32, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; 4];
     RequestHead { api, version, correlation_id, client_id: Some("test") }.write(&mut bytes).unwrap();
@@ -163,7 +163,7 @@ pub(crate) fn framed(api: ApiKey, version: i16, correlation_id: i32, body: &[u8]
     bytes
 }
 
-/// A client that knows frames and nothing else.
+/// A raw protocol client.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     last: i32,
@@ -212,7 +212,7 @@ impl Client {
         response
     }
 
-    /// Whether the node closes the connection, without another answer.
+    /// Returns whether the node closes the connection without another response.
     pub(crate) fn is_closed(&mut self) -> bool {
         match self.stream.read(&mut [0; 1]) {
             Ok(0) => true,
@@ -233,7 +233,7 @@ impl Client {
         answer.responses[0].partition_responses[0].clone()
     }
 
-    /// As [`Client::produce`], for what has to succeed: the base offset.
+    /// Like [`Client::produce`], but asserts success and returns the base offset.
     pub(crate) fn append(&mut self, topic: &str, index: i32, batch: Vec<u8>) -> i64 {
         let answer = self.produce(topic, index, batch);
         assert_eq!(answer.error_code, 0, "{answer:?}");

@@ -1,4 +1,4 @@
-//! Metadata in all its versions, and topics that come into being because somebody asked for them.
+//! Metadata in all its versions, and automatic topic creation.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -77,7 +77,8 @@ fn every_version_tells_the_same() {
             assert_eq!(answer.topics.iter().filter(internal).count(), 1);
             assert!(client.ask(version, &about_in(version, &[])).topics.is_empty());
         }
-        // What may be done to the cluster is told from 8 to 10, to a topic from 8 on.
+        // Authorized operations are returned for the cluster in versions 8 to 10, and for topics from version
+        // 8.
         if version >= 8 {
             let mut request = MetadataRequest {
                 include_cluster_authorized_operations: version <= 10,
@@ -90,7 +91,7 @@ fn every_version_tells_the_same() {
             }
             let there = answer.topics[0].topic_authorized_operations;
             assert!(there > 0);
-            // Of a topic that is not there, too.
+            // Also for a nonexistent topic.
             request.topics = about(&["nothing"]).topics;
             assert_eq!(client.ask(version, &request).topics[0].topic_authorized_operations, there);
             assert_eq!(client.ask(version, &about(&["t"])).topics[0].topic_authorized_operations, i32::MIN);
@@ -132,7 +133,7 @@ fn topics_come_into_being_when_they_are_asked_for() {
     let made = answer.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
     assert_eq!((made.error_code, made.partitions.len()), (0, 3), "at once, with its leaders");
     assert_eq!(client.append("wanted", 2, batch(&["x"])), 0);
-    // Many ask at the same time: there is one topic.
+    // Concurrent requests create one topic.
     let ids: Vec<Uuid> = std::thread::scope(|scope| {
         let ask = || {
             let request = MetadataRequest { allow_auto_topic_creation: true, ..about(&["together"]) };
@@ -144,7 +145,7 @@ fn topics_come_into_being_when_they_are_asked_for() {
         asked.into_iter().map(|a| a.join().unwrap()).collect()
     });
     assert!(!ids[0].is_nil() && ids.iter().all(|id| *id == ids[0]));
-    // Gone and made again, it is another topic, and empty.
+    // A deleted and recreated topic is a new, empty topic.
     delete(&mut client, "wanted");
     let answer = client.ask(12, &request);
     let again = answer.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();

@@ -1,5 +1,5 @@
-//! Transactions over the wire, in the two ways of clients: what readers of committed records see, who is fenced, and what
-//! a node that was stopped in the middle goes on with.
+//! Transactions in versions 1 and 2 of the protocol: `read_committed` visibility, producer fencing and
+//! recovery after a restart.
 
 use std::time::{Duration, Instant};
 
@@ -36,7 +36,7 @@ fn find(client: &mut Client, id: &str) {
     }
 }
 
-/// As clients do, for as long as they are told to.
+/// Sends InitProducerId, retrying on retriable errors as clients do.
 fn init_within(client: &mut Client, id: &str, timeout_ms: i32) -> Id {
     let request = InitProducerIdRequest {
         transactional_id: Some(id.into()),
@@ -74,7 +74,7 @@ pub(crate) fn records(producer: Id, sequence: i32, values: &[&str]) -> Vec<u8> {
     builder.build()
 }
 
-/// Version 11 belongs to clients from before transaction version 2, 12 to those of it.
+/// Produces in a transaction. Produce version 11 uses transaction version 1, and 12 uses version 2.
 pub(crate) fn write(client: &mut Client, version: i16, index: i32, batch: Vec<u8>) -> i16 {
     let mut request = produce("t", index, -1, batch);
     request.transactional_id = Some("tx".into());
@@ -112,7 +112,7 @@ pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bo
     }
 }
 
-/// What a consumer of committed records sees of a partition: aborted transactions are left out by what the answer says.
+/// Returns what a `read_committed` consumer sees, skipping the response's aborted transactions.
 pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
     let request = FetchRequest { isolation_level: 1, ..fetch(&[part("t", index, 0)]) };
     let data = client.ask(12, &request).responses[0].partitions[0].clone();
@@ -180,7 +180,7 @@ fn clients_from_before_version_2_add_partitions_themselves() {
     eventually(|| committed(&mut client, 0) == ["a", "b", "plain"] && committed(&mut client, 1) == ["c"]);
     assert_eq!(end(&mut client, 4, me, true).0, 0, "it asks again");
     assert_eq!(end(&mut client, 4, me, false).0, code(ErrorCode::InvalidTxnState));
-    // The same epoch goes on.
+    // The producer epoch does not change.
     assert_eq!(add(&mut client, me, &[0]), [0]);
     assert_eq!(write(&mut client, 11, 0, records(me, 2, &["dropped"])), 0);
     assert_eq!(end(&mut client, 4, me, false).0, 0);
@@ -206,7 +206,7 @@ fn with_version_2_each_end_has_an_epoch_of_its_own() {
         write(&mut client, 12, 0, records(first, 2, &["late"])),
         code(ErrorCode::InvalidProducerEpoch)
     );
-    // Another takes the id over: what is open is dropped.
+    // A new producer takes over the id, which aborts the open transaction.
     let third = init(&mut client, "tx");
     assert!(third.1 > second.1);
     assert_eq!(end(&mut client, 5, second, true).0, code(ErrorCode::ProducerFenced));
@@ -217,7 +217,7 @@ fn with_version_2_each_end_has_an_epoch_of_its_own() {
     );
     assert_eq!(committed(&mut client, 0), ["a", "b"]);
 
-    // What is decided stays so when the node is stopped, and what is open may still be ended.
+    // A completed transaction survives a restart, and an open one can still be ended.
     assert_eq!(write(&mut client, 12, 1, records(third, 0, &["d"])), 0);
     let server = server.restart();
     let mut client = server.client();
@@ -282,7 +282,7 @@ fn offsets_count_with_the_transaction() {
     assert_eq!(fetched(&mut client, true), (code(ErrorCode::UnstableOffsetCommit), -1));
     assert_eq!(end(&mut client, 4, me, true).0, 0);
     eventually(|| fetched(&mut client, true) == (0, 5));
-    // Version 2 needs no question before.
+    // Transaction version 2 needs no AddOffsetsToTxn.
     for (offset, committed, shown) in [(6, false, 5), (7, true, 7)] {
         eventually(|| commit(&mut client, 5, me, offset) == 0);
         let (error, next) = end(&mut client, 5, me, committed);
@@ -362,7 +362,7 @@ fn a_write_that_comes_before_the_markers_waits_for_them() {
     let mut client = server.client();
     find(&mut client, "tx");
     let mut me = init(&mut client, "tx");
-    // Often enough to come too early for once.
+    // Repeat, so that at least one write arrives before the markers.
     for n in 0..30 {
         for index in 0..2 {
             assert_eq!(write(&mut client, 12, index, records(me, 0, &["x"])), 0, "transaction {n}");

@@ -1,4 +1,5 @@
-//! Partitions that a request names twice: each has one answer. And produce requests that are refused as a whole.
+//! Requests that list a partition twice get one result for it. Also Produce requests that are rejected as a
+//! whole.
 
 use bytes::Bytes;
 use ottla_protocol::ErrorCode;
@@ -79,7 +80,7 @@ fn of_records_for_one_partition_the_last_are_taken() {
     let told = answers(&mut client, &produce(1, parts.into()));
     let told: Vec<_> = told.iter().map(|(t, p)| (t.as_str(), p.index, p.error_code, p.base_offset)).collect();
     assert_eq!(told, [("t", 0, 0, 0), ("t", 1, 0, 0), ("u", 0, 0, 0)]);
-    // The same of fetches outside of a session.
+    // The same holds for sessionless fetches.
     let wanted = [part("t", 0, 9), part("t", 1, 0), part("u", 0, 0), part("t", 0, 0)];
     let answer = client.ask(12, &fetch(&wanted));
     let read = answer.responses.iter().flat_map(|t| t.partitions.iter().map(read));
@@ -89,7 +90,7 @@ fn of_records_for_one_partition_the_last_are_taken() {
 #[test]
 fn records_are_deleted_up_to_the_offset_that_is_named_last() {
     let server = Server::start();
-    // Without any policy nothing goes by itself: this is the way to delete.
+    // With an empty cleanup policy, DeleteRecords is the only way to delete.
     server.topic("t", 2, &[("cleanup.policy", "")]);
     let mut client = server.client();
     client.append("t", 0, batch(&["a", "b", "c"]));
@@ -171,7 +172,7 @@ fn a_refusal_says_where_the_log_begins_and_which_partition_is_meant() {
     let text = "Compacted topic cannot accept message without key in topic partition t-0";
     assert_eq!(refused.record_errors[0].batch_index_error_message.as_deref(), Some(text));
     assert!(refused.error_message.unwrap().contains(text));
-    // What is told of a batch that is none says nothing of the log.
+    // The error for a malformed batch carries no log start offset.
     assert_eq!(client.produce("t", 0, vec![]).log_start_offset, -1);
     let mut corrupt = batch(&["x"]);
     *corrupt.last_mut().unwrap() ^= 1;

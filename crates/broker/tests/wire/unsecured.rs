@@ -1,4 +1,4 @@
-//! ACLs and delegation tokens of a node without an authorizer: refused as Kafka refuses them, on both listeners.
+//! Without an authorizer, ACL and delegation token requests fail as in Kafka, on both listeners.
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::create_acls_request::AclCreation;

@@ -1,4 +1,4 @@
-//! What the log says of other controllers: one line per change, never a flood. And how they were found last.
+//! Tracks the connection state of the other controllers, and logs each change once.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -9,14 +9,14 @@ use ottla_config::NodeConfig;
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-/// How the other controllers were found last, and how far the leader was when this node first reached it.
+/// The last connection state of each other controller, and the first high watermark that a leader reported.
 #[derive(Debug, Clone, Default)]
 pub(in super::super) struct PeerStates {
     states: Arc<Mutex<HashMap<Peer, (State, Instant)>>>,
     first_high_watermark: Arc<OnceLock<i64>>,
 }
 
-/// How a controller was found.
+/// The state of the connection to a controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in super::super) enum State {
     Connected,
@@ -32,7 +32,7 @@ impl State {
         self == State::Connected
     }
 
-    /// In words, for who waits for it.
+    /// Returns the state as text for log lines and errors.
     pub(in super::super) fn text(self) -> &'static str {
         match self {
             State::Connected => "connected",
@@ -46,7 +46,7 @@ impl State {
 }
 
 impl PeerStates {
-    /// How the controller at this address was found, and since when; under whichever id it was tried last.
+    /// Returns the latest state of the controller at this address, under any node id, and when it began.
     pub(in super::super) fn of(&self, host: &str, port: u16) -> Option<(State, Instant)> {
         let states = self.states.lock();
         let here = states.iter().filter(|(peer, _)| peer.host == host && peer.port == port);
@@ -62,7 +62,7 @@ impl PeerStates {
         let _ = self.first_high_watermark.set(high_watermark);
     }
 
-    /// Notes the state; true when it is another than before.
+    /// Records the state and returns whether it changed.
     fn note(&self, peer: &Peer, state: State) -> bool {
         let mut states = self.states.lock();
         match states.get(peer) {
@@ -75,10 +75,10 @@ impl PeerStates {
     }
 }
 
-/// Writes the log's lines.
+/// Logs changes of the connections to controllers.
 pub(super) struct News {
     node_id: i32,
-    /// The key that names the peers.
+    /// The source of the peers' addresses, for log lines.
     source: &'static str,
     peers: PeerStates,
 }

@@ -1,5 +1,5 @@
-//! Raft's messages on their way out: requests wrapped into Kafka's, answers unwrapped. The reverse of what the
-//! handlers of the same requests do.
+//! Converts outgoing Raft requests to Kafka protocol messages, and their responses back. The request handlers
+//! do the reverse.
 
 mod change;
 mod replicate;
@@ -23,12 +23,12 @@ use crate::metadata::topic_names::METADATA;
 /// The first version of Vote with pre-votes.
 const PRE_VOTE_FROM: i16 = 2;
 
-/// The directory as it stands on the wire: zero for one that is not known.
+/// Returns the directory id for the wire, where zero means unknown.
 fn directory(key: &ReplicaKey) -> Uuid {
     key.directory.unwrap_or_default()
 }
 
-/// The leader, and its address among those that came along.
+/// Builds the leader, with its address from the response's node endpoints.
 fn leader(id: i32, epoch: i32, mut endpoints: impl Iterator<Item = (i32, String, u16)>) -> Leader {
     let at = endpoints.find(|(node, ..)| *node == id).map(|(_, host, port)| HostPort::new(host, port));
     Leader { id: (id >= 0).then_some(id), epoch, at }
@@ -39,7 +39,7 @@ fn refusal(code: i16) -> Option<Response> {
     (code != 0).then(|| Response::Refused(Fault::from_code(code)))
 }
 
-/// The request; nothing for a pre-vote in a version without them.
+/// Builds the Vote request. Returns `None` for a pre-vote if `version` does not support it.
 pub(super) fn vote(vote: &message::VoteRequest, version: i16) -> Option<VoteRequest> {
     if vote.pre_vote && version < PRE_VOTE_FROM {
         return None;

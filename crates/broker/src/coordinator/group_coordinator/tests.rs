@@ -1,4 +1,4 @@
-//! Shards on a partition whose high watermark the test moves.
+//! Tests of group coordinator shards on a log whose high watermark the test controls.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +15,7 @@ use ottla_protocol::messages::{HeartbeatRequest, JoinGroupRequest, OffsetCommitR
 use super::*;
 use crate::coordinator::memory::Memory;
 
-/// A host that leads partition 0 in epoch 1, and its timers.
+/// A coordinator that leads partition 0 in epoch 1, with its timers running.
 struct Stage {
     host: Arc<GroupCoordinator>,
     log: Arc<Memory>,
@@ -63,7 +63,7 @@ impl Stage {
         self.ask(Request::OffsetFetch { group, require_stable: false })
     }
 
-    /// What a plain fetch sees; -1 for nothing.
+    /// Returns the offset that OffsetFetch reports, or -1.
     fn committed(&self) -> i64 {
         match self.fetch() {
             GroupFuture::Ready(GroupResponse::Classic(Response::OffsetFetch(group))) => {
@@ -137,7 +137,7 @@ async fn an_answer_leaves_when_the_high_watermark_passes_its_records() {
     assert_eq!(commit_error(soon(second.wait()).await), ErrorCode::None);
     assert_eq!(stage.committed(), 6);
 
-    // The next one is followed, too.
+    // The next commit is tracked too.
     let third = stage.commit(7);
     stage.log.commit_up_to(stage.log.end());
     assert_eq!(commit_error(soon(third.wait()).await), ErrorCode::None);
@@ -148,7 +148,7 @@ async fn what_is_not_committed_in_time_is_an_error_that_clients_retry() {
     let stage = Stage::new(false);
     let answer = stage.commit(5);
     assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::CoordinatorNotAvailable);
-    // It counts all the same once it is committed.
+    // It still takes effect once it is committed.
     stage.log.commit_up_to(stage.log.end());
     while stage.committed() != 5 {
         tokio::task::yield_now().await;
@@ -182,7 +182,7 @@ async fn whoever_waits_is_told_when_the_partition_goes() {
 async fn the_high_watermark_of_another_epoch_commits_nothing() {
     let stage = Stage::new(false);
     let answer = stage.commit(5);
-    // Somebody else leads, and has written something in the place of this commit.
+    // Another leader has overwritten this commit.
     stage.log.state.lock().epoch = 2;
     stage.log.commit_up_to(100);
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -202,7 +202,7 @@ async fn a_new_epoch_alone_changes_nothing_for_the_groups() {
     let next = stage.commit(6);
     stage.log.commit_up_to(stage.log.end());
     assert_eq!(commit_error(soon(next.wait()).await), ErrorCode::None, "appends are made in the new epoch");
-    // A partition that was made anew is another one.
+    // A recreated partition gets a new shard.
     assert!(stage.host.lead(0, stage.log.copy(3), 3).is_some());
 }
 
@@ -214,7 +214,7 @@ async fn a_new_leader_serves_when_what_it_found_is_committed() {
     before.log.commit_up_to(end_of_first);
     drop(before.commit(6));
 
-    // The leader before may have acknowledged 6 already: neither is it shown yet, nor is 5.
+    // The previous leader may have acknowledged 6, so neither 6 nor 5 may be returned yet.
     let after = Stage::on(before.log.copy(2), 2);
     let early = after.fetch();
     assert_eq!(fetch_error(early), ErrorCode::CoordinatorLoadInProgress);

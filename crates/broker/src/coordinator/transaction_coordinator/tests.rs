@@ -1,4 +1,4 @@
-//! Shards on partitions whose high watermark the test moves, and what they want done elsewhere.
+//! Tests of transaction coordinator shards on logs whose high watermark the test controls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::coordinator::partition_for;
 use crate::coordinator::runtime::{Errands, Loading};
 use crate::metadata::topic_names;
 
-/// A host, and whoever runs its errands.
+/// A coordinator and the receiver of its background tasks.
 struct Stage {
     host: Arc<TransactionCoordinator>,
     errands: Errands<Shard>,
@@ -29,7 +29,7 @@ impl Stage {
         Stage { host, errands }
     }
 
-    /// Leads partition `index` on `log`, which is still to be read.
+    /// Becomes leader of partition `index` without loading it.
     fn lead(&self, index: i32, log: &Arc<Memory>) -> Loading<Shard> {
         let epoch = log.state.lock().epoch;
         self.host.lead(index, log.clone(), epoch).expect("a new shard is loaded")
@@ -129,7 +129,7 @@ async fn a_timeout_is_found_by_the_clock_alone() {
     stage.serve(0);
     assert_eq!(now(stage.init(0, 70, 20)), ErrorCode::None);
     stage.begin(0, (70, 0));
-    // The first looks come too early.
+    // The first checks run before the timeout.
     let (_, markers) = stage.errand().await;
     assert_eq!((markers.commit, markers.epoch), (false, 1));
 }
@@ -142,7 +142,7 @@ async fn what_is_found_in_the_log_goes_on_by_the_clock() {
     before.begin(0, (70, 0));
     assert!(before.errands.try_recv().is_err());
 
-    // Its timeout is noticed by a host that nobody asks anything.
+    // The coordinator detects the timeout without any request.
     for is_committed_at_once in [true, false] {
         let mut after = Stage::new(Config { abort_check_interval_ms: 1, ..Config::default() });
         tokio::spawn(after.host.clone().run_timers());
@@ -151,7 +151,7 @@ async fn what_is_found_in_the_log_goes_on_by_the_clock() {
         let loading = after.lead(0, &copy);
         after.host.load(&loading);
         let abort = soon(async {
-            // Records are committed when the test says so.
+            // The test controls when records are committed.
             loop {
                 copy.commit_up_to(copy.end());
                 match after.errands.try_recv() {
@@ -208,7 +208,7 @@ async fn a_log_that_cannot_be_read_is_not_served_until_it_is_led_anew() {
     after.host.load(&loading);
     assert_eq!(now(after.init(0, 71, 60_000)), ErrorCode::NotCoordinator);
     assert_eq!(after.host.led(), [0; 0]);
-    // The same partition once more, sound by now.
+    // The same partition again, now readable.
     damaged.state.lock().bytes[last] ^= 1;
     let loading = after.lead(0, &damaged);
     after.host.load(&loading);
@@ -228,7 +228,7 @@ async fn a_partition_that_was_made_anew_is_another_one() {
     assert_eq!(error_of(soon(waiting.wait()).await), ErrorCode::NotCoordinator);
     stage.host.load(&loading);
     assert_eq!(now(stage.init(0, 71, 60_000)), ErrorCode::None);
-    // What becomes of the old one's records is of no interest.
+    // The old partition's records no longer matter.
     old.commit_up_to(old.end());
     assert_eq!(stage.host.look(0, Shard::size), 1);
 }

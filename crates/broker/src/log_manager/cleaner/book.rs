@@ -1,4 +1,5 @@
-//! What is known of the compactions of a node: which run, which failed and rest, and what the last ones came to.
+//! The log cleaner's state (Kafka's `LogCleanerManager`): compactions in progress, uncleanable partitions and
+//! the last run's statistics.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,18 +9,18 @@ use uuid::Uuid;
 
 use crate::partition::Partition;
 
-/// How long a log rests after its first failure; twice as long after each further one.
+/// The backoff after a log's first failure. It doubles with each further one.
 const FIRST_REST_MS: i64 = 60_000;
 const LONGEST_REST_MS: i64 = 3_600_000;
 
 type Id = (Uuid, i32);
 
-/// How a compaction has ended.
+/// The outcome of a compaction.
 pub(super) enum Ended {
     Done(CompactionCounts, Duration),
-    /// There was nothing to do, or it had to stop.
+    /// There was nothing to do, or the run was aborted.
     Stopped,
-    /// Its disk has no room for it now.
+    /// The disk has too little free space.
     NoRoom,
     Failed(String),
 }
@@ -28,22 +29,22 @@ pub(super) enum Ended {
 pub(super) struct Book {
     running: Vec<Id>,
     failed: HashMap<Id, Failure>,
-    /// Logs that found no room, and until when they rest. A full disk is named elsewhere.
+    /// Logs that lacked disk space, with their retry times. A full disk is reported separately.
     waiting: HashMap<Id, i64>,
-    /// What the last look at all logs has found.
+    /// The maxima from the last scan of all logs.
     pub(super) most_dirty: f64,
     pub(super) most_overdue_ms: i64,
     /// The last compaction.
     pub(super) last: Option<Last>,
 }
 
-/// A log that could not be compacted.
+/// An uncleanable log.
 pub(super) struct Failure {
     name: String,
     why: String,
     times: u32,
     until_ms: i64,
-    /// It could not even be told how much there is to compact.
+    /// Whether the failure was in measuring the backlog, before compaction began.
     is_of_look: bool,
     pub(super) dir: usize,
 }
@@ -60,7 +61,7 @@ fn id(partition: &Partition) -> Id {
 }
 
 impl Book {
-    /// All logs are looked at anew. What failed and is gone, or is not compacted any more, is forgotten.
+    /// Starts a scan. Forgets the failures of logs that were deleted or are no longer compacted.
     pub(super) fn look_begins(&mut self, all: &[std::sync::Arc<Partition>]) {
         (self.most_dirty, self.most_overdue_ms) = (0.0, 0);
         if !self.failed.is_empty() || !self.waiting.is_empty() {
@@ -70,13 +71,13 @@ impl Book {
         }
     }
 
-    /// A log cannot tell how much there is to compact. It is named and rests, like one whose compaction has failed.
+    /// Records a failure to measure a log's backlog. It is reported and backed off like a failed compaction.
     pub(super) fn look_failed(&mut self, partition: &Partition, why: String, now_ms: i64) {
         self.fail(partition, why, true, now_ms);
     }
 
     pub(super) fn looked_at(&mut self, partition: &Partition, dirtiness: &Dirtiness) {
-        // No compaction may be due that would show that it is well again.
+        // Clear it now: there may be no compaction due that would clear it.
         if self.failed.get(&id(partition)).is_some_and(|failure| failure.is_of_look) {
             self.failed.remove(&id(partition));
         }
@@ -84,7 +85,7 @@ impl Book {
         self.most_overdue_ms = self.most_overdue_ms.max(dirtiness.overdue_ms);
     }
 
-    /// Whether nobody is at this log and it does not rest.
+    /// Returns whether the log is neither being compacted nor backing off.
     pub(super) fn may_begin(&self, partition: &Partition, now_ms: i64) -> bool {
         let id = id(partition);
         !self.running.contains(&id)
@@ -120,7 +121,7 @@ impl Book {
         self.failed.insert(id, Failure { name, why, times: times + 1, until_ms, is_of_look, dir });
     }
 
-    /// The logs that could not be compacted when it was tried last.
+    /// Returns the logs whose last compaction failed.
     pub(super) fn failed(&self) -> impl Iterator<Item = (&Id, &Failure)> {
         self.failed.iter()
     }

@@ -1,4 +1,4 @@
-//! The figures of compaction, under the names of Apache Kafka's `LogCleaner` and `LogCleanerManager`.
+//! Log cleaner metrics, named as in Apache Kafka's `LogCleaner` and `LogCleanerManager`.
 
 use super::Cleaners;
 use crate::lifecycle::clock::wall_ms;
@@ -9,11 +9,11 @@ impl Cleaners {
     pub(crate) fn tell(&self, replicas: &ReplicaManager, tell: &mut Tell<'_>) {
         const USED: Family = gauge(
             "kafka_log_logcleaner_max_buffer_utilization_percent",
-            "How full the map of keys was at the last compaction.",
+            "Utilization of the dedupe buffer in the last compaction.",
         );
         const RECOPIED: Family = gauge(
             "kafka_log_logcleaner_cleaner_recopy_percent",
-            "Bytes that the last compaction left, of those that it read.",
+            "Bytes that the last compaction retained, as a percentage of the bytes it read.",
         );
         const TOOK: Family =
             gauge("kafka_log_logcleaner_max_clean_time_secs", "Seconds that the last compaction took.");
@@ -22,10 +22,10 @@ impl Cleaners {
             "Seconds by which a log has passed max.compaction.lag.ms.",
         );
         const DEAD: Family =
-            gauge("kafka_log_logcleaner_deadthreadcount", "Threads that should compact and do not run.");
+            gauge("kafka_log_logcleaner_deadthreadcount", "Log cleaner threads that are not running.");
         const DIRTY: Family = gauge(
             "kafka_log_logcleanermanager_max_dirty_percent",
-            "The largest share of a log that is not compacted.",
+            "Highest dirty ratio of any log, in percent.",
         );
         const SINCE: Family = gauge(
             "kafka_log_logcleanermanager_time_since_last_run_ms",

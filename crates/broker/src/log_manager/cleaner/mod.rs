@@ -1,7 +1,8 @@
-//! The threads that compact: each takes the log that needs it most, compacts it, and looks again (`log.cleaner.*`).
+//! The log cleaner threads (`log.cleaner.*`). Each repeatedly picks the dirtiest log and compacts it.
 //!
-//! A log that cannot be compacted is named, rests for a while and is tried again; the others go on. On a full disk those are
-//! compacted that there is room for, the smallest first: that makes some.
+//! A log that fails is reported and retried after a backoff, while the others continue. On a full disk, the
+//! logs that fit in the
+//! free space are compacted smallest first, to free more.
 
 mod book;
 mod figures;
@@ -26,7 +27,7 @@ use crate::log_manager::pace::Pace;
 use crate::partition::{Partition, ReplicaManager};
 use book::{Book, Ended};
 
-/// The threads of a node.
+/// The owner of the log cleaner threads.
 #[derive(Default)]
 pub(crate) struct Cleaners {
     threads: Mutex<Threads>,
@@ -41,15 +42,15 @@ struct Threads {
 
 #[derive(Default)]
 struct Shared {
-    /// Which threads are to run: those that were started with this number.
+    /// Incremented to stop the running threads.
     generation: AtomicU64,
     changed: Condvar,
     book: Mutex<Book>,
-    /// One thread looks for work at a time. Not with the book, which whoever asks how the node is needs too.
+    /// Serializes the choice of a log. Separate from the state's lock, which health checks also take.
     choosing: Mutex<()>,
 }
 
-/// One thread's view.
+/// One log cleaner thread.
 struct Worker {
     shared: Arc<Shared>,
     generation: u64,
@@ -58,12 +59,12 @@ struct Worker {
 }
 
 impl Cleaners {
-    /// Starts the threads as the configuration says.
+    /// Starts the configured number of threads.
     pub(crate) fn start(&self, replicas: &Arc<ReplicaManager>) {
         self.run(replicas, &mut self.threads.lock());
     }
 
-    /// Runs others in place of those that run, if the configuration has changed.
+    /// Restarts the threads if the cleaner configuration has changed.
     pub(crate) fn reconfigure(&self, replicas: &Arc<ReplicaManager>) {
         let mut threads = self.threads.lock();
         if threads.settings.as_ref().is_some_and(|settings| *settings != replicas.config().cleaner) {
@@ -96,12 +97,12 @@ impl Cleaners {
             });
             match started {
                 Ok(thread) => threads.running.push(thread),
-                Err(error) => warn!("a thread that compacts cannot start: {error}"),
+                Err(error) => warn!("failed to start a log cleaner thread: {error}"),
             }
         }
     }
 
-    /// Ends the threads and waits for them. What they were at is as it was.
+    /// Stops and joins the threads. A log whose compaction is aborted stays intact.
     pub(crate) fn stop(&self) {
         self.end(&mut self.threads.lock());
     }
@@ -117,7 +118,7 @@ impl Cleaners {
         }
     }
 
-    /// One line for each log that cannot be compacted.
+    /// Returns one warning for each uncleanable log.
     pub(crate) fn complaints(&self) -> Vec<String> {
         self.shared.book.lock().complaints()
     }
@@ -161,10 +162,10 @@ impl Worker {
                 Ended::Done(compacted.counts, started.elapsed())
             }
             Ok(None) => Ended::Stopped,
-            // Deleted under way: its files are elsewhere.
+            // The partition was deleted during the run.
             Err(_) if !partition.is_compacted() => Ended::Stopped,
             Err(error @ Error::DiskFull { .. }) => {
-                debug!("{partition:?} is compacted later: {error}");
+                debug!("postponed the compaction of {partition:?}: {error}");
                 Ended::NoRoom
             }
             Err(error) => Ended::Failed(error.to_string()),
@@ -191,7 +192,7 @@ impl Worker {
         partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, kind))
     }
 
-    /// The log that needs it most, among those that are due and nobody is at.
+    /// Claims the highest-priority log that is due and not already being compacted.
     fn choose(&self, replicas: &Arc<ReplicaManager>) -> Option<Arc<Partition>> {
         let now_ms = wall_ms();
         let all = replicas.partitions().all();
@@ -210,7 +211,7 @@ impl Worker {
             let backlog = match partition.backlog(now_ms) {
                 Ok(Some(backlog)) => backlog,
                 Ok(None) => continue,
-                // Such a disk is named elsewhere.
+                // Full and offline disks are reported separately.
                 Err(error @ (Error::DiskFull { .. } | Error::Offline { .. })) => {
                     debug!("{partition:?}: {error}");
                     continue;
@@ -235,17 +236,17 @@ impl Worker {
     }
 }
 
-/// How much a log needs to be compacted.
+/// The compaction priority of a log. Greater is more urgent.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
 enum Need {
-    /// By the share that is not compacted.
+    /// The dirty ratio.
     Dirty(f64),
-    /// To make room on a full disk: the fewer bytes it takes, the better. This is their number, below zero.
+    /// On a full disk: the negated number of bytes that the run needs, so that the smallest goes first.
     Room(f64),
 }
 
-/// `full`: the free bytes of its disk, if that is full. Nothing where the log does not fit there a second time, with as much
-/// left for others.
+/// Returns a log's priority. `full` is the disk's free bytes, if it is full; a run that needs more than half
+/// of them gives `None`.
 fn need(backlog: &Backlog, full: Option<u64>) -> Option<Need> {
     match full {
         None => Some(Need::Dirty(backlog.dirtiness.ratio())),
@@ -256,7 +257,7 @@ fn need(backlog: &Backlog, full: Option<u64>) -> Option<Need> {
 fn tell(partition: &Partition, compacted: &Compacted, took: Duration) {
     let Compacted { counts, dirty } = compacted;
     debug!(
-        "compacted {partition:?}, new from offset {} to {}: {} of {} records stay, {} of {} bytes, in {} ms",
+        "compacted {partition:?}, dirty offsets {} to {}: retained {} of {} records, {} of {} bytes, in {} ms",
         dirty.0,
         dirty.1,
         counts.records_kept,

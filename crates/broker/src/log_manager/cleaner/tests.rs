@@ -1,4 +1,4 @@
-//! What a thread does with the logs that it finds.
+//! Tests of the log cleaner's scheduling.
 
 use ottla_log::{CompactionCounts, Dirtiness};
 

@@ -1,4 +1,4 @@
-//! A partition that moves to another directory of its node.
+//! Tests of moves between log directories.
 
 use ottla_log::fs::{Disk, SimDisk};
 use ottla_log::{Compactor, PartitionDir};
@@ -27,7 +27,7 @@ fn new_copy(partition: &Partition, relocation: &Relocation, to: &Dir) -> Log {
     partition.open_copy(relocation, to).expect("opened").expect("its own")
 }
 
-/// Gives the partition another configuration, which it returns.
+/// Changes the partition's configuration and returns it.
 fn configure(
     partition: &Arc<Partition>,
     change: impl FnOnce(&mut ottla_config::TopicConfig),
@@ -135,8 +135,8 @@ fn a_move_that_is_taken_back_or_whose_partition_is_deleted_ends() {
     assert!(second.is_cancelled());
 }
 
-/// Moves a log with a segment for each of these offsets, the last of which comes after the controller was asked, and cuts the
-/// power. Returns where the log begins and ends then.
+/// Moves a log with one segment per offset, then simulates power loss. The last record arrives after
+/// AssignReplicasToDirs. Returns the recovered log start and end offsets.
 fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i64) {
     let (_from, partitions) = partitions(1);
     let partition = &partitions[0];

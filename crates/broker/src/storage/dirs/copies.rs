@@ -1,6 +1,6 @@
-//! Copies of partitions that are on their way into a directory (`-future`): found, made, opened, given up, taken in.
+//! Future logs (`-future` directories): the copies of partitions that are moving into a log directory.
 //!
-//! That a copy is there is all that tells the next start of a move.
+//! The future log is the only record of a move that survives a restart.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::lifecycle::clock::wall_ms;
 /// The copies in one directory.
 #[derive(Default)]
 pub(super) struct Copies {
-    /// Those that an earlier process left, and that nobody has asked for yet.
+    /// Future logs found at startup and not yet claimed.
     found: HashMap<(Arc<str>, i32), PartitionDir>,
-    /// Those that are open, or were at a crash: their files are not to be trusted.
+    /// Future logs that are open, or were open at a crash, and so would need recovery.
     unclosed: HashSet<PartitionDir>,
 }
 
 impl Copies {
-    /// The newest copy of each partition among `names`, and the others, which are of no use.
+    /// Returns the newest future log of each partition in `names`, and separately the obsolete ones.
     pub(super) fn among(log: &LogDir, names: &[PartitionDir], clean: bool) -> (Copies, Vec<PartitionDir>) {
         let mut all: Vec<&PartitionDir> =
             names.iter().filter(|p| matches!(p.kind, DirKind::Future(_))).collect();
@@ -48,7 +48,7 @@ impl Copies {
 }
 
 impl Dir {
-    /// The copy of a partition that was on its way here, once.
+    /// Claims the future log of a partition, if one was found at startup.
     pub(crate) fn take_copy(&self, topic: &Arc<str>, index: i32) -> Option<PartitionDir> {
         let found = &mut self.copies.lock().found;
         if found.is_empty() { None } else { found.remove(&(topic.clone(), index)) }
@@ -69,24 +69,25 @@ impl Dir {
         made.inspect_err(|_| self.discard_copy(name))
     }
 
-    /// Opens a copy; all of it is checked unless it was closed.
+    /// Opens a future log, recovering it fully unless it was closed cleanly.
     pub(crate) fn open_copy(&self, name: &PartitionDir, config: Arc<LogConfig>) -> Result<Log, Error> {
         let was_closed = self.copies.lock().unclosed.insert(name.clone());
         Ok(Log::open(&self.log, name, &OpenOptions::new(config, wall_ms(), was_closed))?.0)
     }
 
-    /// Closes a copy that the next start is to go on with.
+    /// Closes a future log so that the move resumes after a restart.
     pub(crate) fn close_copy(&self, name: &PartitionDir, copy: Log) -> Result<(), Error> {
         copy.close()?;
         self.copies.lock().unclosed.remove(name);
         Ok(())
     }
 
-    /// Removes a copy that is not open. No start goes on with it once this returns, unless this directory has failed.
+    /// Removes a future log that is not open. Unless the directory has failed, the move will not resume after
+    /// a restart.
     pub(crate) fn discard_copy(&self, name: &PartitionDir) {
         let path = self.log.partition_path(name);
         let aside = name.with_kind(DirKind::Delete(Uuid::new_v4()));
-        // To rename what is not there would be taken for a failure of the disk.
+        // Renaming a missing directory would count as a disk failure.
         let discarded = match self.log.disk().stat(&path) {
             Ok(None) => Ok(()),
             _ => match self.log.rename_partition(name, &aside) {
@@ -97,26 +98,27 @@ impl Dir {
         match discarded {
             Ok(()) => drop(self.copies.lock().unclosed.remove(name)),
             Err(error) => warn!(
-                "cannot remove {}: {error}; a start that finds it goes on with the move",
+                "failed to remove the future log {}: {error}; the move will resume after a restart",
                 path.display()
             ),
         }
     }
 
-    /// Copies of partitions that this node does not have are of no use.
+    /// Removes the future logs that no partition has claimed.
     pub(crate) fn discard_copies(&self) {
         let found = std::mem::take(&mut self.copies.lock().found);
         found.values().for_each(|name| self.discard_copy(name));
     }
 
-    /// Gives a whole copy the name of its partition. From then on a start takes it for the partition, so before that it is
-    /// durable, and the checkpoints say so: gaps that compaction once left would else be taken for lost records.
+    /// Renames a caught-up future log to its partition's name. It is flushed and checkpointed first;
+    /// otherwise recovery would mistake compaction gaps for lost records.
     pub(crate) fn adopt_copy(&self, name: &PartitionDir, copy: &mut Log) -> Result<(), Error> {
         copy.flush(wall_ms())?;
         let said = Checkpoints::of(copy);
         let current = name.with_kind(DirKind::Current);
         if let Err(error) = self.vouch(&current, &said).and_then(|()| copy.rename(&current)) {
-            // Nothing of that name lies here, and what comes next must not inherit this.
+            // The partition is not here after all, so a later log with its name must not inherit the
+            // checkpoints.
             let _ = self.lower_checkpoints(&name.topic, name.partition, 0, 0);
             return Err(error);
         }
@@ -124,11 +126,11 @@ impl Dir {
         Ok(())
     }
 
-    /// Has the checkpoints say where a partition begins and how far it is durable, and nothing of a former life here.
+    /// Checkpoints a partition's log start offset and recovery point, replacing any stale entries.
     fn vouch(&self, name: &PartitionDir, said: &Checkpoints) -> Result<(), Error> {
         let (topic, partition) = (name.topic.as_str(), name.partition);
         let mut files = self.checkpoints.lock();
-        // This counts as a cut: who has asked the logs before does not write over it.
+        // This counts as a truncation, so a concurrent writer with older offsets will not overwrite the file.
         files.lower(topic, partition, said.recovery_point, 0)?;
         for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart] {
             let offset = said.of_kind(kind);
@@ -147,15 +149,15 @@ impl Dir {
         Ok(())
     }
 
-    /// Makes the copy of a partition that lies nowhere else the partition: what it lacks the leader has. Returns whether
-    /// there was one.
+    /// Promotes a future log whose source no longer exists; the rest is fetched from the leader. Returns
+    /// whether there was one.
     pub(crate) fn promote(&self, topic: &Arc<str>, index: i32) -> Result<bool, Error> {
         let Some(copy) = self.take_copy(topic, index) else { return Ok(false) };
         let partition = PartitionDir::current(&**topic, index);
         self.log.rename_partition(&copy, &partition)?;
         self.copies.lock().unclosed.remove(&copy);
         warn!(
-            "{copy} in {} is {partition} from now on: the log that it was copied from is not there",
+            "promoted the future log {copy} in {} to {partition}: its source log is missing",
             self.path().display()
         );
         Ok(true)

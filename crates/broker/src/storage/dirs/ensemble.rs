@@ -1,5 +1,4 @@
-//! What the `meta.properties` of all log directories say together (Kafka's `MetaPropertiesEnsemble`): which directories
-//! can be used, and whether they belong to this node.
+//! Reads and cross-checks the `meta.properties` of all log directories (Kafka's `MetaPropertiesEnsemble`).
 
 use std::path::{Path, PathBuf};
 
@@ -14,20 +13,22 @@ use crate::start_error::{FailedDir, StartError};
 #[derive(Debug)]
 pub(super) struct Ensemble {
     pub(super) cluster_id: String,
-    /// Those whose `meta.properties` was read, with their ids, in the order of the configuration.
+    /// The readable directories and their ids, in configuration order.
     pub(super) readable: Vec<(PathBuf, Uuid)>,
-    /// Those without an id of their own, formatted before Kafka 3.7 or put right by hand: with the one they get.
+    /// The directories without a `directory.id` (formatted before Kafka 3.7, or repaired by hand), with their
+    /// new properties.
     pub(super) unnamed: Vec<(PathBuf, MetaProperties)>,
     /// Those whose `meta.properties` cannot be read or understood.
     pub(super) failed: Vec<FailedDir>,
 }
 
 impl Ensemble {
-    /// Reads the files of all directories. `metadata` may be one of `data`.
+    /// Reads the `meta.properties` of all directories. `metadata` may be one of `data`.
     ///
     /// # Errors
-    /// A directory was never formatted, belongs to another node or cluster or is a copy of another one; none can be
-    /// read, or the one of the metadata cannot.
+    /// A directory is unformatted, belongs to another node or cluster, or is a copy of another. Also if no
+    /// directory is readable, or
+    /// the metadata log directory is not.
     pub(super) fn load(
         disk: &dyn Disk,
         data: &[&Path],
@@ -77,7 +78,8 @@ fn incomplete(path: &Path, what: &str) -> StartError {
     }
 }
 
-/// Whether all belong to one cluster and to this node, and no two are one. Returns the cluster's id.
+/// Checks that all directories belong to one cluster and this node, and have distinct ids. Returns the
+/// cluster id.
 fn same(read: &[(&Path, MetaProperties)], node_id: i32) -> Result<String, StartError> {
     let mut cluster: Option<(&str, &Path)> = None;
     for (at, (path, found)) in read.iter().enumerate() {

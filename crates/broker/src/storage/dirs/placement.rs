@@ -1,4 +1,4 @@
-//! In which directory a replica lies, or is to lie.
+//! Chooses the log directory of a replica.
 
 use std::sync::Arc;
 
@@ -7,11 +7,12 @@ use uuid::Uuid;
 
 use super::Dir;
 
-/// Where a replica lies: where it was found, else where the metadata says, else on the disk with room where there are the
-/// fewest of those `held`. `one_is_offline` says that there are directories nobody can look into.
+/// Returns the directory of a replica: the one that contains it, else the `assigned` one, else the one with
+/// the best disk space level and the fewest partitions (`held`).
 ///
-/// Nothing where the replica may lie in one of those (Kafka's `Partition.createLogInAssignedDirectoryId`): made anew
-/// elsewhere, it would have forgotten all that it acknowledged.
+/// Returns `None` if the replica may be in an offline directory (Kafka's
+/// `Partition.createLogInAssignedDirectoryId`). Recreating
+/// it elsewhere would lose the records that it acknowledged.
 pub(crate) fn place(
     dirs: &[Arc<Dir>],
     one_is_offline: bool,
@@ -20,7 +21,7 @@ pub(crate) fn place(
     held: &[usize],
 ) -> Option<usize> {
     let named = assigned.and_then(|id| dirs.iter().position(|dir| dir.id() == id));
-    // In two of them after a move that was broken off in its last moment: the metadata knows which counts.
+    // A crash at the end of a move can leave the replica in two directories. The metadata decides.
     if let Some(at) = named.filter(|&at| dirs[at].holds(topic, index)) {
         return Some(at);
     }
@@ -33,7 +34,7 @@ pub(crate) fn place(
     if one_is_offline && assigned.is_some_and(|id| id != UNASSIGNED) {
         return None;
     }
-    // Where all are cordoned the first one takes it.
+    // If all are cordoned, use the first online directory.
     let online = dirs.iter().position(|dir| dir.is_online()).unwrap_or(0);
     let usable = |(at, dir): (usize, &Arc<Dir>)| (dir.is_online() && !dir.is_cordoned()).then_some(at);
     let burden = |at: &usize| (dirs[*at].log().level(), held[*at]);
@@ -52,7 +53,7 @@ mod tests {
         let temps = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let [first, second] = [0, 1].map(|n| Arc::new(dir(temps[n].path(), true, (1 + n as u128) * 0x100)));
         let dirs = [first, second];
-        // Both helpers hold orders-0; the first one that does counts.
+        // Both directories contain orders-0; the first one wins.
         dirs[0].take_checkpointed(&"orders".into(), 0);
         let place = |offline, (topic, index): (&str, i32), assigned: Option<u128>| {
             place(&dirs, offline, (&topic.into(), index), assigned.map(Uuid::from_u128), &[5, 3])

@@ -1,5 +1,5 @@
-//! The file systems that the log directories lie on, watched: how full they are, and what follows from it
-//! ([`ottla_log::room`]).
+//! The disk space monitor: measures the file systems of the log directories and reacts when they fill up (see
+//! [`ottla_log::room`]).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::lifecycle::Lifecycle;
 use crate::lifecycle::clock::wall_ms;
 use crate::storage::disk_pool::DiskPool;
 
-/// While a disk is low, what is past its retention goes this often; while it is full, with every look.
+/// The retention interval while a disk is low. On a full disk, retention runs with every measurement.
 const SWEEP_MS: i64 = 30_000;
-/// Between two attempts to have others lead what lies on a full disk.
+/// The interval between attempts to move leadership away from a full disk.
 const HAND_OVER_MS: i64 = 2_000;
 const MB: f64 = 1e6;
 
@@ -32,39 +32,40 @@ struct Volume {
     dirs: Vec<LogDir>,
 }
 
-/// How one file system is.
+/// The disk space status of one file system.
 #[derive(Debug, Clone)]
 pub(crate) struct VolumeStatus {
     pub(crate) dirs: Vec<PathBuf>,
     pub(crate) level: Level,
     pub(crate) space: Measured,
-    /// In how many seconds clients' records are refused, at the rate of late.
+    /// The estimated seconds until produce requests are rejected, at the recent write rate.
     pub(crate) full_in_seconds: Option<u64>,
 }
 
-/// Who sees to it that a node goes on when a disk does not.
+/// The node's reactions to disk failures and low disk space.
 pub(crate) trait DiskEvents: Send + Sync + 'static {
     /// A log directory has failed.
     fn directory_failed(&self);
-    /// A disk runs low: what may go is to go, and if it `expires` also what is past its retention.
+    /// Frees space on a low disk: removes deleted files and, if `expires`, applies retention.
     fn make_room(&self, expires: bool);
-    /// A disk is full: others may lead what lies there.
+    /// Moves leadership away from a full disk.
     fn hand_over(&self);
 }
 
-/// All file systems of a node, and the thread that watches them.
+/// The node's file systems and the thread that monitors them.
 pub(crate) struct Volumes {
     all: Mutex<Vec<Volume>>,
     is_over: Mutex<bool>,
     over: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
     is_sweeping: Arc<AtomicBool>,
-    /// A test takes them for full, whatever is free.
+    /// Set by a test to simulate full disks.
     are_full: AtomicBool,
 }
 
 impl Volumes {
-    /// Measured once, so that nobody writes to a full disk for want of a look at it.
+    /// Groups the directories by file system and measures them, so that a full disk is known before the first
+    /// write.
     pub(crate) fn new(dirs: &Dirs, config: &NodeConfig) -> Volumes {
         let logs = dirs.all.iter().map(|dir| dir.log().clone()).chain([dirs.metadata.clone()]);
         let mut all: Vec<Volume> = Vec::new();
@@ -88,12 +89,12 @@ impl Volumes {
         volumes
     }
 
-    /// Measures all of them. Returns the worst level and when to look again, in milliseconds.
+    /// Measures every file system. Returns the worst level and the milliseconds until the next measurement.
     fn look(&self, config: &NodeConfig) -> (Level, u64) {
         self.look_with(config, wall_ms, measure)
     }
 
-    /// The same by that clock and that measure.
+    /// Like [`Volumes::look`], with an injected clock and measurement.
     fn look_with(
         &self,
         config: &NodeConfig,
@@ -113,8 +114,8 @@ impl Volumes {
             for dir in &volume.dirs {
                 dir.set_level(verdict.level);
                 let reserve = if verdict.reserve { bounds.reserve / volume.dirs.len() as u64 } else { 0 };
-                // Not every file system can; the last megabytes are then as they are. What a full disk has taken back
-                // is not made anew before there is room.
+                // Best effort: not every file system can preallocate. A reserve that was released on a full
+                // disk is recreated only once there is free space again.
                 if verdict.reserve || verdict.level == Level::Plenty {
                     let _ = dir.keep_reserve(reserve);
                 }
@@ -128,15 +129,15 @@ impl Volumes {
         (worst, again_ms)
     }
 
-    /// Takes all of them for full to the last byte, or for as full as they are. True when this returns.
+    /// Starts or ends the simulation of full disks. The levels are updated before this returns.
     pub(crate) fn take_for_full(&self, are_full: bool, config: &NodeConfig) {
         self.are_full.store(are_full, Ordering::Relaxed);
         self.look(config);
-        // What follows from it is the watch's.
+        // Wake the monitor thread to react.
         self.over.notify_all();
     }
 
-    /// Watches them until [`Volumes::stop`]; `events` sees to what follows.
+    /// Starts the monitor thread, which reports to `events` until [`Volumes::stop`].
     pub(crate) fn watch<E: DiskEvents>(
         self: &Arc<Self>,
         (config, life, disk): (&Arc<DynamicConfig>, &Arc<Lifecycle>, &Arc<DiskPool>),
@@ -177,7 +178,7 @@ impl Volumes {
         Ok(())
     }
 
-    /// What may go goes now, and not with its next turn: one sweep at a time.
+    /// Frees space on the disk pool now, unless a sweep is already running.
     fn sweep<E: DiskEvents>(&self, disk: &DiskPool, events: &Arc<E>, expires: bool) {
         if self.is_sweeping.swap(true, Ordering::AcqRel) {
             return;
@@ -189,18 +190,18 @@ impl Volumes {
         });
     }
 
-    /// How many directories have failed.
+    /// Counts the failed directories.
     fn offline(&self) -> usize {
         let failed = |volume: &Volume| volume.dirs.iter().filter(|dir| dir.offline().is_some()).count();
         self.all.lock().iter().map(failed).sum()
     }
 
-    /// Nobody waits for room any more: the node stops.
+    /// Aborts the writes that are waiting for free space, for shutdown.
     pub(crate) fn stop_waiting(&self) {
         self.all.lock().iter().flat_map(|volume| &volume.dirs).for_each(LogDir::stop_waiting);
     }
 
-    /// Ends the watch.
+    /// Stops and joins the monitor thread.
     pub(crate) fn stop(&self) {
         *self.is_over.lock() = true;
         self.over.notify_all();
@@ -209,7 +210,7 @@ impl Volumes {
         }
     }
 
-    /// How they are.
+    /// Returns the status of every measured file system.
     pub(crate) fn standing(&self) -> Vec<VolumeStatus> {
         let standing = |volume: &Volume| {
             Some(VolumeStatus {
@@ -224,7 +225,7 @@ impl Volumes {
 }
 
 impl VolumeStatus {
-    /// What is worth knowing of it, if anything is.
+    /// Returns a health warning if the disk is low, full or filling quickly.
     pub(crate) fn notice(&self) -> Option<String> {
         let Measured { total, free } = self.space;
         let dirs = names(&self.dirs);
@@ -243,13 +244,13 @@ impl VolumeStatus {
     }
 }
 
-/// By which directories of one file system are known.
+/// Returns the device id, which identifies a directory's file system.
 fn device(dir: &LogDir) -> Option<u64> {
     ottla_platform::device_id(dir.path())
 }
 
-/// A directory that was removed, or whose disk was unmounted, has failed: new files would go astray, into the directory that the
-/// disk was mounted on.
+/// Takes a directory offline if it was removed or its disk unmounted. New files would otherwise land in the
+/// mount point.
 fn check_is_there(dir: &LogDir, device_before: u64) {
     if dir.offline().is_none() && device(dir) != Some(device_before) {
         let why = "it is not there any more: removed, or its disk unmounted";
@@ -266,7 +267,7 @@ fn measure(dir: &LogDir) -> Option<Measured> {
     Some(Measured { total: stat.f_blocks * stat.f_frsize, free: stat.f_bavail * stat.f_frsize })
 }
 
-/// What is configured, else what fits the size.
+/// Returns the configured thresholds, with defaults that depend on the disk's size.
 fn bounds(config: &NodeConfig, total: u64) -> Bounds {
     let usual = Bounds::of(total);
     let or = |key: &str, usual: u64| u64::try_from(config.settings().long(key)).unwrap_or(usual);

@@ -1,4 +1,4 @@
-//! One client after the other, at times that the test says.
+//! Tests of the client metrics manager on a controlled clock.
 
 use super::super::subscription::tests::{client, subscription};
 use super::*;

@@ -1,4 +1,4 @@
-//! The same messages in full, as a client would write them.
+//! Tests with fully specified messages, as a client would encode them.
 
 use super::*;
 
@@ -64,7 +64,7 @@ fn attribute(key: &str, value: AnyValue) -> KeyValue {
     KeyValue { key: key.to_owned(), value: Some(value) }
 }
 
-/// A gauge, a sum since the last push, and one since the beginning.
+/// Returns a gauge, a delta sum and a cumulative sum.
 fn pushed() -> MetricsData {
     let point = |as_double, as_int| WholePoint {
         time_unix_nano: 1_700_000_000_000_000_000,

@@ -1,4 +1,4 @@
-//! Changes of the voter set, and what a would-be voter supports.
+//! Conversions for voter set changes, and for a prospective voter's ApiVersions.
 
 use ottla_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, ApiVersionsResponse, RemoveRaftVoterRequest,
@@ -72,7 +72,7 @@ pub(in super::super) fn update_voter(update: &message::UpdateVoterRequest) -> Up
 
 pub(in super::super) fn updated(answer: UpdateRaftVoterResponse) -> Response {
     let told = answer.current_leader;
-    // A port that is none is an address that is not known.
+    // An invalid port means that the address is unknown.
     let port = u16::try_from(told.port).ok().filter(|port| *port > 0);
     let endpoint = port.map(|port| (told.leader_id, told.host, port));
     Response::UpdateVoter(message::UpdateVoterResponse {

@@ -19,7 +19,7 @@ const DIRECTORY_FROM: i16 = 17;
 const WATERMARK_FROM: i16 = 18;
 /// The first version of FetchSnapshot with a directory.
 const SNAPSHOT_DIRECTORY_FROM: i16 = 1;
-/// What a partition may take is bounded by the whole answer.
+/// Only the response's overall `max_bytes` limits the partition.
 const NO_PARTITION_LIMIT: i32 = i32::MAX;
 
 pub(in super::super) fn fetch(fetch: &message::FetchRequest, version: i16) -> FetchRequest {
@@ -67,7 +67,7 @@ pub(in super::super) fn fetched(mut answer: FetchResponse) -> Option<Response> {
     }
     let partition = answer.responses.pop()?.partitions.pop()?;
     let endpoints = answer.node_endpoints.into_iter();
-    // A port that is none is an address that is not known.
+    // An invalid port means that the address is unknown.
     let endpoints = endpoints.filter_map(|at| Some((at.node_id, at.host, u16::try_from(at.port).ok()?)));
     let (end, snapshot, told) =
         (&partition.diverging_epoch, &partition.snapshot_id, &partition.current_leader);

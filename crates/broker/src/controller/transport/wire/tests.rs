@@ -1,4 +1,4 @@
-//! What is written here is what the handlers of the same requests read, and the other way round, in every version.
+//! Round-trip tests between these conversions and the request handlers, in every version.
 
 use bytes::Bytes;
 use ottla_protocol::messages::{FetchRequest, FetchSnapshotRequest};
@@ -24,7 +24,7 @@ fn leader_at(told: bool) -> Leader {
     Leader { id: Some(2), epoch: 5, at: told.then(|| HostPort::new("two", 9093)) }
 }
 
-/// The bytes of this version, read again.
+/// Encodes and decodes a message in `version`.
 fn through<M: Message>(message: &M, version: i16) -> M {
     let bytes = message.to_vec(version).unwrap_or_else(|error| panic!("{} {version}: {error}", M::NAME));
     M::decode_sharing(&Bytes::from(bytes), version).unwrap()

@@ -1,4 +1,4 @@
-//! What is told of disks.
+//! Tests of disk space warnings.
 
 use super::*;
 use crate::metadata_publisher::tests::alone;
@@ -35,7 +35,8 @@ fn a_node_whose_disk_fills_tells_the_time_that_is_left() {
         });
         seconds
     };
-    // From here on the test measures: so large a disk that what the real one did before does not count.
+    // From here on the test supplies the measurements. The disk is so large that the earlier real ones are
+    // negligible.
     volumes.stop();
     let begun_ms = wall_ms();
     let fill = |second: u64| {
