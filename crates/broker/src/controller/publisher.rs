@@ -204,7 +204,7 @@ mod tests {
         let shown = Shown::default();
         assert!(!shown.wait(0, Duration::from_millis(5)));
         let other = shown.clone();
-        let waiter = std::thread::spawn(move || other.wait(7, Duration::from_secs(20)));
+        let waiter = std::thread::spawn(move || other.wait(7, Duration::from_secs(60)));
         shown.set(6);
         shown.set(8);
         assert!(waiter.join().unwrap());

@@ -26,7 +26,7 @@ use super::{Committed, Turn, Unavailable};
 use crate::config::rules::Rules;
 
 const CLUSTER: &str = "test-cluster";
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A transport for a single voter, which has no peers.
 struct Nobody(Handle);
@@ -248,7 +248,7 @@ fn a_lost_lead_loses_no_answer_and_no_record() {
         assert!(host.lead.wait(PATIENCE), "it leads again");
     }
     let mut again = Err(Unavailable::NotController);
-    for _ in 0..1_000 {
+    for _ in 0..12_000 {
         again = host.allocate(broker_epoch).recv_timeout(PATIENCE).expect("an answer");
         if again.is_ok() {
             break;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-/// How long [`Pause::settle`] waits for a busy thread.
-const SETTLE: Duration = Duration::from_secs(1);
+/// How long [`Pause::settle`] waits for a busy thread. In unit tests it is only a hang guard.
+const SETTLE: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });
 
 /// Blocks a node's threads between tasks, so that none holds a lock while paused.
 #[derive(Debug, Default)]

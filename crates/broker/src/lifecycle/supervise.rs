@@ -72,7 +72,7 @@ mod tests {
             tokio::task::yield_now().await;
             panic!("on purpose");
         });
-        assert!(has_failed(&life, Duration::from_secs(5)).await);
+        assert!(has_failed(&life, Duration::from_secs(60)).await);
     }
 
     #[tokio::test(flavor = "current_thread")]
@@ -80,7 +80,7 @@ mod tests {
         let (life, ended) = (Arc::new(Lifecycle::default()), Arc::new(Notify::new()));
         let signal = ended.clone();
         spawn(&life, "ISR task", async move { signal.notify_one() });
-        timeout(Duration::from_secs(5), ended.notified()).await.expect("it ends");
+        timeout(Duration::from_secs(60), ended.notified()).await.expect("it ends");
         tokio::task::yield_now().await;
         assert!(!has_failed(&life, Duration::ZERO).await);
         assert_eq!(Arc::weak_count(&life), 0, "and nobody watches it any more");

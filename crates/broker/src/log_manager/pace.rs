@@ -71,9 +71,14 @@ mod tests {
         assert!(started.elapsed() >= Duration::from_millis(290), "600 ms of work, 300 of them at once");
         let goes_on = || started.elapsed() < Duration::from_millis(600);
         assert!(!pace.take(1 << 40, &limit, &goes_on), "a stop ends it");
-        let started = Instant::now();
-        assert!((0..1000).all(|_| pace.take(usize::MAX, &|| f64::MAX, &|| true)), "no limit any more");
-        assert!(started.elapsed() < Duration::from_millis(200));
+        // Every sleep is followed by another check, so one check per call means no sleep.
+        let checks = std::cell::Cell::new(0);
+        let count_check = || {
+            checks.set(checks.get() + 1);
+            true
+        };
+        assert!((0..1000).all(|_| pace.take(usize::MAX, &|| f64::MAX, &count_check)), "no limit any more");
+        assert_eq!(checks.get(), 1000);
     }
 
     #[test]

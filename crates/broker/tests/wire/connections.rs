@@ -6,16 +6,11 @@ use std::time::{Duration, Instant};
 use ottla_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, MetadataRequest};
 use ottla_protocol::messages::{fetch_request, incremental_alter_configs_request as alter};
 
-use crate::support::{Client, Server};
+use crate::compaction::wait_until;
+use crate::support::{Client, PATIENCE, Server};
 
 fn all() -> MetadataRequest {
     MetadataRequest { topics: None, ..Default::default() }
-}
-
-fn is_served(client: &mut Client) -> bool {
-    client.stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    client.send(1, &all());
-    client.stream.read_exact(&mut [0; 4]).is_ok()
 }
 
 /// An internal and an external client listener.
@@ -41,12 +36,13 @@ fn a_full_listener_lets_the_next_one_wait_until_one_leaves() {
     let server = Server::with(&format!("{TWO}listener.name.outside.max.connections=2\n"));
     let outside = server.at("OUTSIDE");
     let (mut one, mut two) = (Client::connect(outside), Client::connect(outside));
-    assert!(is_served(&mut one) && is_served(&mut two));
+    assert!(one.is_served() && two.is_served());
     let mut three = Client::connect(outside);
-    assert!(!is_served(&mut three), "there are two already");
+    three.stream.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    assert!(!three.is_served(), "the listener already has two connections");
     server.assert_serves();
     drop(one);
-    three.stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    three.stream.set_read_timeout(Some(PATIENCE)).unwrap();
     three.stream.read_exact(&mut [0; 4]).unwrap();
 }
 
@@ -54,29 +50,34 @@ fn a_full_listener_lets_the_next_one_wait_until_one_leaves() {
 fn an_address_with_too_many_is_turned_away() {
     let server = Server::with("max.connections.per.ip=2");
     let (mut one, mut two) = (server.client(), server.client());
-    assert!(is_served(&mut one) && is_served(&mut two));
+    assert!(one.is_served() && two.is_served());
     let mut three = server.client();
     assert!(three.is_closed());
     drop(one);
-    let begun = Instant::now();
     // The node notices a closed connection only when it reads from it.
-    while !is_served(&mut server.client()) {
-        assert!(begun.elapsed() < Duration::from_secs(5));
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("a new connection is served", || server.client().is_served());
 }
 
 #[test]
 fn connections_that_say_nothing_are_closed() {
     let server = Server::with("connections.max.idle.ms=400");
-    let (mut idle, mut busy) = (server.client(), server.client());
     let begun = Instant::now();
+    let (mut idle, mut busy, mut last_used) = (server.client(), server.client(), begun);
+    let mut use_busy = || {
+        let now = Instant::now();
+        if !busy.is_served() {
+            // Closing it is correct only if the machine stalled for the whole idle timeout.
+            assert!(last_used.elapsed() >= Duration::from_millis(390), "an active connection was closed");
+            busy = server.client();
+        }
+        last_used = now;
+    };
     while begun.elapsed() < Duration::from_millis(900) {
-        busy.ask(1, &all());
+        use_busy();
         std::thread::sleep(Duration::from_millis(50));
     }
     assert!(idle.is_closed());
-    busy.ask(1, &all());
+    use_busy();
 }
 
 #[test]
@@ -119,7 +120,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
     );
     assert_eq!(answer.responses[0].error_code, 0);
     assert!(clients[2].is_closed() && clients[0].is_closed());
-    assert!(is_served(&mut clients[3]) && is_served(&mut clients[1]));
+    assert!(clients[3].is_served() && clients[1].is_served());
 }
 
 #[test]
@@ -147,7 +148,7 @@ fn a_controller_counts_its_connections_by_itself() {
     let server = Server::with("max.connections.per.ip=4");
     // One of them may be the broker's own connection.
     let mut clients: Vec<Client> = (0..4).map(|_| server.client()).collect();
-    assert!(is_served(&mut clients[0]) && server.client().is_closed());
+    assert!(clients[0].is_served() && server.client().is_closed());
     let versions = ottla_protocol::messages::ApiVersionsRequest::default();
     let mut controller = Client::connect(server.at("CONTROLLER"));
     assert_eq!(controller.ask(0, &versions).error_code, 0);

@@ -15,7 +15,7 @@ use crate::support::{Client, PATIENCE, Server, batch, batch_at, code, large};
 fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1000 });
+    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
     let told = &answer.topics[0].partitions[0];
     (told.error_code, told.low_watermark)
 }

@@ -56,21 +56,22 @@ fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
     for (listener, first) in
         [("BOTH", &[0x16, 3, 1, 1, 0xf4, 1, 0, 1, 0xf0, 3, 3][..]), ("LOGIN", &[0, 0, 1, 0xf4, 0, 18, 0, 3])]
     {
+        let began = Instant::now();
         let mut slow = Client::connect(server.at(listener));
         slow.write(first);
         slow.stream.set_nonblocking(true).unwrap();
-        let began = Instant::now();
         let is_open = |stream: &mut std::net::TcpStream| {
             let waits = |error: &std::io::Error| error.kind() == ErrorKind::WouldBlock;
             stream.write(&[0]).is_ok() && stream.read(&mut [0]).is_err_and(|error| waits(&error))
         };
+        // At this pace the frame is still incomplete when the hang guard expires.
         while is_open(&mut slow.stream) {
             assert!(began.elapsed() < PATIENCE, "{listener} waits for the next drop");
-            std::thread::sleep(Duration::from_millis(30));
+            std::thread::sleep(Duration::from_millis(150));
         }
         assert!(began.elapsed() > Duration::from_millis(300), "{listener}: {:?}", began.elapsed());
     }
-    server.assert_serves();
+    crate::compaction::wait_until("a new connection is served", || server.client().is_served());
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn failures(server: &Server) -> f64 {
 
 #[test]
 fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
-    let server = server("connection.failed.authentication.delay.ms=60000");
+    let server = server("connection.failed.authentication.delay.ms=600000");
     let mut hasty = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut hasty, "wrong");
     hasty.send(2, &login);

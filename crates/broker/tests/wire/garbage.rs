@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla_protocol::{APIS, ApiKey};
 
-use crate::support::{Client, Server, framed};
+use crate::support::{Client, PATIENCE, Server, framed};
 
 /// A deterministic random number generator.
 struct Dice(u64);
@@ -35,6 +35,7 @@ fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
         assert!(waits || !late, "neither answered nor closed: {what}");
         return None;
     }
+    client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut bytes = vec![0; i32::from_be_bytes(length) as usize];
     client.stream.read_exact(&mut bytes).unwrap();
     assert_eq!(bytes[..4], 1i32.to_be_bytes());
@@ -59,7 +60,7 @@ fn rubbish_in_every_api_and_version_harms_nobody() {
                         continue;
                     }
                     let mut client = server.client();
-                    let patience = Duration::from_millis(if waits { 100 } else { 10_000 });
+                    let patience = if waits { Duration::from_millis(100) } else { PATIENCE };
                     client.stream.set_read_timeout(Some(patience)).unwrap();
                     client.write(&framed(api.key, version, 1, &body));
                     match outcome(&mut client, waits, &format!("{:?} {version} {body:?}", api.key)) {

@@ -17,8 +17,10 @@ use ottla_protocol::messages::{
     JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, SyncGroupRequest,
 };
 
+use crate::compaction::wait_until;
+use crate::figures::figures;
 use crate::offsets::{committed, find_group};
-use crate::support::{Client, PATIENCE, Server, code};
+use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, code};
 
 /// A JoinGroup version without the `MEMBER_ID_REQUIRED` round trip.
 const OLD: i16 = 2;
@@ -38,7 +40,7 @@ impl Member {
     fn of(server: &Server) -> Member {
         let mut client = server.client();
         find_group(&mut client, "g");
-        Member { client, id: String::new(), instance: None, generation: -1, session_timeout_ms: 10_000 }
+        Member { client, id: String::new(), instance: None, generation: -1, session_timeout_ms: LONG_WAIT_MS }
     }
 
     fn join_version(&self) -> i16 {
@@ -50,7 +52,7 @@ impl Member {
         let request = JoinGroupRequest {
             group_id: "g".into(),
             session_timeout_ms: self.session_timeout_ms,
-            rebalance_timeout_ms: 60_000,
+            rebalance_timeout_ms: LONG_WAIT_MS,
             member_id: self.id.clone(),
             group_instance_id: self.instance.clone(),
             protocol_type: "consumer".into(),
@@ -202,43 +204,48 @@ fn a_static_member_returns_without_a_rebalance() {
     assert_eq!(described(&mut server.client()), ("Empty".into(), vec![]));
 }
 
+/// Advances the coordinator's clock, and gives expired timers a chance to fire.
+fn advance_minutes(server: &Server, minutes: u64) {
+    server.node.advance_time(Duration::from_secs(minutes * 60));
+    std::thread::sleep(Duration::from_millis(50));
+}
+
 #[test]
 fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
-    let server = Server::with("group.min.session.timeout.ms=100");
+    let server = Server::start();
     let mut a = Member::of(&server);
-    a.session_timeout_ms = 1_000;
+    a.session_timeout_ms = 30 * 60_000;
     a.join_alone("everything");
     // Heartbeats keep it in the group for longer than one session timeout.
     for _ in 0..6 {
-        std::thread::sleep(Duration::from_millis(250));
+        advance_minutes(&server, 10);
         assert_eq!(a.heartbeat(), 0);
     }
-    let silent_since = Instant::now();
     let mut other = server.client();
-    while described(&mut other).0 != "Empty" {
-        assert!(silent_since.elapsed() < PATIENCE, "its session ends");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    assert!(silent_since.elapsed() >= Duration::from_millis(950), "{:?}", silent_since.elapsed());
+    advance_minutes(&server, 28);
+    assert_eq!(described(&mut other).0, "Stable", "its session has not expired yet");
+    advance_minutes(&server, 2);
+    wait_until("its session expires", || described(&mut other).0 == "Empty");
     assert_eq!(a.heartbeat(), code(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn a_member_that_is_gone_with_its_connection_keeps_its_session_unless_early_expulsion_is_enabled() {
-    for (early, minutes) in [(true, 11..28), (false, 29..40)] {
+    for (early, minutes) in [(true, 10..27), (false, 28..39)] {
         let server = Server::with(if early { "ottla.early.expulsion.enable=true" } else { "" });
         let mut a = Member::of(&server);
         a.session_timeout_ms = 30 * 60_000;
         a.join_alone("everything");
+        let mut other = server.client();
+        assert_eq!(described(&mut other).0, "Stable");
+        let name = "kafka_server_socket_server_metrics_connection_count{listener=\"PLAINTEXT\"}";
+        let connections = figures(&server)[name];
         drop(a);
-        let (mut other, mut passed) = (server.client(), 0);
-        while described(&mut other).0 == "Stable" {
-            assert!(passed < minutes.end, "early: {early}");
-            std::thread::sleep(Duration::from_millis(50));
-            server.node.advance_time(Duration::from_secs(60));
-            passed += 1;
-        }
-        assert!(minutes.contains(&passed), "{passed} minutes, early: {early}");
+        wait_until("the node notices the closed connection", || figures(&server)[name] < connections);
+        advance_minutes(&server, minutes.start);
+        assert_eq!(described(&mut other).0, "Stable", "early: {early}");
+        advance_minutes(&server, minutes.end - minutes.start);
+        wait_until("the member is removed", || described(&mut other).0 != "Stable");
     }
 }
 
@@ -276,11 +283,10 @@ fn a_parked_join_is_answered_when_its_coordinator_goes() {
         assert!(begun.elapsed() < PATIENCE, "the join has arrived");
     }
     let topic = DeleteTopicState { name: Some("__consumer_offsets".into()), ..Default::default() };
-    let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
     assert_eq!(server.client().ask(6, &delete).responses[0].error_code, 0);
-    let begun = Instant::now();
+    // The rebalance timeout is far away, so only the resignation can complete the join.
     assert_eq!(b.joined().error_code, code(ErrorCode::NotCoordinator));
-    assert!(begun.elapsed() < Duration::from_secs(3), "at once, not with a timeout");
     assert_eq!(a.heartbeat(), code(ErrorCode::NotCoordinator));
 
     // Like any client, find the coordinator again and rejoin.

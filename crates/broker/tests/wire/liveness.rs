@@ -1,7 +1,7 @@
 //! Early fencing: when the controller considers a broker dead before its session expires. The test plays the
 //! broker.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -50,6 +50,18 @@ impl Broker {
             ..Default::default()
         };
         assert!(!heartbeats.ask(1, &heartbeat).is_fenced);
+        // The node itself responds to the controller's ApiVersions request. On a stalled machine the controller
+        // gives up waiting for it, and connects again.
+        let watched = loop {
+            let (mut watched, _) = listener.accept().unwrap();
+            let mut node = TcpStream::connect(server.at("PLAINTEXT")).unwrap();
+            relay_frame(&mut watched, &mut node);
+            relay_frame(&mut node, &mut watched);
+            watched.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+            if watched.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+                break watched;
+            }
+        };
         let topic = CreatableTopic {
             name: "t".into(),
             num_partitions: -1,
@@ -57,13 +69,8 @@ impl Broker {
             assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![2] }],
             ..Default::default()
         };
-        let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         assert_eq!(server.client().ask(7, &create).topics[0].error_code, 0);
-        // The node itself answers the controller's ApiVersions request.
-        let (mut watched, _) = listener.accept().unwrap();
-        let mut node = TcpStream::connect(server.at("PLAINTEXT")).unwrap();
-        relay_frame(&mut watched, &mut node);
-        relay_frame(&mut node, &mut watched);
         Broker { heartbeats, listener, watched }
     }
 }

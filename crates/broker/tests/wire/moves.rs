@@ -134,7 +134,7 @@ fn until_copied(server: &Server) {
 
 fn delete_topic(server: &Server) {
     let request =
-        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 10_000, ..Default::default() };
+        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
     assert_eq!(server.client().ask(5, &request).responses[0].error_code, 0);
 }
 

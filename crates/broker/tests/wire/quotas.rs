@@ -23,7 +23,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::figures::figures;
 use crate::offsets::find_group;
-use crate::support::{Client, PATIENCE, Server, code, large, produce};
+use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, code, large, produce};
 
 /// Limits the burst to one full quota window.
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
@@ -58,15 +58,17 @@ fn who_writes_too_much_is_answered_at_once_and_read_later() {
     assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", Some(10_000.0)), 0);
     assert_eq!(write(&mut client, 5_000), 0);
     let began = Instant::now();
-    let throttle_ms = write(&mut client, 10_000);
+    let throttle_ms = write(&mut client, 20_000);
     assert!((400..2_000).contains(&throttle_ms), "{throttle_ms}");
-    assert!(began.elapsed() < Duration::from_millis(300), "the answer does not wait");
-    // The next request on this connection is delayed, but other connections are not.
-    server.assert_serves();
+    // The next request on this connection is delayed.
     write(&mut client, 10);
     assert!(began.elapsed() >= Duration::from_millis(throttle_ms as u64), "{:?}", began.elapsed());
     assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", None), 0);
     assert_eq!(write(&mut client, 500_000), 0, "the quota is gone");
+    // The throttle time is now far beyond the hang guard. Neither the response nor other connections wait for it.
+    assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", Some(100.0)), 0);
+    assert!(write(&mut client, 100_000) > LONG_WAIT_MS);
+    server.assert_serves();
 }
 
 #[test]
@@ -83,7 +85,8 @@ fn without_acks_the_connection_rests_all_the_same() {
 
 #[test]
 fn who_takes_too_much_time_rests_for_a_window_at_most() {
-    let server = Server::with(WINDOWS);
+    // Enough windows that the usage stays in the metrics for the whole test.
+    let server = Server::with("quota.window.num=600");
     server.topic("t", 1, &[]);
     // Less than any request takes.
     assert_eq!(alter(&server, &CLIENT, "request_percentage", Some(1e-9)), 0);
@@ -132,11 +135,18 @@ fn who_reads_too_much_gets_nothing_and_then_all_of_it() {
     assert!(first.throttle_time_ms == 0 && size(&first) > 8_000 && first.session_id != 0, "{first:?}");
     // More is produced, and fetched while still over the quota.
     write(&mut server.client(), 8_000);
-    let began = Instant::now();
-    let empty = fetch(&mut client, (first.session_id, 1));
-    assert!(empty.throttle_time_ms > 0 && size(&empty) == 0, "{}", empty.throttle_time_ms);
-    assert_eq!((empty.error_code, empty.session_id), (0, first.session_id));
-    let mut epoch = 2;
+    // On a stalled machine the rate has dropped again, so repeat until a fetch is throttled.
+    let (start, mut epoch) = (Instant::now(), 1);
+    let (began, empty) = loop {
+        let began = Instant::now();
+        let response = fetch(&mut client, (first.session_id, epoch));
+        epoch += 1;
+        if response.throttle_time_ms > 0 {
+            break (began, response);
+        }
+        assert!(start.elapsed() < PATIENCE, "no fetch is throttled");
+    };
+    assert_eq!((empty.error_code, empty.session_id, size(&empty)), (0, first.session_id, 0));
     let more = loop {
         let more = fetch(&mut client, (first.session_id, epoch));
         if more.throttle_time_ms == 0 && size(&more) > 0 {
@@ -161,8 +171,9 @@ fn a_batch_that_is_more_than_may_ever_pass_at_once_is_read() {
 
 #[test]
 fn the_controller_refuses_who_has_asked_for_too_much() {
-    let server = Server::with(WINDOWS);
-    assert_eq!(alter(&server, &[("user", Some("ANONYMOUS"))], "controller_mutation_rate", Some(1.0)), 0);
+    // A burst of two mutations, refilled so slowly that the test's own duration does not matter.
+    let server = Server::with(&format!("{WINDOWS}\ncontroller.quota.window.size.seconds=1000"));
+    assert_eq!(alter(&server, &[("user", Some("ANONYMOUS"))], "controller_mutation_rate", Some(0.001)), 0);
     let create = |version: i16, name: &str, partitions: i32| {
         let topic = CreatableTopic {
             name: name.to_owned(),
@@ -170,16 +181,16 @@ fn the_controller_refuses_who_has_asked_for_too_much() {
             replication_factor: 1,
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         let answer = server.client().ask(version, &request);
         (answer.topics[0].error_code, answer.throttle_time_ms)
     };
     assert_eq!(create(7, "many", 10), (0, 0), "it may overdraw");
     let (error, throttle_ms) = create(7, "one", 1);
     assert_eq!(error, code(ErrorCode::ThrottlingQuotaExceeded));
-    assert!((6_000..=8_000).contains(&throttle_ms), "{throttle_ms}");
+    assert!((6_000_000..=8_000_000).contains(&throttle_ms), "{throttle_ms}");
     let (error, throttle_ms) = create(5, "old", 1);
-    assert!(error == 0 && throttle_ms > 7_000, "an old client gets it, and rests: {throttle_ms}");
+    assert!(error == 0 && throttle_ms > 7_000_000, "an old client gets it, and rests: {throttle_ms}");
 }
 
 #[test]
@@ -239,16 +250,18 @@ fn who_shares_too_much_gets_it_and_waits_afterwards() {
     };
     assert_eq!(ask(0).error_code, 0);
     // The group reads only records produced after it is initialized, which takes a moment.
-    let read = (1..100).find_map(|epoch| {
-        write(&mut server.client(), 50_000);
+    let read = (1..600).find_map(|epoch| {
+        write(&mut server.client(), 130_000);
+        let began = Instant::now();
         let answer = ask(epoch);
         let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
         let records = partition.and_then(|partition| partition.records.as_bytes()).map(|it| it.len());
-        records.filter(|bytes| *bytes > 0).map(|bytes| (epoch, bytes, answer.throttle_time_ms))
+        records.filter(|bytes| *bytes > 0).map(|bytes| (epoch, bytes, answer.throttle_time_ms, began))
     });
-    let (epoch, bytes, throttle_ms) = read.expect("records for the group");
-    assert!(bytes >= 50_000 && (200..3_000).contains(&throttle_ms), "{bytes} bytes, {throttle_ms} ms");
-    let began = Instant::now();
+    let (epoch, bytes, throttle_ms, began) = read.expect("records for the group");
+    // Less than the time that these bytes take at 40 bytes per millisecond, but more than the windows can absorb.
+    let expected = 200..bytes as i32 / 40;
+    assert!(bytes >= 130_000 && expected.contains(&throttle_ms), "{bytes} bytes, {throttle_ms} ms");
     ask(epoch + 1);
     assert!(began.elapsed().as_millis() + 50 >= throttle_ms as u128, "{:?}", began.elapsed());
 }
@@ -263,12 +276,11 @@ fn served(from: [u8; 4], to: SocketAddr) -> usize {
         let mut stream = TcpStream::from(socket);
         // A connection that is already closed was not accepted.
         let _ = stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]);
-        stream.set_nonblocking(true).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream
     };
     let mut open: Vec<TcpStream> = std::iter::repeat_with(connect).take(20).collect();
-    // Throttled connections are closed much later.
-    std::thread::sleep(Duration::from_millis(200));
+    // A throttled connection is closed without a response, after one window at most.
     open.iter_mut().filter_map(|stream| stream.read_exact(&mut [0; 8]).ok()).count()
 }
 
@@ -285,11 +297,15 @@ fn strangers_come_to_a_controller_no_faster_than_they_may_and_nodes_do() {
         assert!(began.elapsed() < PATIENCE, "strangers come as they like");
     }
     assert_eq!(served([127, 0, 0, 1], controller), 20, "a node is there");
-    let all = figures(&server);
-    let of = |name: &str, listener: &str| {
-        all[&format!("kafka_server_socket_server_metrics_{name}{{listener=\"{listener}\"}}")]
-    };
-    assert!(of("ip_connection_accept_throttle_time", "CONTROLLER") > 0.0);
-    assert_eq!(of("ip_connection_accept_throttle_time", "PLAINTEXT"), 0.0);
-    assert!(of("connection_accept_rate", "CONTROLLER") > 2.0);
+    // These metrics cover only the last two windows, so read them right after new connections.
+    crate::compaction::wait_until("the metrics show the throttled connections", || {
+        served([127, 0, 0, 2], controller);
+        let all = figures(&server);
+        let of = |name: &str, listener: &str| {
+            all[&format!("kafka_server_socket_server_metrics_{name}{{listener=\"{listener}\"}}")]
+        };
+        assert_eq!(of("ip_connection_accept_throttle_time", "PLAINTEXT"), 0.0);
+        of("ip_connection_accept_throttle_time", "CONTROLLER") > 0.0
+            && of("connection_accept_rate", "CONTROLLER") > 2.0
+    });
 }

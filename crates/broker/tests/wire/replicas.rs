@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 use uuid::Uuid;
 
 use crate::fetch::read;
-use crate::support::{CLUSTER, Client, PATIENCE, Server, batch, produce};
+use crate::support::{CLUSTER, Client, LONG_WAIT_MS, PATIENCE, Server, batch, produce};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
@@ -75,7 +75,7 @@ impl Follower {
             assignments: vec![assignment],
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         let mut client = server.client();
         let created = client.ask(7, &request);
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
@@ -156,12 +156,12 @@ fn a_replica_is_told_of_a_watermark_that_no_records_follow() {
     producer.send(11, &produce("t", 0, -1, batch(&["a"])));
     // A session's first fetch also returns early, to deliver the high watermark.
     follower.await_log(&["a"]);
-    let first = follower.ask(0, (0, 0), 60_000);
+    let first = follower.ask(0, (0, 0), LONG_WAIT_MS);
     assert_eq!(read(&first.responses[0].partitions[0]), ["a"]);
     assert_eq!(first.responses[0].partitions[0].high_watermark, 0);
     // The follower has the record now. The new high watermark alone must complete the fetch, long before
     // `max_wait_ms`.
-    let second = follower.ask(1, (first.session_id, 1), 60_000);
+    let second = follower.ask(1, (first.session_id, 1), LONG_WAIT_MS);
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
     let (_, answer) = producer.receive::<ProduceRequest>(11);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);

@@ -1,6 +1,7 @@
 //! Records, committed offsets and epochs survive a restart; fetch sessions do not.
 
 use std::io::{Read, Write};
+use std::sync::mpsc;
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -8,7 +9,7 @@ use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest
 
 use crate::fetch::{fetch, part, read};
 use crate::offsets::{commit, committed, find_group, moment};
-use crate::support::{Client, Server, batch, code, decode, frame};
+use crate::support::{Client, LONG_WAIT_MS, Server, batch, code, decode, frame};
 
 #[test]
 fn a_node_goes_on_where_it_stopped() {
@@ -67,8 +68,8 @@ fn a_second_node_does_not_touch_what_the_first_one_uses() {
     assert_eq!(server.client().append("t", 0, batch(&["x"])), 0);
 }
 
-/// Polls Metadata for the only partition's leader until the connection closes.
-fn leaders_until_the_end(at: std::net::SocketAddr) -> Vec<(i32, i32)> {
+/// Polls Metadata for the only partition's leader until the connection closes. Signals `polled` after each response.
+fn leaders_until_the_end(at: std::net::SocketAddr, polled: &mpsc::Sender<()>) -> Vec<(i32, i32)> {
     let mut client = Client::connect(at);
     let (request, mut told) = (MetadataRequest { topics: None, ..Default::default() }, Vec::new());
     let question = frame(1, 9, &request);
@@ -78,6 +79,7 @@ fn leaders_until_the_end(at: std::net::SocketAddr) -> Vec<(i32, i32)> {
         client.stream.read_exact(&mut answer).unwrap();
         let topic = &decode::<MetadataRequest>(&answer, 9).1.topics[0];
         told.push((topic.partitions[0].leader_id, topic.partitions[0].leader_epoch));
+        polled.send(()).unwrap();
     }
     told
 }
@@ -90,10 +92,13 @@ fn the_last_broker_to_stop_tells_nobody_that_there_is_no_leader() {
     let partition =
         FetchPartition { partition_max_bytes: 1_000, current_leader_epoch: 0, ..Default::default() };
     let topic = FetchTopic { topic: "t".to_owned(), partitions: vec![partition], ..Default::default() };
-    let fetch = FetchRequest { topics: vec![topic], max_wait_ms: 60_000, min_bytes: 1, ..Default::default() };
+    let fetch =
+        FetchRequest { topics: vec![topic], max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..Default::default() };
     reader.send(11, &fetch);
     let at = server.at("PLAINTEXT");
-    let asker = std::thread::spawn(move || leaders_until_the_end(at));
+    let (polled, polls) = mpsc::channel();
+    let asker = std::thread::spawn(move || leaders_until_the_end(at, &polled));
+    assert_eq!(polls.iter().take(2).count(), 2);
     std::thread::sleep(std::time::Duration::from_millis(100));
     server.node.stop();
     assert!(reader.is_closed(), "a reader that waits is not sent away");

@@ -7,8 +7,9 @@ use ottla_protocol::messages::fetch_request::ForgottenTopic;
 use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_records::Compression;
 
+use crate::compaction::wait_until;
 use crate::fetch::{Part, fetch, part};
-use crate::support::{Client, Server, batch, code, large};
+use crate::support::{Client, LONG_WAIT_MS, Server, batch, code, large};
 
 /// Returns a fetch in a session; (0, 0) opens one.
 fn of((session_id, session_epoch): (i32, i32), parts: &[Part]) -> FetchRequest {
@@ -41,7 +42,7 @@ fn a_session_tells_only_what_changed() {
     assert_eq!(ask(&mut client, &of((id, 3), &[])), [1], "data is told until the client has moved on");
     assert!(ask(&mut client, &of((id, 4), &[part("t", 1, 1)])).is_empty());
     // A waiting incremental fetch returns the new records.
-    let waiting = FetchRequest { max_wait_ms: 8_000, min_bytes: 1, ..of((id, 5), &[]) };
+    let waiting = FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..of((id, 5), &[]) };
     client.send(12, &waiting);
     std::thread::sleep(Duration::from_millis(20));
     producer.append("t", 2, batch(&["y"]));
@@ -85,9 +86,12 @@ fn an_answer_that_comes_too_late_is_not_taken_for_the_session() {
     server.topic("t", 1, &[]);
     let (mut late, mut other) = (server.client(), server.client());
     let id = late.ask(12, &of((0, 0), &[part("t", 0, 0)])).session_id;
-    late.send(12, &FetchRequest { max_wait_ms: 8_000, min_bytes: 1, ..of((id, 1), &[]) });
-    std::thread::sleep(Duration::from_millis(50));
-    assert!(ask(&mut other, &of((id, 2), &[])).is_empty());
+    late.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..of((id, 1), &[]) });
+    // Epoch 2 is invalid until the node has read the first fetch.
+    wait_until("the session accepts epoch 2", || {
+        let response = other.ask(12, &of((id, 2), &[]));
+        response.error_code != code(ErrorCode::InvalidFetchSessionEpoch) && told(&response).is_empty()
+    });
     other.append("t", 0, batch(&["x"]));
     let (_, answer) = late.receive::<FetchRequest>(12);
     assert_eq!(answer.error_code, code(ErrorCode::InvalidFetchSessionEpoch));

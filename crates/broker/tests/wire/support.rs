@@ -24,7 +24,9 @@ use ottla_records::{BatchBuilder, BatchIter, Compression, NewRecord};
 use uuid::Uuid;
 
 /// The hang guard for anything that must eventually happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// A timeout far beyond [`PATIENCE`]. A request that has it must be completed by an event, or the test fails.
+pub(crate) const LONG_WAIT_MS: i32 = 600_000;
 
 /// The cluster of the directories that are formatted here.
 pub(crate) const CLUSTER: &str = "jZ3QJ0zQTCmBbVGpf0eZzg";
@@ -119,7 +121,7 @@ impl Server {
             configs: configs.iter().map(config).collect(),
             ..Default::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };
         let created = self.client().ask(7, &request);
         assert_eq!(created.topics[0].error_code, 0, "{:?}", created.topics[0]);
         created.topics[0].topic_id
@@ -212,6 +214,15 @@ impl Client {
         response
     }
 
+    /// Sends a Metadata request and returns whether it gets a response.
+    pub(crate) fn is_served(&mut self) -> bool {
+        let request = frame(0, 1, &MetadataRequest { topics: None, ..Default::default() });
+        let mut length = [0; 4];
+        self.stream.write_all(&request).is_ok()
+            && self.stream.read_exact(&mut length).is_ok()
+            && self.stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize]).is_ok()
+    }
+
     /// Returns whether the node closes the connection without another response.
     pub(crate) fn is_closed(&mut self) -> bool {
         match self.stream.read(&mut [0; 1]) {
@@ -253,7 +264,7 @@ pub(crate) fn decode<R: Request>(bytes: &[u8], version: i16) -> (i32, R::Respons
 pub(crate) fn produce(topic: &str, index: i32, acks: i16, batch: Vec<u8>) -> ProduceRequest {
     let data = PartitionProduceData { index, records: Some(Bytes::from(batch).into()) };
     let topic = TopicProduceData { name: topic.to_owned(), partition_data: vec![data], ..Default::default() };
-    ProduceRequest { acks, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
+    ProduceRequest { acks, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() }
 }
 
 pub(crate) fn now_ms() -> i64 {

@@ -11,7 +11,7 @@ use crate::support::{Client, Server, batch, code};
 pub(crate) fn delete(client: &mut Client, topic: &str) {
     let state = DeleteTopicState { name: Some(topic.into()), ..Default::default() };
     let answer =
-        client.ask(6, &DeleteTopicsRequest { topics: vec![state], timeout_ms: 5000, ..Default::default() });
+        client.ask(6, &DeleteTopicsRequest { topics: vec![state], timeout_ms: 60_000, ..Default::default() });
     assert_eq!(answer.responses[0].error_code, 0);
 }
 

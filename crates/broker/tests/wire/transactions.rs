@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::find_group;
-use crate::support::{Client, PATIENCE, Server, batch, code, now_ms, produce};
+use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, batch, code, now_ms, produce};
 
 const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.state.log.replication.factor=1\n\
                         transaction.state.log.min.isr=1\ntransaction.abort.timed.out.transaction.cleanup.interval.ms=50";
@@ -321,8 +321,8 @@ fn offsets_count_with_the_transaction() {
 
 #[test]
 fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
-    let (_server, mut client) = started();
-    let me = init_within(&mut client, "tx", 300);
+    let (server, mut client) = started();
+    let me = init_within(&mut client, "tx", LONG_WAIT_MS);
     assert_eq!(write(&mut client, 12, 0, records(me, 0, &["open"])), 0);
     client.append("t", 0, batch(&["behind"]));
     let described = |client: &mut Client| {
@@ -333,7 +333,11 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
         of("tx")
     };
     let open = described(&mut client);
-    assert_eq!((open.producer_id, open.producer_epoch, open.transaction_timeout_ms), (me.0, me.1, 300));
+    assert_eq!(
+        (open.producer_id, open.producer_epoch, open.transaction_timeout_ms),
+        (me.0, me.1, LONG_WAIT_MS)
+    );
+    server.node.advance_time(Duration::from_secs(11 * 60));
     let list = ListTransactionsRequest {
         duration_filter: -1,
         state_filters: vec!["CompleteAbort".into(), "Lost".into()],
@@ -357,7 +361,7 @@ fn a_transaction_whose_producer_is_gone_is_aborted_in_time() {
 
 #[test]
 fn a_write_that_comes_before_the_markers_waits_for_them() {
-    let server = Server::with(&format!("{SETTINGS}\nadd.partitions.to.txn.retry.backoff.max.ms=10000"));
+    let server = Server::with(&format!("{SETTINGS}\nadd.partitions.to.txn.retry.backoff.max.ms=60000"));
     server.topic("t", 2, &[]);
     let mut client = server.client();
     find(&mut client, "tx");

@@ -28,7 +28,7 @@ fn produce(acks: i16, parts: Vec<(&str, i32, Vec<u8>)>) -> ProduceRequest {
             }),
         }
     }
-    ProduceRequest { acks, timeout_ms: 10_000, topic_data: topics, ..Default::default() }
+    ProduceRequest { acks, timeout_ms: 60_000, topic_data: topics, ..Default::default() }
 }
 
 fn answers(client: &mut Client, request: &ProduceRequest) -> Vec<(String, PartitionProduceResponse)> {
@@ -102,7 +102,7 @@ fn records_are_deleted_up_to_the_offset_that_is_named_last() {
             .collect(),
     };
     let topics = vec![topic(&[(0, 3), (1, 0)]), topic(&[(0, 2)])];
-    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000 });
+    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
     assert_eq!(answer.topics.len(), 1);
     let told = answer.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code, p.low_watermark));
     assert_eq!(told.collect::<Vec<_>>(), [(0, 0, 2), (1, 0, 0)]);
@@ -164,7 +164,7 @@ fn a_refusal_says_where_the_log_begins_and_which_partition_is_meant() {
         name: "t".into(),
         partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }],
     }];
-    client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 1_000 });
+    client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
     let mut keyless = BatchBuilder::new(0).compression(Compression::Zstd, None);
     keyless.append(&NewRecord::new(now_ms(), None, Some(b"v")));
     let refused = client.produce("t", 0, keyless.build());

@@ -27,7 +27,7 @@ impl Stage {
     }
 
     fn on(log: Arc<Memory>, epoch: i32) -> Stage {
-        let config = Config { initial_rebalance_delay_ms: 0, write_timeout_ms: 300, ..Config::default() };
+        let config = Config { initial_rebalance_delay_ms: 0, write_timeout_ms: 600_000, ..Config::default() };
         let host = Arc::new(GroupCoordinator::new(config.into()));
         tokio::spawn(host.clone().run_timers());
         let loading = host.lead(0, log.clone(), epoch).expect("a new shard is loaded");
@@ -109,7 +109,7 @@ fn fetch_error(answer: GroupFuture) -> ErrorCode {
 }
 
 async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(5), what).await.expect("it comes soon")
+    tokio::time::timeout(Duration::from_secs(60), what).await.expect("it comes soon")
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -147,6 +147,7 @@ async fn an_answer_leaves_when_the_high_watermark_passes_its_records() {
 async fn what_is_not_committed_in_time_is_an_error_that_clients_retry() {
     let stage = Stage::new(false);
     let answer = stage.commit(5);
+    stage.host.advance_time(600_000);
     assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::CoordinatorNotAvailable);
     // It still takes effect once it is committed.
     stage.log.commit_up_to(stage.log.end());

@@ -96,7 +96,7 @@ fn now(answer: TransactionFuture) -> ErrorCode {
 }
 
 async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(5), what).await.expect("it comes soon")
+    tokio::time::timeout(Duration::from_secs(60), what).await.expect("it comes soon")
 }
 
 #[tokio::test(flavor = "current_thread")]
