@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn a_fenced_broker_and_one_that_stops_are_not_ready() {
         assert!(judged(Phase::Running, true, false, true).0[0].contains("fenced"));
-        assert!(judged(Phase::Leaving, true, false, false).0[0].contains("hands over"));
-        assert!(judged(Phase::Stopping, true, false, false).0[0].contains("stops"));
+        assert!(judged(Phase::Leaving, true, false, false).0[0].contains("controlled shutdown"));
+        assert!(judged(Phase::Stopping, true, false, false).0[0].contains("shutting down"));
     }
 }
