@@ -3,6 +3,7 @@
 mod config;
 mod controller;
 mod coordinator;
+mod deprecated;
 mod dispatch;
 mod fetch;
 mod fetcher;
@@ -29,8 +30,10 @@ mod status_doc;
 mod storage;
 mod telemetry;
 
+#[allow(deprecated)]
+pub use deprecated::{Door, FigureKind};
 pub use lifecycle::Phase;
-pub use metrics::{Family, FigureKind, Tell};
+pub use metrics::{Family, MetricType, Tell};
 pub use node::Node;
-pub use observe::{Door, Observation};
+pub use observe::{Observation, SaslListener};
 pub use start_error::{FailedDir, StartError};

@@ -23,7 +23,7 @@ use crate::config::stores;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::{Lifecycle, Phase};
-use crate::log_manager::cleaner::Cleaners;
+use crate::log_manager::cleaner::LogCleaner;
 use crate::metadata::cache::MetadataCache;
 use crate::quota::ClientQuotas;
 use crate::quota::connections::{self, Admission};
@@ -45,7 +45,7 @@ pub(crate) struct BrokerMetadataPublisher {
     pub(crate) logs: LocalLogs,
     pub(crate) coordinators: Coordinators,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
-    pub(crate) cleaners: Arc<Cleaners>,
+    pub(crate) cleaners: Arc<LogCleaner>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) telemetry: Arc<ClientTelemetry>,
@@ -76,7 +76,7 @@ impl BrokerMetadataPublisher {
         if !roles.deletes.is_empty() {
             self.logs.movers.clear_away(&self.logs.replicas);
         }
-        self.take_roles(&image, roles.partitions);
+        self.apply_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
         if !delta.changes().quotas.is_empty() {
             self.quotas.take(&image);
@@ -120,18 +120,18 @@ impl BrokerMetadataPublisher {
     }
 
     /// Applies the partitions' new roles, opening or creating their logs as needed.
-    fn take_roles(&self, image: &Arc<Image>, partitions: Vec<(LocalPartition, LocalRole)>) {
+    fn apply_roles(&self, image: &Arc<Image>, partitions: Vec<(LocalPartition, LocalRole)>) {
         for (local, role) in &partitions {
             if matches!(role, LocalRole::Follows { .. } | LocalRole::Rests { .. }) {
                 self.coordinators.resign(&local.topic, local.topic_id, local.index);
             }
         }
-        self.logs.at_hand(image, partitions, |partition, local, role, config| match role {
+        self.logs.open_and_apply(image, partitions, |partition, local, role, config| match role {
             LocalRole::Leads { assignment, is_new } => {
                 let leader_epoch = assignment.leader_epoch;
                 partition.lead(assignment, config);
                 if is_new {
-                    self.coordinators.begin_to_lead(partition, local, leader_epoch);
+                    self.coordinators.on_election(partition, local, leader_epoch);
                 }
             }
             LocalRole::Follows { leader, leader_epoch } => partition.follow(leader, leader_epoch, config),
@@ -152,17 +152,17 @@ impl BrokerMetadataPublisher {
 
     /// Applies changed dynamic broker configs.
     fn reconfigure_broker(&self, image: &Arc<Image>) {
-        let (config, held) = (self.config.apply(image), &self.logs.replicas);
+        let (config, replicas) = (self.config.apply(image), &self.logs.replicas);
         stores::renew(&self.config, &self.secured);
         self.admission.configure(connections::Limits::of(&config, self.config.file()));
-        held.dirs().iter().for_each(|dir| dir.cordon(&config.dirs.cordoned));
+        replicas.dirs().iter().for_each(|dir| dir.cordon(&config.dirs.cordoned));
         let rate = |key| config.settings().long(key);
-        held.brokers().sending.set(rate("leader.replication.throttled.rate"));
-        held.brokers().fetching.set(rate("follower.replication.throttled.rate"));
-        held.brokers().set_verifies_transactions(config.transactions.verify_partitions);
-        self.cleaners.reconfigure(held);
+        replicas.brokers().sending.set(rate("leader.replication.throttled.rate"));
+        replicas.brokers().fetching.set(rate("follower.replication.throttled.rate"));
+        replicas.brokers().set_verifies_transactions(config.transactions.verify_partitions);
+        self.cleaners.reconfigure(replicas);
         self.coordinators.groups.reconfigure(image, &config);
-        self.fetchers.resize(held);
+        self.fetchers.resize(replicas);
     }
 
     /// Applies changed topic and broker configs to the affected partitions.

@@ -17,14 +17,14 @@ use tracing::{error, info, warn};
 
 use crate::controller::{ControllerHost, assign_directory};
 use crate::lifecycle::clock::wall_ms;
-use crate::log_manager::pace::Pace;
+use crate::log_manager::throttler::Throttler;
 use crate::partition::ReplicaManager;
 use crate::partition::{Copied, Partition, Relocation};
 
 /// The retry backoff when the destination is full or the controller is unavailable.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The interval at which a waiting thread checks for cancellation.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A pending move. Its future log exists on disk.
 struct Job {
@@ -37,10 +37,10 @@ struct Job {
 }
 
 /// The outcome of working on a job.
-enum Turn {
+enum JobOutcome {
     Moved,
     /// The partition was deleted or the move was cancelled.
-    Over,
+    Cancelled,
     /// The destination is full, or the node is stopping.
     Later,
 }
@@ -48,7 +48,7 @@ enum Turn {
 /// The next step once the future log has caught up.
 #[derive(Clone, Copy)]
 enum Stage {
-    Ask,
+    Assign,
     /// Flush what arrived during AssignReplicasToDirs, so that the swap blocks appends only briefly.
     Flush,
     Swap,
@@ -63,21 +63,21 @@ struct Queue {
 
 /// The queue and threads for moves between log directories.
 #[derive(Default)]
-pub(crate) struct Movers {
+pub(crate) struct LogDirMover {
     queue: Arc<Mutex<Queue>>,
     /// The throttler that all threads share.
-    pace: Arc<Pace>,
+    pace: Arc<Throttler>,
 }
 
 /// One thread that moves partitions.
-struct Mover {
+struct MoverThread {
     queue: Arc<Mutex<Queue>>,
-    pace: Arc<Pace>,
+    pace: Arc<Throttler>,
     replicas: Arc<ReplicaManager>,
     controller: Arc<ControllerHost>,
 }
 
-impl Movers {
+impl LogDirMover {
     /// Queues a move whose future log has been created, and cancels the partition's earlier move.
     pub(crate) fn begin(
         &self,
@@ -97,7 +97,7 @@ impl Movers {
         }
         queue.threads.retain(|thread| !thread.is_finished());
         let (replicas, controller) = (replicas.clone(), controller.clone());
-        let mover = Mover { queue: self.queue.clone(), pace: self.pace.clone(), replicas, controller };
+        let mover = MoverThread { queue: self.queue.clone(), pace: self.pace.clone(), replicas, controller };
         match std::thread::Builder::new().name("mover".into()).spawn(move || mover.run()) {
             Ok(thread) => {
                 queue.running += 1;
@@ -158,16 +158,16 @@ impl Job {
     }
 }
 
-impl Mover {
+impl MoverThread {
     fn run(&self) {
         let dirs = self.replicas.dirs();
         while let Some(mut job) = self.next() {
             match self.relocate(&mut job) {
-                Ok(Turn::Moved) => {}
+                Ok(JobOutcome::Moved) => {}
                 // Other moves may finish meanwhile and free space.
-                Ok(Turn::Later) => self.retry_later(job),
+                Ok(JobOutcome::Later) => self.retry_later(job),
                 Err(AppendError::Storage(error)) if error.is_transient() => self.retry_later(job),
-                Ok(Turn::Over) => {
+                Ok(JobOutcome::Cancelled) => {
                     self.give_up(&job);
                     job.discard(&self.replicas);
                 }
@@ -190,7 +190,7 @@ impl Mover {
     }
 
     fn retry_later(&self, mut job: Job) {
-        job.due = Instant::now() + AGAIN;
+        job.due = Instant::now() + RETRY_BACKOFF;
         self.queue.lock().jobs.push_back(job);
     }
 
@@ -209,24 +209,24 @@ impl Mover {
                 return queue.jobs.remove(at);
             }
             drop(queue);
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn relocate(&self, job: &mut Job) -> Result<Turn, AppendError> {
+    fn relocate(&self, job: &mut Job) -> Result<JobOutcome, AppendError> {
         let replicas = &self.replicas;
         let Job { partition, relocation, copy: held, .. } = job;
         let dir = &replicas.dirs()[relocation.to];
         let max_bytes = replicas.config().settings().long("replica.fetch.max.bytes").max(1) as usize;
-        let mut stage = Stage::Ask;
+        let mut stage = Stage::Assign;
         loop {
             replicas.life().pause().wait();
             if relocation.is_cancelled() {
-                return Ok(Turn::Over);
+                return Ok(JobOutcome::Cancelled);
             }
             dir.log().check()?;
             if replicas.is_stopping() || dir.is_full() {
-                return Ok(Turn::Later);
+                return Ok(JobOutcome::Later);
             }
             let Some(copy) = held.as_mut() else {
                 let (name, to) = (&relocation.name, dir.path().display());
@@ -234,7 +234,7 @@ impl Mover {
                     warn!(
                         "removing the future log {name} in {to}: it belongs to an earlier topic with the same name"
                     );
-                    return Ok(Turn::Over);
+                    return Ok(JobOutcome::Cancelled);
                 };
                 info!("moving {partition:?} to {to}, starting at offset {}", copy.log_end());
                 *held = Some(copy);
@@ -242,12 +242,12 @@ impl Mover {
             };
             match (partition.copy(relocation, copy, max_bytes)?, stage) {
                 (Copied::Bytes(bytes), _) => {
-                    let goes_on = || !replicas.is_stopping() && !relocation.is_cancelled();
-                    self.pace.take(bytes, &|| limit(replicas), &goes_on);
+                    let should_continue = || !replicas.is_stopping() && !relocation.is_cancelled();
+                    self.pace.take(bytes, &|| limit(replicas), &should_continue);
                 }
-                (Copied::Over, _) => return Ok(Turn::Over),
-                (Copied::NoRoom, _) => return Ok(Turn::Later),
-                (Copied::All, Stage::Ask) => {
+                (Copied::Cancelled, _) => return Ok(JobOutcome::Cancelled),
+                (Copied::DiskFull, _) => return Ok(JobOutcome::Later),
+                (Copied::CaughtUp, Stage::Assign) => {
                     copy.flush(wall_ms())?;
                     // Set the flag first, so that the new directory is not corrected when it appears in the
                     // metadata.
@@ -258,21 +258,21 @@ impl Mover {
                             warn!(
                                 "AssignReplicasToDirs failed for the move of {partition:?}: {why}; retrying"
                             );
-                            pause(replicas, relocation, AGAIN);
+                            pause(replicas, relocation, RETRY_BACKOFF);
                         }
                     }
                 }
-                (Copied::All, Stage::Flush) => {
+                (Copied::CaughtUp, Stage::Flush) => {
                     copy.flush(wall_ms())?;
                     stage = Stage::Swap;
                 }
-                (Copied::All, Stage::Swap) => {
+                (Copied::CaughtUp, Stage::Swap) => {
                     if let Some(copy) = held.take() {
                         *held = partition.move_in(relocation, copy, dir)?;
                     }
                     if held.is_none() {
                         info!("moved {partition:?} to {}", dir.path().display());
-                        return Ok(Turn::Moved);
+                        return Ok(JobOutcome::Moved);
                     }
                 }
             }
@@ -306,7 +306,7 @@ fn pause(replicas: &ReplicaManager, relocation: &Relocation, time: Duration) {
         if left.is_zero() {
             return;
         }
-        std::thread::sleep(left.min(LOOK));
+        std::thread::sleep(left.min(POLL_INTERVAL));
     }
 }
 

@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::info;
 
-use crate::config::connections::Ways;
+use crate::config::connections::OutboundSecurity;
 use crate::config::stores;
 use crate::controller::expired_tokens;
-use crate::controller::{ControllerHost, Plan, broker_liveness};
+use crate::controller::{ControllerHost, QuorumStartup, broker_liveness};
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::supervise;
 use crate::lifecycle::{Lifecycle, Phase};
@@ -26,7 +26,7 @@ use crate::metadata_publisher::BrokerMetadataPublisher;
 use crate::metrics::Tell;
 use crate::network;
 use crate::network::listen::{self, Accepting, Acceptor};
-use crate::observe::{Door, Observation};
+use crate::observe::{Observation, SaslListener};
 use crate::request::thread::Limits;
 use crate::services::Services;
 use crate::start_error::StartError;
@@ -68,7 +68,7 @@ enum Tasks {
     /// The tasks that every node runs from startup.
     First,
     /// The tasks that a broker runs once it has joined the cluster.
-    OfBroker,
+    Broker,
 }
 
 impl std::fmt::Debug for Node {
@@ -107,7 +107,7 @@ impl Node {
 
     /// Like [`Node::start`], but setting `interrupt` aborts the wait for other nodes.
     ///
-    /// `meet` is called with the node before it is ready, so that the caller can serve [`Node::observe`] and
+    /// `on_created` is called with the node before it is ready, so that the caller can serve [`Node::observe`] and
     /// [`Node::measure`] during
     /// startup. Do not stop or pause the node until this function has returned.
     ///
@@ -116,26 +116,26 @@ impl Node {
     pub fn start_unless(
         config: NodeConfig,
         interrupt: Arc<AtomicBool>,
-        meet: impl FnOnce(&Arc<Node>),
+        on_created: impl FnOnce(&Arc<Node>),
     ) -> Result<Arc<Node>, StartError> {
-        Node::start_with(config, Vec::new(), interrupt, meet)
+        Node::start_with(config, Vec::new(), interrupt, on_created)
     }
 
     fn start_with(
         config: NodeConfig,
         sockets: listen::Given,
         interrupt: Arc<AtomicBool>,
-        meet: impl FnOnce(&Arc<Node>),
+        on_created: impl FnOnce(&Arc<Node>),
     ) -> Result<Arc<Node>, StartError> {
         let dirs = dirs::open(&config)?;
-        let ways = Ways::of(&config)?;
+        let ways = OutboundSecurity::of(&config)?;
         let sockets = listen::bind_all(&config, sockets)?;
         let bound: Vec<(String, SocketAddr)> = sockets
             .iter()
             .filter_map(|s| Some((s.listener_name.to_string(), s.socket.local_addr().ok()?)))
             .collect();
         let port = |name: &str| bound.iter().find(|(bound, _)| bound == name).map(|(_, at)| at.port());
-        let plan = Plan::new(&config, &dirs, port)?;
+        let plan = QuorumStartup::new(&config, &dirs, port)?;
         let life = Lifecycle::new(dirs.cluster_id.clone(), bound, dirs.previous_broker_epoch, interrupt);
         let services = Arc::new(parts::services(config, ways, life, &dirs, &sockets)?);
         let node = Arc::new(Node {
@@ -145,7 +145,7 @@ impl Node {
             main: Mutex::default(),
             ahead_ms: AtomicI64::new(0),
         });
-        meet(&node);
+        on_created(&node);
         // The directories and sockets have passed their checks. From here on, a crash counts as an unclean
         // shutdown. A later startup error stops the node cleanly, which restores the markers.
         dirs.begin()?;
@@ -161,7 +161,7 @@ impl Node {
         Ok(node)
     }
 
-    fn start_controller(&self, plan: Plan) -> Result<(), StartError> {
+    fn start_controller(&self, plan: QuorumStartup) -> Result<(), StartError> {
         let Services { volumes, replicas, config, life, controller, .. } = &*self.services;
         // Start the disk space monitor first: opening the metadata log may wait for free space.
         let watched = volumes.watch((config, life, replicas.disk()), &self.services);
@@ -180,19 +180,19 @@ impl Node {
         let changes = publisher.clone();
         controller.publish_to(move |delta| changes.publish(delta))?;
         self.start_threads(sockets)?;
-        self.take_on(Tasks::First);
+        self.start_tasks(Tasks::First);
         controller.wait_for_quorum()?;
         services.life.enter(Phase::Recovering);
         if services.config.file().roles.broker {
             controller.join_cluster()?;
             publisher.logs.put_strays_aside();
-            self.take_on(Tasks::OfBroker);
+            self.start_tasks(Tasks::Broker);
         }
         services.life.run();
         Ok(())
     }
 
-    fn take_on(&self, tasks: Tasks) {
+    fn start_tasks(&self, tasks: Tasks) {
         if let Some(main) = &*self.main.lock() {
             // The thread ends only when this node stops.
             let _ = main.tasks.send(tasks);
@@ -238,7 +238,7 @@ impl Node {
                                     supervise::spawn(&services.life, "token sweep", sweeps);
                                 }
                             }
-                            Tasks::OfBroker => parts::run_broker(&services),
+                            Tasks::Broker => parts::run_broker(&services),
                         }
                     }
                 });
@@ -340,8 +340,8 @@ impl Node {
 
     /// Simulates full disks, or ends the simulation, for tests. Only the free space that the file system
     /// reports is faked; the node's reaction is real.
-    pub fn take_disks_for_full(&self, are_full: bool) {
-        self.services.volumes.take_for_full(are_full, &self.services.config.current());
+    pub fn simulate_full_disks(&self, are_full: bool) {
+        self.services.volumes.simulate_full(are_full, &self.services.config.current());
     }
 
     /// Simulates a network partition from all clients and nodes, or heals it, for tests. The node keeps
@@ -407,31 +407,31 @@ impl Node {
 
     /// Returns the address at which an in-process client can connect without credentials, and whether it is a
     /// controller listener. Prefers the first plaintext client listener. Returns `None` if
-    /// [`Node::asks_people`] is true.
-    pub fn way_in(&self) -> Option<(SocketAddr, bool)> {
-        self.services.way_in()
+    /// [`Node::requires_authentication`] is true.
+    pub fn local_endpoint(&self) -> Option<(SocketAddr, bool)> {
+        self.services.local_endpoint()
     }
 
     /// Returns whether console users must authenticate, which is the case if a client listener uses TLS or
     /// SASL. On a controller-only node, the controller listeners count instead.
-    pub fn asks_people(&self) -> bool {
-        self.services.asks_people()
+    pub fn requires_authentication(&self) -> bool {
+        self.services.requires_authentication()
     }
 
     /// Returns the SASL listeners on which to check `user`'s password: up to four that know the user, or else
     /// the first that accepts passwords.
-    pub fn doors(&self, user: &str) -> Vec<Door> {
-        self.services.doors(user)
+    pub fn sasl_listeners(&self, user: &str) -> Vec<SaslListener> {
+        self.services.sasl_listeners(user)
     }
 
     /// Returns up to four listeners that accept signed OAUTHBEARER tokens.
-    pub fn doors_for_tokens(&self) -> Vec<Door> {
-        self.services.doors_for_tokens()
+    pub fn token_listeners(&self) -> Vec<SaslListener> {
+        self.services.token_listeners()
     }
 
     /// Verifies a signed OAUTHBEARER token against the listeners' issuers and returns its user.
-    pub fn holder_of(&self, token: &str) -> Option<String> {
-        self.services.holder_of(token)
+    pub fn verify_token(&self, token: &str) -> Option<String> {
+        self.services.verify_token(token)
     }
 
     /// Returns whether host-specific ACLs give `user` (`None` for `ANONYMOUS`) fewer permissions at `address`
@@ -443,8 +443,8 @@ impl Node {
 
     /// Returns the TLS configuration for the console's HTTPS port, from the first listener that has a
     /// certificate.
-    pub fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
-        self.services.tls_for_people()
+    pub fn console_tls_config(&self) -> Option<Arc<ServerConfig>> {
+        self.services.console_tls_config()
     }
 
     /// Returns the node's readiness and quorum state. Cheap, and contacts no other node.

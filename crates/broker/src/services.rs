@@ -9,13 +9,13 @@ use crate::coordinator::{GroupCoordinator, InterBrokerChannel, TransactionCoordi
 use crate::fetch::FetchSessionCache;
 use crate::fetcher::ReplicaFetcherManager;
 use crate::lifecycle::Lifecycle;
-use crate::log_manager::cleaner::Cleaners;
+use crate::log_manager::cleaner::LogCleaner;
 use crate::log_manager::housekeeping;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::topic_names;
 use crate::metrics::Requests;
 use crate::metrics::line_budget::LineBudget;
-use crate::movers::Movers;
+use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::{Partition, Relocation};
 use crate::quota::ClientQuotas;
@@ -24,7 +24,7 @@ use crate::security::ListenerSecurity;
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::share::{Persister, ShareCoordinator, SharePartitionManager};
-use crate::storage::dirs::{DiskEvents, Volumes};
+use crate::storage::dirs::{DiskEvents, DiskMonitor};
 use crate::telemetry::ClientTelemetry;
 
 /// The node's components. They may refer to each other, but never to this struct.
@@ -47,10 +47,10 @@ pub(crate) struct Services {
     pub(crate) producer_ids: ProducerIdManager,
     pub(crate) fetch_sessions: FetchSessionCache,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
-    pub(crate) movers: Arc<Movers>,
-    pub(crate) cleaners: Arc<Cleaners>,
+    pub(crate) movers: Arc<LogDirMover>,
+    pub(crate) cleaners: Arc<LogCleaner>,
     /// The disk space monitor of the log directories.
-    pub(crate) volumes: Arc<Volumes>,
+    pub(crate) volumes: Arc<DiskMonitor>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Client metrics (KIP-714).

@@ -1,5 +1,5 @@
 //! Startup errors. Each message names the problem, its location and the next step. `Display` writes `FILE`
-//! for the configuration file; [`StartError::told_of`] substitutes its real name.
+//! for the configuration file; [`StartError::message_with_file`] substitutes its real name.
 
 mod remedies;
 
@@ -30,7 +30,7 @@ const ANOTHER_CLUSTER: &str = "answers for another cluster (INCONSISTENT_CLUSTER
 
 /// The reason why a node failed to start. Nothing on disk has changed, apart from repairs by log recovery.
 ///
-/// [`StartError::told_of`] gives a fuller message than `Display`.
+/// [`StartError::message_with_file`] gives a fuller message than `Display`.
 #[derive(Debug, Error)]
 pub enum StartError {
     /// A directory was never formatted.
@@ -206,7 +206,7 @@ impl StartError {
     /// from those and includes
     /// it in the suggested `format` command.
     #[must_use]
-    pub fn told_of(&self, config: &NodeConfig, file: &str) -> String {
+    pub fn message_with_file(&self, config: &NodeConfig, file: &str) -> String {
         match self {
             StartError::NotFormatted { path } => {
                 let cluster_of =
@@ -226,10 +226,10 @@ impl StartError {
         }
     }
 
-    /// Like [`StartError::told_of`], with `FILE` in place of the configuration file's name.
+    /// Like [`StartError::message_with_file`], with `FILE` in place of the configuration file's name.
     #[must_use]
-    pub fn told(&self, config: &NodeConfig) -> String {
-        self.told_of(config, FILE)
+    pub fn message(&self, config: &NodeConfig) -> String {
+        self.message_with_file(config, FILE)
     }
 
     /// Adds the controllers' cluster id to an `INCONSISTENT_CLUSTER_ID` error. Their response does not
@@ -267,18 +267,18 @@ mod tests {
 
     #[test]
     fn the_other_cluster_is_named_where_its_id_is_known() {
-        let told = |theirs: Option<&str>| {
+        let message = |theirs: Option<&str>| {
             let key = "controller.quorum.voters";
             let mut error = StartError::another_cluster("ours", &format!("a controller of {key}"), key);
             error.name_other_cluster(|| theirs.map(str::to_owned));
             error.to_string()
         };
-        let text = told(Some("theirs"));
+        let text = message(Some("theirs"));
         let lines: Vec<&str> = text.lines().map(str::trim_start).collect();
         assert!(lines[0].contains("formatted for cluster ours"), "{text}");
         assert_eq!(lines[1], "the controllers' cluster is theirs");
         assert!(lines[2].starts_with("next: fix controller.quorum.voters, or "), "{text}");
-        assert_eq!(told(None).lines().count(), 2);
+        assert_eq!(message(None).lines().count(), 2);
     }
 
     #[test]
@@ -302,13 +302,13 @@ mod tests {
         let file = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\n\
                     listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ncontroller.listener.names=CONTROLLER\nlog.dirs=/d\n";
         let config = NodeConfig::load("f", file.as_bytes(), &[]).unwrap().config;
-        let text = error.told_of(&config, "a.properties");
+        let text = error.message_with_file(&config, "a.properties");
         assert!(
             text.contains("start.sh -daemon a.properties --override ottla.voter.change.enable=true"),
             "{text}"
         );
         assert!(!text.contains(" FILE") && text.contains("rm -r /d/PROFILES\n"), "{text}");
-        assert_eq!(error.told(&config), error.to_string());
+        assert_eq!(error.message(&config), error.to_string());
         assert!(error.to_string().contains("write the old list back into FILE"), "{error}");
     }
 
@@ -330,7 +330,7 @@ mod tests {
             crate::storage::dirs::open(&config)
                 .err()
                 .expect("a directory is not formatted")
-                .told_of(&config, "a.properties")
+                .message_with_file(&config, "a.properties")
         };
         let (fixed, dynamic) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
         assert!(

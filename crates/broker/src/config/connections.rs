@@ -15,7 +15,7 @@ use crate::start_error::StartError;
 
 /// The TLS and SASL settings of connections to other nodes, built once at startup.
 #[derive(Debug, Clone)]
-pub(crate) struct Ways {
+pub(crate) struct OutboundSecurity {
     pub(crate) to_brokers: Security,
     pub(crate) to_controllers: Security,
     /// This node's principal, as controllers see it.
@@ -24,8 +24,8 @@ pub(crate) struct Ways {
     pub(crate) gate: Gate,
 }
 
-impl Ways {
-    pub(crate) fn of(config: &NodeConfig) -> Result<Ways, StartError> {
+impl OutboundSecurity {
+    pub(crate) fn of(config: &NodeConfig) -> Result<OutboundSecurity, StartError> {
         let [brokers, controllers] = listeners(config);
         let to_controllers = outgoing(config, controllers, "sasl.mechanism.controller.protocol")?;
         let own = match to_controllers.user() {
@@ -34,7 +34,7 @@ impl Ways {
         };
         let to_brokers = outgoing(config, brokers, "sasl.mechanism.inter.broker.protocol")?;
         let gate = Gate::default();
-        Ok(Ways {
+        Ok(OutboundSecurity {
             to_brokers: to_brokers.behind(gate.clone()),
             to_controllers: to_controllers.behind(gate.clone()),
             own: named(&own),
@@ -68,15 +68,15 @@ pub(super) fn listeners(config: &NodeConfig) -> [(&str, SecurityProtocol); 2] {
     ]
 }
 
-/// Returns connection options with a request timeout of `silence_ms`.
-fn options(config: &NodeConfig, client_id: String, silence_ms: i32) -> Options {
+/// Returns connection options with a request timeout of `request_timeout_ms`.
+fn options(config: &NodeConfig, client_id: String, request_timeout_ms: i32) -> Options {
     let sockets = &config.sockets;
     let millis = |ms: i64| Duration::from_millis(ms.max(1).unsigned_abs());
     Options {
         client_id,
         connect_timeout: millis(sockets.connection_setup_timeout_ms),
         connect_timeout_most: millis(sockets.connection_setup_timeout_max_ms),
-        request_timeout: millis(silence_ms.into()),
+        request_timeout: millis(request_timeout_ms.into()),
         ..Options::default()
     }
 }

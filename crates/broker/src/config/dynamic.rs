@@ -11,7 +11,7 @@ use ottla_metadata::image::ConfigResource;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 
-use crate::config::connections::Ways;
+use crate::config::connections::OutboundSecurity;
 
 /// The static, cluster-wide and per-broker configuration levels, and the effective configuration.
 pub(crate) struct DynamicConfig {
@@ -21,11 +21,11 @@ pub(crate) struct DynamicConfig {
     /// `unstable.api.versions.enable`, cached because every request checks it.
     unstable_api_versions: bool,
     offer: Offer,
-    ways: Ways,
+    ways: OutboundSecurity,
 }
 
 impl DynamicConfig {
-    pub(crate) fn new(file: NodeConfig, ways: Ways) -> DynamicConfig {
+    pub(crate) fn new(file: NodeConfig, ways: OutboundSecurity) -> DynamicConfig {
         DynamicConfig {
             ways,
             unstable_api_versions: file.settings().boolean("unstable.api.versions.enable"),
@@ -41,7 +41,7 @@ impl DynamicConfig {
     }
 
     /// Returns the security settings for connections to other nodes.
-    pub(crate) fn ways(&self) -> &Ways {
+    pub(crate) fn ways(&self) -> &OutboundSecurity {
         &self.ways
     }
 

@@ -17,10 +17,10 @@ use crate::partition::Partition;
 use crate::partition::ReplicaManager;
 
 /// How long a background request is retried.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout of a blocking request.
-const SHORT: Duration = Duration::from_secs(5);
+const BLOCKING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A topic id and partition index.
 type Replica = (Uuid, i32);
@@ -28,22 +28,22 @@ type Replica = (Uuid, i32);
 /// Builds a request for the replicas whose directory differs from the one in the metadata. Returns `None` if
 /// there are none.
 pub(super) fn missing(
-    held: &ReplicaManager,
+    manager: &ReplicaManager,
     image: &Image,
     replicas: impl Iterator<Item = Replica>,
 ) -> Option<AssignReplicasToDirsRequest> {
-    let (own, broker_epoch) = (held.node_id(), held.life().broker_epoch());
+    let (own, broker_epoch) = (manager.node_id(), manager.life().broker_epoch());
     // Older metadata versions do not record directories.
     if broker_epoch < 0 || !image.metadata_version().has_directories() {
         return None;
     }
-    let lies_in = |&(topic, index): &Replica| {
-        let partition = held.partitions().by_id(topic, index)?;
-        Some(held.dirs()[partition.recorded_dir()].id())
+    let directory_of = |&(topic, index): &Replica| {
+        let partition = manager.partitions().by_id(topic, index)?;
+        Some(manager.dirs()[partition.recorded_dir()].id())
     };
     let recorded = |&(topic, index): &Replica| image.topics.by_id(topic)?.partition(index)?.directory(own);
     let misplaced = replicas.filter_map(|replica| {
-        let directory = lies_in(&replica)?;
+        let directory = directory_of(&replica)?;
         (recorded(&replica)? != directory).then_some((directory, replica))
     });
     request(own, broker_epoch, misplaced)
@@ -55,14 +55,14 @@ pub(crate) fn assign_directory(
     partition: &Partition,
     directory: Uuid,
 ) -> Result<(), String> {
-    let held = &controller.replicas;
-    if !held.image().metadata_version().has_directories() {
+    let manager = &controller.replicas;
+    if !manager.image().metadata_version().has_directories() {
         return Ok(());
     }
-    let (own, epoch) = (held.node_id(), held.life().broker_epoch());
+    let (own, epoch) = (manager.node_id(), manager.life().broker_epoch());
     let replica = (partition.topic_id(), partition.index());
     let Some(request) = request(own, epoch, std::iter::once((directory, replica))) else { return Ok(()) };
-    let response = controller.channel.ask_blocking(request, SHORT);
+    let response = controller.channel.ask_blocking(request, BLOCKING_TIMEOUT);
     let response = response.map_err(|error| error.to_string())?;
     let of_partition =
         response.directories.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
@@ -97,10 +97,10 @@ fn request(
 }
 
 /// Sends the request in the background and logs the result.
-pub(super) fn hand_over(channel: &Channel, request: AssignReplicasToDirsRequest) {
+pub(super) fn send_in_background(channel: &Channel, request: AssignReplicasToDirsRequest) {
     let count: usize =
         request.directories.iter().flat_map(|d| &d.topics).map(|topic| topic.partitions.len()).sum();
-    let answer = channel.ask(request, PATIENCE);
+    let answer = channel.ask(request, RETRY_TIMEOUT);
     channel.spawn(async move {
         match answer.await {
             Ok(response) if response.error_code != 0 => {

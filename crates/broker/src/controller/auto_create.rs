@@ -16,7 +16,7 @@ use crate::metadata::topic_names;
 use crate::partition::ReplicaManager;
 
 /// The longest that a Metadata request waits for topics to be created.
-const LONGEST_MS: i32 = 5_000;
+const MAX_WAIT_MS: i32 = 5_000;
 
 impl ControllerHost {
     /// Auto-creates `topics` and waits until they appear in this node's metadata image. Returns each name
@@ -58,7 +58,7 @@ impl ControllerHost {
         }
         let there: Vec<&String> =
             names.iter().filter(|name| matches!(outcomes.get(*name), Some(None))).collect();
-        await_shown(&self.replicas, &there, self.patience()).await;
+        wait_until_visible(&self.replicas, &there, self.creation_timeout()).await;
         created.extend(names.into_iter().map(|name| {
             let error = outcomes.remove(&name).unwrap_or(Some(ErrorCode::UnknownTopicOrPartition));
             (name, error)
@@ -67,8 +67,8 @@ impl ControllerHost {
     }
 
     /// Returns the timeout for auto-creating topics.
-    fn patience(&self) -> Duration {
-        let timeout_ms = self.replicas.config().requests.timeout_ms.clamp(1, LONGEST_MS);
+    fn creation_timeout(&self) -> Duration {
+        let timeout_ms = self.replicas.config().requests.timeout_ms.clamp(1, MAX_WAIT_MS);
         Duration::from_millis(timeout_ms as u64)
     }
 
@@ -79,7 +79,7 @@ impl ControllerHost {
         client: &Client,
         topics: Vec<CreatableTopic>,
     ) -> Result<CreateTopicsResponse, Unavailable> {
-        let timeout = self.patience();
+        let timeout = self.creation_timeout();
         let timeout_ms = timeout.as_millis() as i32;
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
         let decide = |request: &CreateTopicsRequest, turn: &mut Turn<'_>| {
@@ -93,7 +93,7 @@ impl ControllerHost {
 }
 
 /// Waits until this node's metadata image contains all of these topics, or `timeout` expires.
-async fn await_shown(replicas: &ReplicaManager, names: &[&String], timeout: Duration) {
+async fn wait_until_visible(replicas: &ReplicaManager, names: &[&String], timeout: Duration) {
     let mut changes = replicas.image_changes();
     let all = changes.wait_for(|_| {
         let image = replicas.image();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_ask_again_unless_that_is_no_use() {
+    fn errors_are_retriable_unless_the_name_is_invalid() {
         assert_eq!(outcome(0), None);
         assert_eq!(outcome(ErrorCode::TopicAlreadyExists.code()), None);
         let invalid = ErrorCode::InvalidTopicException;

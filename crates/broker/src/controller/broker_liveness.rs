@@ -43,15 +43,15 @@ use super::ControllerHost;
 use crate::partition::ReplicaManager;
 
 /// The backoff after a broken or refused connection.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Duration = Duration::from_millis(20);
 /// How many connections in a row have to be refused.
 const REFUSALS: u32 = 2;
 /// The backoff once the active controller has taken the broker out of service.
-const KNOWN_PAUSE: Duration = Duration::from_millis(500);
+const FENCED_BACKOFF: Duration = Duration::from_millis(500);
 /// The backoff after any other failure to connect.
-const LATER: Duration = Duration::from_secs(5);
+const UNREACHABLE_BACKOFF: Duration = Duration::from_secs(5);
 /// The connect timeout.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for committing the fencing decision.
 const TIMEOUT_MS: i32 = 1_000;
 
@@ -79,19 +79,19 @@ impl Drop for Watched {
 
 /// Watches every unfenced broker until the node stops.
 pub(crate) async fn run(controller: Arc<ControllerHost>) {
-    let held = &controller.replicas;
-    let config = held.config();
+    let replicas = &controller.replicas;
+    let config = replicas.config();
     if !config.roles.controller || !config.quorum.early_fencing {
         return;
     }
-    let mut changes = held.image_changes();
+    let mut changes = replicas.image_changes();
     let mut watched: HashMap<i32, Watched> = HashMap::new();
     loop {
         changes.mark_unchanged();
-        let image = held.image();
+        let image = replicas.image();
         watched.retain(|id, watched| is_up(&image, *id, watched.epoch));
         for (id, broker) in image.brokers.iter() {
-            if !broker.fenced && *id != held.node_id() && !watched.contains_key(id) {
+            if !broker.fenced && *id != replicas.node_id() && !watched.contains_key(id) {
                 let task = tokio::spawn(watch(controller.clone(), *id, broker.epoch));
                 watched.insert(*id, Watched { epoch: broker.epoch, task });
             }
@@ -108,19 +108,19 @@ fn is_up(image: &Image, id: i32, epoch: i64) -> bool {
 
 /// Watches one broker for the duration of one broker epoch.
 async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
-    let mut was_closed_in_order = false;
+    let mut was_closed_cleanly = false;
     let mut refusals = 0_u32;
     loop {
         match connect(&controller.replicas, id, "controller", "liveness").await {
             Ok(connection) => {
                 let reason = connection.closed().await;
-                (was_closed_in_order, refusals) = (matches!(reason, CloseReason::Ended), 0);
+                (was_closed_cleanly, refusals) = (matches!(reason, CloseReason::Ended), 0);
                 debug!("the connection to broker {id} ended: {reason}");
                 // The broker may restart before a connection is refused.
                 controller.doubt_broker(id, epoch);
-                sleep(PAUSE).await;
+                sleep(BACKOFF).await;
             }
-            Err(Some(ConnectError::Refused { at })) if was_closed_in_order => {
+            Err(Some(ConnectError::Refused { at })) if was_closed_cleanly => {
                 refusals = refusals.saturating_add(1);
                 let is_dead = refusals >= REFUSALS && !controller.heartbeat_connections.is_open(id);
                 if is_dead && controller.fence_lost_broker(id, epoch).await {
@@ -129,32 +129,32 @@ async fn watch(controller: Arc<ControllerHost>, id: i32, epoch: i64) {
                         controller.replicas.node_id()
                     );
                 }
-                sleep(if controller.replicas.image().is_active(id) { PAUSE } else { KNOWN_PAUSE }).await;
+                sleep(if controller.replicas.image().is_active(id) { BACKOFF } else { FENCED_BACKOFF }).await;
             }
-            Err(_) => sleep(LATER).await,
+            Err(_) => sleep(UNREACHABLE_BACKOFF).await,
         }
     }
 }
 
 /// Connects to the inter-broker listener of broker `id`. `role` and `purpose` make up the client id.
 pub(super) async fn connect(
-    held: &ReplicaManager,
+    replicas: &ReplicaManager,
     id: i32,
     role: &str,
     purpose: &str,
 ) -> Result<Connection, Option<ConnectError>> {
-    let config = held.config();
-    let image = held.image();
+    let config = replicas.config();
+    let image = replicas.image();
     let endpoint = image
         .broker(id)
         .and_then(|broker| broker.endpoint(&config.listeners.inter_broker_name))
         .ok_or(None)?;
     let options = Options {
-        client_id: format!("{role}-{}-{purpose}", held.node_id()),
-        connect_timeout: CONNECT,
+        client_id: format!("{role}-{}-{purpose}", replicas.node_id()),
+        connect_timeout: CONNECT_TIMEOUT,
         ..Options::default()
     };
-    let security = &held.dynamic_config().ways().to_brokers;
+    let security = &replicas.dynamic_config().ways().to_brokers;
     Connection::secured(&endpoint.host, endpoint.port, &options, security).await.map_err(Some)
 }
 

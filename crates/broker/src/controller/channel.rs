@@ -19,20 +19,20 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::absence::Absence;
-use super::asked::{Asked, Origin};
 use super::controller_thread::{Event, Job};
-use super::lead::{Lead, Leading};
+use super::lead::{Leadership, LeadershipWatch};
+use super::reachability::VoterReachability;
+use super::request::{Asked, Origin};
 use super::transport::PeerStates;
 use super::{Committed, Turn, Unavailable};
 use crate::metadata::cache::MetadataCache;
 
 /// The bounds of the retry backoff (`retry.backoff.ms` and `retry.backoff.max.ms` in Kafka).
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// After this long without a response from any controller, client requests fail fast. It is long enough for
 /// an election, or for the restart of a single controller.
-const NOBODY: Duration = Duration::from_secs(10);
+const NO_CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends requests to the active controller. Clones share the connections.
 #[derive(Clone)]
@@ -41,10 +41,10 @@ pub(crate) struct Channel(Arc<Shared>);
 struct Shared {
     events: Sender<Event>,
     quorum: Handle,
-    lead: Lead,
+    lead: LeadershipWatch,
     peers: Peers,
     /// The timeout of one attempt (`controller.socket.timeout.ms`).
-    silence: Duration,
+    request_timeout: Duration,
     runtime: tokio::runtime::Handle,
     /// The controller listener's name.
     listener: String,
@@ -53,7 +53,7 @@ struct Shared {
     /// The state of the Raft connections to the controllers.
     states: PeerStates,
     /// The time of the first failed attempt since the last response.
-    silent: Mutex<Option<Instant>>,
+    failing_since: Mutex<Option<Instant>>,
 }
 
 /// The thread that runs a channel's connections.
@@ -82,7 +82,7 @@ impl Channel {
     pub(super) fn start(
         events: Sender<Event>,
         quorum: Handle,
-        lead: Lead,
+        lead: LeadershipWatch,
         (own_id, listener): (i32, String),
         metadata: Arc<MetadataCache>,
         states: PeerStates,
@@ -96,23 +96,23 @@ impl Channel {
             let _ = runtime.block_on(stopped);
             runtime.shutdown_background();
         })?;
-        let silence = options.request_timeout;
-        let news = News { own_id, last: Mutex::default() };
+        let request_timeout = options.request_timeout;
+        let logger = ConnectionLogger { own_id, last: Mutex::default() };
         let way = (options, security);
-        let peers = Peers::secured(way, Backoff::NONE, || 0, move |peer, event| news.tell(peer, event));
-        let silent = Mutex::default();
+        let peers = Peers::secured(way, Backoff::NONE, || 0, move |peer, event| logger.log(peer, event));
+        let failing_since = Mutex::default();
         let shared = Shared {
             events,
             quorum,
             lead,
             peers,
-            silence,
+            request_timeout,
             runtime: handle,
             listener,
             own_id,
             metadata,
             states,
-            silent,
+            failing_since,
         };
         Ok((Channel(Arc::new(shared)), ChannelThread { stop, join }))
     }
@@ -145,12 +145,12 @@ impl Channel {
         let (mut sender, receiver) = oneshot::channel();
         let channel = self.clone();
         self.spawn(async move {
-            let answer = tokio::select! {
-                answer = channel.persist(Arc::new(request), timeout) => answer,
+            let result = tokio::select! {
+                result = channel.send_with_retries(Arc::new(request), timeout) => result,
                 // The caller has given up.
                 () = sender.closed() => return,
             };
-            let _ = sender.send(answer);
+            let _ = sender.send(result);
         });
         receiver
     }
@@ -174,7 +174,7 @@ impl Channel {
     }
 
     /// Subscribes to changes of the quorum leader.
-    pub(super) fn leading(&self) -> watch::Receiver<Leading> {
+    pub(super) fn leading(&self) -> watch::Receiver<Leadership> {
         self.0.lead.changes()
     }
 
@@ -189,27 +189,28 @@ impl Channel {
 
     /// Starts a retry loop with an overall `timeout`.
     pub(super) fn attempts(&self, timeout: Duration) -> Attempts {
-        Attempts { until: Instant::now() + timeout, changes: self.leading(), pause: FIRST_PAUSE }
+        Attempts { until: Instant::now() + timeout, changes: self.leading(), pause: MIN_BACKOFF }
     }
 
     /// Records whether the active controller responded to an attempt.
-    pub(super) fn heard(&self, answered: bool) {
-        let mut silent = self.0.silent.lock();
+    pub(super) fn record_attempt(&self, answered: bool) {
+        let mut failing_since = self.0.failing_since.lock();
         match answered {
-            true => *silent = None,
-            false => _ = silent.get_or_insert_with(Instant::now),
+            true => *failing_since = None,
+            false => _ = failing_since.get_or_insert_with(Instant::now),
         }
     }
 
-    /// Returns the error for clients if no controller has responded for [`NOBODY`].
-    pub(super) fn nobody(&self) -> Option<Unavailable> {
-        let silent = self.0.silent.lock().filter(|since| since.elapsed() >= NOBODY)?;
+    /// Returns the error for clients if no controller has responded for [`NO_CONTROLLER_TIMEOUT`].
+    pub(super) fn no_controller_error(&self) -> Option<Unavailable> {
+        let failing_since =
+            self.0.failing_since.lock().filter(|since| since.elapsed() >= NO_CONTROLLER_TIMEOUT)?;
         let (status, listener) = (self.0.quorum.status(), &self.0.listener);
-        let absence = Absence::of(&status, &self.0.states, self.0.own_id, listener);
-        Some(Unavailable::NoController(absence.nobody(silent.into_std()).into()))
+        let absence = VoterReachability::of(&status, &self.0.states, self.0.own_id, listener);
+        Some(Unavailable::NoController(absence.no_controller_error(failing_since.into_std()).into()))
     }
 
-    async fn persist<R: Asked>(
+    async fn send_with_retries<R: Asked>(
         &self,
         request: Arc<R>,
         timeout: Duration,
@@ -217,16 +218,16 @@ impl Channel {
         let mut attempts = self.attempts(timeout);
         loop {
             attempts.begin();
-            let answer = self.attempt(&request, &mut attempts).await;
+            let result = self.attempt(&request, &mut attempts).await;
             let leads = |response| R::code(response) != ErrorCode::NotController.code();
-            self.heard(answer.as_ref().is_ok_and(leads));
-            match answer {
+            self.record_attempt(result.as_ref().is_ok_and(leads));
+            match result {
                 Ok(response) if leads(&response) => return Ok(response),
                 Err(Unavailable::TooLarge) => return Err(Unavailable::TooLarge),
                 Ok(_) | Err(_) => {}
             }
             if !attempts.pause().await {
-                return Err(answer.err().unwrap_or(Unavailable::NotController));
+                return Err(result.err().unwrap_or(Unavailable::NotController));
             }
         }
     }
@@ -240,7 +241,7 @@ impl Channel {
             let (request, origin) = (request.clone(), Origin { version: R::VERSION, own_process: true });
             let decided = self.decide(move |turn| request.decide(turn, origin));
             return match tokio::time::timeout(attempts.left(), decided).await {
-                Ok(answer) => answer.map(|(response, _)| response),
+                Ok(result) => result.map(|(response, _)| response),
                 Err(_) => Err(Unavailable::TimedOut),
             };
         }
@@ -253,7 +254,7 @@ impl Channel {
         decide: impl FnOnce(&mut Turn<'_>) -> ottla_metadata::Decision<T> + Send + 'static,
     ) -> Committed<T> {
         let (sender, receiver) = oneshot::channel();
-        let done = move |answer: Committed<T>| _ = sender.send(answer);
+        let done = move |result: Committed<T>| _ = sender.send(result);
         let job: Job = Box::new(move |thread| thread.decide(decide, done));
         let _ = self.0.events.send(Event::Job(job));
         receiver.await.unwrap_or(Err(Unavailable::Stopped))
@@ -283,13 +284,13 @@ impl Channel {
             Ok(connection) => connection.map_err(|_| Unavailable::NotController)?,
             Err(_) => return Err(Unavailable::TimedOut),
         };
-        let answer = match connection.version_of::<R>() {
+        let result = match connection.version_of::<R>() {
             Ok(common) => {
-                connection.call_within(common.min(version), request, within.min(self.0.silence)).await
+                connection.call_within(common.min(version), request, within.min(self.0.request_timeout)).await
             }
             Err(error) => Err(error),
         };
-        answer.map_err(|error| {
+        result.map_err(|error| {
             debug!("[NodeToControllerChannelManager id={}] {}: {error}", self.0.own_id, R::NAME);
             match error {
                 ottla_client::CallError::Timeout(_) => {
@@ -306,7 +307,7 @@ impl Channel {
 /// The retry state of one request.
 pub(crate) struct Attempts {
     until: Instant,
-    changes: watch::Receiver<Leading>,
+    changes: watch::Receiver<Leadership>,
     pause: Duration,
 }
 
@@ -331,7 +332,7 @@ impl Attempts {
         let within = self.left();
         tokio::select! {
             biased;
-            answer = channel.call_leader(request, version, within) => answer,
+            result = channel.call_leader(request, version, within) => result,
             Ok(()) = self.changes.changed() => {
                 self.changes.mark_changed();
                 Err(Unavailable::NotController)
@@ -346,21 +347,21 @@ impl Attempts {
             return false;
         }
         tokio::select! {
-            Ok(()) = self.changes.changed() => self.pause = FIRST_PAUSE,
-            () = tokio::time::sleep(self.pause.min(left)) => self.pause = (self.pause * 2).min(LONGEST_PAUSE),
+            Ok(()) = self.changes.changed() => self.pause = MIN_BACKOFF,
+            () = tokio::time::sleep(self.pause.min(left)) => self.pause = (self.pause * 2).min(MAX_BACKOFF),
         }
         !self.left().is_zero()
     }
 }
 
 /// Logs the state of connections to controllers, once per change.
-struct News {
+struct ConnectionLogger {
     own_id: i32,
     last: Mutex<String>,
 }
 
-impl News {
-    fn tell(&self, peer: &Peer, event: &PeerEvent) {
+impl ConnectionLogger {
+    fn log(&self, peer: &Peer, event: &PeerEvent) {
         let Peer { id, host, port } = peer;
         let line = match event {
             PeerEvent::Connected => format!("connected to controller {id} at {host}:{port}"),

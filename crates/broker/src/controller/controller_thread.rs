@@ -8,7 +8,7 @@ use ottla_controller::{Effect, NotCommitted, QuorumController, QuorumEvent};
 use ottla_metadata::Decision;
 use ottla_quorum::{Handle, ProposeError};
 
-use super::lead::Lead;
+use super::lead::LeadershipWatch;
 use super::{Committed, Turn, Unavailable};
 
 /// A closure to run on the controller thread.
@@ -35,7 +35,7 @@ pub(super) struct ControllerThread {
     quorum: Handle,
     events: Sender<Event>,
     clock: Instant,
-    lead: Lead,
+    lead: LeadershipWatch,
 }
 
 impl ControllerThread {
@@ -43,7 +43,7 @@ impl ControllerThread {
         controller: QuorumController<Done>,
         quorum: Handle,
         events: Sender<Event>,
-        lead: Lead,
+        lead: LeadershipWatch,
     ) -> ControllerThread {
         ControllerThread { controller, quorum, events, clock: Instant::now(), lead }
     }
@@ -59,10 +59,10 @@ impl ControllerThread {
                 Err(RecvTimeoutError::Timeout) => {}
             }
             self.controller.handle_timeout(self.now_ms());
-            self.carry_out();
+            self.execute_effects();
         }
         self.controller.stop();
-        self.carry_out();
+        self.execute_effects();
     }
 
     fn now_ms(&self) -> i64 {
@@ -84,7 +84,7 @@ impl ControllerThread {
             },
             Event::Stop => unreachable!("the loop ends on it"),
         }
-        self.carry_out();
+        self.execute_effects();
     }
 
     /// Runs `decide`, appends its records and calls `done` once they are committed.
@@ -105,11 +105,11 @@ impl ControllerThread {
         }));
     }
 
-    fn carry_out(&mut self) {
+    fn execute_effects(&mut self) {
         while let Some(effect) = self.controller.poll_effect() {
             match effect {
                 Effect::Append { epoch, values } => {
-                    let ticket = Ticket { events: self.events.clone(), epoch, settled: false };
+                    let ticket = ProposalGuard { events: self.events.clone(), epoch, settled: false };
                     self.quorum.propose(Some(epoch), values, move |outcome| ticket.settle(outcome.err()));
                 }
                 Effect::Answer { answer, outcome } => answer(outcome),
@@ -121,13 +121,13 @@ impl ControllerThread {
 }
 
 /// Reports a failed proposal to the controller, also when the quorum drops the callback without calling it.
-struct Ticket {
+struct ProposalGuard {
     events: Sender<Event>,
     epoch: i32,
     settled: bool,
 }
 
-impl Ticket {
+impl ProposalGuard {
     fn settle(mut self, why: Option<ProposeError>) {
         self.settled = true;
         if why.is_some() {
@@ -136,7 +136,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for ProposalGuard {
     fn drop(&mut self) {
         if !self.settled {
             let _ = self.events.send(Event::Refused { epoch: self.epoch, why: None });

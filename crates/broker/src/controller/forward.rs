@@ -40,8 +40,8 @@ impl Channel {
                 Err(Unavailable::NotController | Unavailable::Stopped | Unavailable::TimedOut) => {}
                 settled => return settled,
             }
-            if let Some(nobody) = self.nobody() {
-                return Err(nobody);
+            if let Some(no_controller_error) = self.no_controller_error() {
+                return Err(no_controller_error);
             }
             if !attempts.pause().await {
                 return Err(Unavailable::TimedOut);
@@ -62,7 +62,7 @@ impl Channel {
         let response: Result<EnvelopeResponse, Unavailable> =
             self.run(async move { own.call(&channel, &envelope, version).await }).await;
         let leads = |response: &EnvelopeResponse| response.error_code != ErrorCode::NotController.code();
-        self.heard(response.as_ref().is_ok_and(leads));
+        self.record_attempt(response.as_ref().is_ok_and(leads));
         let response = response?;
         match ErrorCode::from_i16(response.error_code) {
             Some(ErrorCode::None) => response.response_data.ok_or(Unavailable::TooLarge),

@@ -11,9 +11,9 @@ use tracing::{debug, info};
 
 use super::ControllerHost;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most partitions in one ElectLeaders request.
-const MOST: usize = 1_000;
+const MAX_PARTITIONS: usize = 1_000;
 
 /// Requests new leaders for the partitions on full disks that have an eligible replica.
 pub(crate) fn hand_over(controller: &ControllerHost) {
@@ -22,7 +22,7 @@ pub(crate) fn hand_over(controller: &ControllerHost) {
     let mut topics: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     let mut count = 0;
     for partition in replicas.partitions().all() {
-        if count < MOST
+        if count < MAX_PARTITIONS
             && replicas.dirs()[partition.dir()].is_full()
             && has_other(&image, replicas.node_id(), (partition.topic(), partition.index()))
         {
@@ -37,9 +37,9 @@ pub(crate) fn hand_over(controller: &ControllerHost) {
     let request = ElectLeadersRequest {
         election_type: AWAY,
         topic_partitions: Some(topics.collect()),
-        timeout_ms: PATIENCE.as_millis() as i32,
+        timeout_ms: REQUEST_TIMEOUT.as_millis() as i32,
     };
-    let answer = controller.ask_controller(request, PATIENCE);
+    let answer = controller.send_to_controller(request, REQUEST_TIMEOUT);
     controller.channel().spawn(async move {
         match answer.await {
             Ok(response) if response.error_code == 0 => {

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// The quorum's leadership as this node knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Leading {
+pub(super) struct Leadership {
     /// The leader of the quorum.
     pub(super) leader: Option<i32>,
     /// The leader epoch.
@@ -19,24 +19,24 @@ pub(super) struct Leading {
 
 /// A shared handle to the quorum's leadership.
 #[derive(Debug, Clone)]
-pub(super) struct Lead(Arc<Inner>);
+pub(super) struct LeadershipWatch(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    state: Mutex<Leading>,
+    state: Mutex<Leadership>,
     turned: Condvar,
-    changes: watch::Sender<Leading>,
+    changes: watch::Sender<Leadership>,
 }
 
-impl Default for Lead {
-    fn default() -> Lead {
+impl Default for LeadershipWatch {
+    fn default() -> LeadershipWatch {
         let state = Mutex::default();
-        let changes = watch::Sender::new(Leading::default());
-        Lead(Arc::new(Inner { state, turned: Condvar::new(), changes }))
+        let changes = watch::Sender::new(Leadership::default());
+        LeadershipWatch(Arc::new(Inner { state, turned: Condvar::new(), changes }))
     }
 }
 
-impl Lead {
+impl LeadershipWatch {
     /// Sets the epoch in which this node is the active controller, or `None` if it is not.
     pub(super) fn set(&self, active: Option<i32>) {
         self.change(|state| state.active = active);
@@ -47,7 +47,7 @@ impl Lead {
         self.change(|state| (state.leader, state.epoch) = (leader, epoch));
     }
 
-    fn change(&self, change: impl FnOnce(&mut Leading)) {
+    fn change(&self, change: impl FnOnce(&mut Leadership)) {
         let mut state = self.0.state.lock();
         let before = *state;
         change(&mut state);
@@ -65,7 +65,7 @@ impl Lead {
     }
 
     /// Subscribes to leadership changes.
-    pub(super) fn changes(&self) -> watch::Receiver<Leading> {
+    pub(super) fn changes(&self) -> watch::Receiver<Leadership> {
         self.0.changes.subscribe()
     }
 

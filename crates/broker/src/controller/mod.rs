@@ -15,26 +15,26 @@
 //! topic through
 //! this node can then find it here.
 
-mod absence;
-mod asked;
+pub(crate) mod alter_partition;
 mod assignments;
 mod auto_create;
+mod broker_lifecycle;
 pub(crate) mod broker_liveness;
 mod channel;
+mod controlled_shutdown;
 mod controller_thread;
-mod departure;
 mod envelope;
 pub(crate) mod expired_tokens;
 mod forward;
 pub(crate) mod full_disks;
 mod internal_topics;
-pub(crate) mod isr;
 mod lead;
-mod life;
 mod machine_name;
 pub(crate) mod producer_ids;
 mod publisher;
+mod reachability;
 mod registration;
+mod request;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -58,25 +58,25 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tracing::{error, warn};
 
-pub(crate) use asked::{Asked, Origin};
 pub(crate) use assignments::assign_directory;
 pub(crate) use channel::Channel;
 pub(crate) use envelope::Client;
 pub(crate) use internal_topics::InternalTopics;
-pub(crate) use start::Plan;
+pub(crate) use request::{Asked, Origin};
+pub(crate) use start::QuorumStartup;
 pub(crate) use waiting::led_by;
 
 use crate::partition::ReplicaManager;
 use controller_thread::{Event, Job};
-use lead::Lead;
-use publisher::{ImagePublisher, Shown};
+use lead::LeadershipWatch;
+use publisher::{ImagePublisher, PublishedOffset};
 
 /// The time that a stopping quorum leader gets to transfer leadership.
 const STOP_MS: i64 = 5_000;
 /// How long a response waits for the local image after its records are committed.
-const SHOW_MS: u64 = 10_000;
+const PUBLISH_TIMEOUT_MS: u64 = 10_000;
 /// The minimum request timeout, because a commit needs an fsync.
-const LEAST_TIMEOUT_MS: i32 = 1_000;
+const MIN_TIMEOUT_MS: i32 = 1_000;
 /// The timeout of this node's own requests to the controller.
 const OWN_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -145,8 +145,8 @@ pub(crate) struct ControllerHost {
     events: Sender<Event>,
     channel: Channel,
     quorum: Handle,
-    lead: Lead,
-    shown: Shown,
+    lead: LeadershipWatch,
+    shown: PublishedOffset,
     /// The state of the connections to the other controllers.
     peers: transport::PeerStates,
     heartbeat_connections: broker_liveness::HeartbeatConnections,
@@ -196,8 +196,10 @@ impl ControllerHost {
         let (reply, offset) = self.committed(timeout_ms, decide).await?;
         let mut changes = self.replicas.image_changes();
         let shown = changes.wait_for(|at| *at >= offset);
-        if tokio::time::timeout(Duration::from_millis(SHOW_MS), shown).await.is_err() {
-            warn!("metadata offset {offset} is committed, but not applied on this node after {SHOW_MS} ms");
+        if tokio::time::timeout(Duration::from_millis(PUBLISH_TIMEOUT_MS), shown).await.is_err() {
+            warn!(
+                "metadata offset {offset} is committed, but not applied on this node after {PUBLISH_TIMEOUT_MS} ms"
+            );
         }
         Ok(reply)
     }
@@ -211,7 +213,7 @@ impl ControllerHost {
         let (sender, receiver) = oneshot::channel();
         // The requester may be gone.
         self.submit(decide, move |answer| _ = sender.send(answer));
-        let timeout = Duration::from_millis(timeout_ms.max(LEAST_TIMEOUT_MS) as u64);
+        let timeout = Duration::from_millis(timeout_ms.max(MIN_TIMEOUT_MS) as u64);
         match tokio::time::timeout(timeout, receiver).await {
             Ok(answer) => answer.unwrap_or(Err(Unavailable::Stopped)),
             Err(_) => Err(Unavailable::TimedOut),
@@ -222,7 +224,7 @@ impl ControllerHost {
     ///
     /// # Errors
     /// [`Unavailable`] if no active controller responds in time.
-    pub(crate) fn ask_controller<R: Asked>(
+    pub(crate) fn send_to_controller<R: Asked>(
         &self,
         request: R,
         timeout: Duration,

@@ -98,7 +98,7 @@ impl ProducerIdManager {
 async fn allocate(controller: &ControllerHost) -> Result<Range<i64>, ErrorCode> {
     let (broker_id, broker_epoch) = (controller.broker_id(), controller.broker_epoch());
     let request = AllocateProducerIdsRequest { broker_id, broker_epoch };
-    match controller.ask_controller(request, BLOCK_TIMEOUT).await {
+    match controller.send_to_controller(request, BLOCK_TIMEOUT).await {
         Ok(response) if response.error_code == 0 => {
             let first = response.producer_id_start;
             let block = first..first + i64::from(response.producer_id_len);

@@ -19,15 +19,15 @@ use crate::partition::ReplicaManager;
 
 /// The offset of the last published image, which threads can block on.
 #[derive(Debug, Clone)]
-pub(super) struct Shown(Arc<(Mutex<i64>, Condvar)>);
+pub(super) struct PublishedOffset(Arc<(Mutex<i64>, Condvar)>);
 
-impl Default for Shown {
-    fn default() -> Shown {
-        Shown(Arc::new((Mutex::new(-1), Condvar::new())))
+impl Default for PublishedOffset {
+    fn default() -> PublishedOffset {
+        PublishedOffset(Arc::new((Mutex::new(-1), Condvar::new())))
     }
 }
 
-impl Shown {
+impl PublishedOffset {
     fn set(&self, offset: i64) {
         *self.0.0.lock() = offset;
         self.0.1.notify_all();
@@ -71,7 +71,7 @@ pub(super) struct ImagePublisher {
     loader: MetadataLoader,
     /// The origin of the loader's clock.
     clock: Instant,
-    shown: Shown,
+    shown: PublishedOffset,
     /// The current or last snapshot writer thread.
     snapshot: Option<JoinHandle<()>>,
 }
@@ -83,7 +83,7 @@ impl ImagePublisher {
         quorum: Handle,
         channel: Channel,
         loader: MetadataLoader,
-        shown: Shown,
+        shown: PublishedOffset,
     ) -> ImagePublisher {
         ImagePublisher { replicas, quorum, channel, loader, clock: Instant::now(), shown, snapshot: None }
     }
@@ -129,17 +129,17 @@ impl ImagePublisher {
     }
 
     fn apply(&self, delta: Delta, publish: &dyn Fn(Delta)) {
-        let held = &self.replicas;
-        if held.dirs().len() + held.failed_dirs().len() < 2 {
+        let replicas = &self.replicas;
+        if replicas.dirs().len() + replicas.failed_dirs().len() < 2 {
             // With one log directory, the controller already knows where the replicas are.
             return publish(delta);
         }
-        let local = delta.local_changes(held.node_id());
+        let local = delta.local_changes(replicas.node_id());
         let image = delta.after().clone();
         publish(delta);
         let touched = local.leaders.iter().chain(&local.followers).map(|local| (local.topic_id, local.index));
-        if let Some(request) = assignments::missing(held, &image, touched) {
-            assignments::hand_over(&self.channel, request);
+        if let Some(request) = assignments::missing(replicas, &image, touched) {
+            assignments::send_in_background(&self.channel, request);
         }
     }
 
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn waiting_for_an_offset_ends_when_it_is_shown_or_the_time_is_over() {
-        let shown = Shown::default();
+        let shown = PublishedOffset::default();
         assert!(!shown.wait(0, Duration::from_millis(5)));
         let other = shown.clone();
         let waiter = std::thread::spawn(move || other.wait(7, Duration::from_secs(60)));

@@ -17,67 +17,68 @@ use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 
 /// The retry backoff after a transient registration error.
-pub(super) const REGISTER_AGAIN: Duration = Duration::from_millis(200);
+pub(super) const REGISTRATION_BACKOFF: Duration = Duration::from_millis(200);
 
 impl ControllerHost {
     /// Registers the broker and returns its epoch. On `DUPLICATE_BROKER_REGISTRATION`, waits for the earlier
     /// incarnation's session to expire. If it does not, another broker is using the id.
     pub(super) fn register(&self, until: Instant) -> Result<i64, StartError> {
-        let held = &self.replicas;
-        let mut told: Option<Instant> = None;
+        let replicas = &self.replicas;
+        let mut waiting_since: Option<Instant> = None;
         loop {
             self.check_start()?;
             let left = until.saturating_duration_since(Instant::now());
-            let request = registration_request(held);
-            let answer = self.channel.ask_blocking(request, left);
-            let response = answer.map_err(|error| StartError::Registration(error.to_string()))?;
-            let Some(code) = registration_refusal(&response) else { return Ok(response.broker_epoch) };
-            let why = refusal_text(held, code);
-            let session = Duration::from_millis(held.static_config().broker.session_timeout_ms.max(0) as u64);
-            if passes_by_itself(code) && left >= REGISTER_AGAIN {
-                warn!("[BrokerLifecycleManager id={}] {why}; trying again", held.node_id());
-                std::thread::sleep(REGISTER_AGAIN);
+            let request = registration_request(replicas);
+            let result = self.channel.ask_blocking(request, left);
+            let response = result.map_err(|error| StartError::Registration(error.to_string()))?;
+            let Some(code) = registration_error(&response) else { return Ok(response.broker_epoch) };
+            let why = registration_error_message(replicas, code);
+            let session =
+                Duration::from_millis(replicas.static_config().broker.session_timeout_ms.max(0) as u64);
+            if is_transient(code) && left >= REGISTRATION_BACKOFF {
+                warn!("[BrokerLifecycleManager id={}] {why}; trying again", replicas.node_id());
+                std::thread::sleep(REGISTRATION_BACKOFF);
                 continue;
             }
-            if code == ErrorCode::DuplicateBrokerRegistration && self.ends_former_life(left) {
+            if code == ErrorCode::DuplicateBrokerRegistration && self.unregister_previous_incarnation(left) {
                 continue;
             }
             let passes = code == ErrorCode::DuplicateBrokerRegistration
-                && told.is_none_or(|at| at.elapsed() < session + session / 4);
-            if !passes || left < REGISTER_AGAIN {
-                error!("[BrokerLifecycleManager id={}] {why}", held.node_id());
+                && waiting_since.is_none_or(|at| at.elapsed() < session + session / 4);
+            if !passes || left < REGISTRATION_BACKOFF {
+                error!("[BrokerLifecycleManager id={}] {why}", replicas.node_id());
                 return Err(StartError::Registration(why));
             }
-            if told.is_none() {
+            if waiting_since.is_none() {
                 info!(
                     "[BrokerLifecycleManager id={}] {why}; waiting, because the session of this broker's previous \
 incarnation can last for {} ms",
-                    held.node_id(),
+                    replicas.node_id(),
                     session.as_millis()
                 );
-                told = Some(Instant::now());
+                waiting_since = Some(Instant::now());
             }
-            std::thread::sleep(REGISTER_AGAIN);
+            std::thread::sleep(REGISTRATION_BACKOFF);
         }
     }
 
     /// Registers again after the controller has dropped this incarnation. Returns the error message, or an
     /// empty string on success.
     pub(super) async fn register_again(&self, timeout: Duration) -> String {
-        let held = &self.replicas;
-        let request = registration_request(held);
+        let replicas = &self.replicas;
+        let request = registration_request(replicas);
         match self.channel.ask(request, timeout).await {
-            Ok(response) => match registration_refusal(&response) {
+            Ok(response) => match registration_error(&response) {
                 None => {
-                    held.life().registered(response.broker_epoch);
+                    replicas.life().registered(response.broker_epoch);
                     info!(
                         "[BrokerLifecycleManager id={}] registered again with broker epoch {}",
-                        held.node_id(),
+                        replicas.node_id(),
                         response.broker_epoch
                     );
                     String::new()
                 }
-                Some(code) => refusal_text(held, code),
+                Some(code) => registration_error_message(replicas, code),
             },
             Err(error) => format!("failed to re-register the broker: {error}"),
         }
@@ -88,21 +89,21 @@ incarnation can last for {} ms",
     /// An Apache Kafka controller keeps a broker's session after a controlled shutdown for as long as after a
     /// crash, and rejects
     /// new registrations with its id meanwhile.
-    fn ends_former_life(&self, timeout: Duration) -> bool {
-        let held = &self.replicas;
-        let id = held.node_id();
-        if !held.static_config().quorum.early_fencing
-            || !is_over(&held.image(), id, held.life().previous_broker_epoch())
+    fn unregister_previous_incarnation(&self, timeout: Duration) -> bool {
+        let replicas = &self.replicas;
+        let id = replicas.node_id();
+        if !replicas.static_config().quorum.early_fencing
+            || !has_shut_down_cleanly(&replicas.image(), id, replicas.life().previous_broker_epoch())
         {
             return false;
         }
-        let answer = self.channel.ask_blocking(UnregisterBrokerRequest { broker_id: id }, timeout);
-        let ended = answer.as_ref().is_ok_and(|response| response.error_code == 0);
+        let result = self.channel.ask_blocking(UnregisterBrokerRequest { broker_id: id }, timeout);
+        let ended = result.as_ref().is_ok_and(|response| response.error_code == 0);
         if ended {
             info!(
                 "[BrokerLifecycleManager id={id}] unregistered this broker's previous incarnation (epoch {}) to register \
 again: it shut down cleanly on this disk and is in no ISR or ELR",
-                held.life().previous_broker_epoch()
+                replicas.life().previous_broker_epoch()
             );
         }
         ended
@@ -112,7 +113,7 @@ again: it shut down cleanly on this disk and is in no ISR or ELR",
 /// Returns whether broker `id`'s registration can be removed safely. Its epoch must equal `previous_epoch`
 /// from the clean shutdown markers (-1 if absent), which proves that its process has exited. It must also be
 /// fenced and in no ISR or ELR.
-fn is_over(image: &Image, id: i32, previous_epoch: i64) -> bool {
+fn has_shut_down_cleanly(image: &Image, id: i32, previous_epoch: i64) -> bool {
     let left = image.broker(id).is_some_and(|broker| broker.epoch == previous_epoch && broker.fenced);
     left && image.partitions().all(|(_, _, partition)| {
         ![&partition.isr[..], partition.elr(), partition.last_known_elr()].iter().any(|ids| ids.contains(&id))
@@ -120,7 +121,7 @@ fn is_over(image: &Image, id: i32, previous_epoch: i64) -> bool {
 }
 
 /// Returns the response's error, if any.
-fn registration_refusal(response: &BrokerRegistrationResponse) -> Option<ErrorCode> {
+fn registration_error(response: &BrokerRegistrationResponse) -> Option<ErrorCode> {
     match response.error_code {
         0 => None,
         code => Some(ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError)),
@@ -129,7 +130,7 @@ fn registration_refusal(response: &BrokerRegistrationResponse) -> Option<ErrorCo
 
 /// Returns whether an error is transient and not about this broker: the controller timed out or lost
 /// leadership.
-pub(super) fn passes_by_itself(code: ErrorCode) -> bool {
+pub(super) fn is_transient(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::RequestTimedOut
@@ -140,11 +141,11 @@ pub(super) fn passes_by_itself(code: ErrorCode) -> bool {
 }
 
 /// Explains a registration error. The response has only a code.
-fn refusal_text(held: &ReplicaManager, code: ErrorCode) -> String {
-    let id = held.node_id();
+fn registration_error_message(replicas: &ReplicaManager, code: ErrorCode) -> String {
+    let id = replicas.node_id();
     match code {
         ErrorCode::DuplicateBrokerRegistration => {
-            let image = held.image();
+            let image = replicas.image();
             let holder = image.broker(id);
             let at = holder.and_then(|broker| broker.endpoints.first());
             let at = at.map_or_else(|| "another node".to_owned(), |at| format!("{}:{}", at.host, at.port));
@@ -158,17 +159,18 @@ fn refusal_text(held: &ReplicaManager, code: ErrorCode) -> String {
         ErrorCode::InconsistentClusterId => {
             format!(
                 "INCONSISTENT_CLUSTER_ID: the controllers belong to another cluster than {}",
-                held.life().cluster_id()
+                replicas.life().cluster_id()
             )
         }
         code => format!("the controller rejected the registration of broker {id}: {}", code.name()),
     }
 }
 
-fn registration_request(held: &ReplicaManager) -> BrokerRegistrationRequest {
-    let (config, life) = (held.static_config(), held.life());
+fn registration_request(replicas: &ReplicaManager) -> BrokerRegistrationRequest {
+    let (config, life) = (replicas.static_config(), replicas.life());
     let listeners = resolve(&config.listeners.advertised, |name| life.bound_port(name), machine_name);
-    let mut log_dirs: Vec<_> = held.dirs().iter().filter(|dir| dir.is_online()).map(|dir| dir.id()).collect();
+    let mut log_dirs: Vec<_> =
+        replicas.dirs().iter().filter(|dir| dir.is_online()).map(|dir| dir.id()).collect();
     log_dirs.sort_by(ottla_metadata::image::directory::compare);
     BrokerRegistrationRequest {
         broker_id: config.node_id,
@@ -183,11 +185,11 @@ fn registration_request(held: &ReplicaManager) -> BrokerRegistrationRequest {
                 security_protocol: listener.protocol.id(),
             })
             .collect(),
-        features: features::registered_by(held.dynamic_config().offer()),
+        features: features::registered_by(replicas.dynamic_config().offer()),
         rack: config.rack.clone(),
         is_migrating_zk_broker: false,
         log_dirs,
-        previous_broker_epoch: held.life().previous_broker_epoch(),
+        previous_broker_epoch: replicas.life().previous_broker_epoch(),
     }
 }
 
@@ -198,9 +200,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_says_nothing_of_this_broker_is_tried_again() {
+    fn only_transient_errors_are_retried() {
         for code in [ErrorCode::RequestTimedOut, ErrorCode::NotController, ErrorCode::NetworkException] {
-            assert!(passes_by_itself(code), "{}", code.name());
+            assert!(is_transient(code), "{}", code.name());
         }
         for code in [
             ErrorCode::InconsistentClusterId,
@@ -208,7 +210,7 @@ mod tests {
             ErrorCode::UnsupportedVersion,
             ErrorCode::InvalidRegistration,
         ] {
-            assert!(!passes_by_itself(code), "{}", code.name());
+            assert!(!is_transient(code), "{}", code.name());
         }
     }
 
@@ -234,14 +236,17 @@ mod tests {
     }
 
     #[test]
-    fn a_former_life_is_over_when_it_closed_this_disk_was_let_go_and_nothing_rests_on_it() {
-        assert!(is_over(&image(true, &[1, 2], &[], &[]), 3, 40));
-        assert!(!is_over(&image(true, &[1, 2], &[], &[]), 3, 39), "another life is registered");
-        assert!(!is_over(&image(true, &[1, 2], &[], &[]), 3, -1), "it did not close this disk in order");
-        assert!(!is_over(&image(true, &[1, 2], &[], &[]), 2, 40), "not registered");
-        assert!(!is_over(&image(false, &[1, 2], &[], &[]), 3, 40), "not let go yet");
-        assert!(!is_over(&image(true, &[3], &[], &[]), 3, 40), "the last one in sync");
-        assert!(!is_over(&image(true, &[1], &[3], &[]), 3, 40), "may be elected");
-        assert!(!is_over(&image(true, &[], &[], &[3]), 3, 40), "led last");
+    fn previous_incarnation_must_be_clean_fenced_and_in_no_isr() {
+        assert!(has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, 40));
+        assert!(!has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, 39), "another life is registered");
+        assert!(
+            !has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 3, -1),
+            "it did not close this disk in order"
+        );
+        assert!(!has_shut_down_cleanly(&image(true, &[1, 2], &[], &[]), 2, 40), "not registered");
+        assert!(!has_shut_down_cleanly(&image(false, &[1, 2], &[], &[]), 3, 40), "not let go yet");
+        assert!(!has_shut_down_cleanly(&image(true, &[3], &[], &[]), 3, 40), "the last one in sync");
+        assert!(!has_shut_down_cleanly(&image(true, &[1], &[3], &[]), 3, 40), "may be elected");
+        assert!(!has_shut_down_cleanly(&image(true, &[], &[], &[3]), 3, 40), "led last");
     }
 }

@@ -22,9 +22,9 @@ use uuid::Uuid;
 
 use super::channel::Channel;
 use super::controller_thread::{ControllerThread, Event};
-use super::lead::Lead;
+use super::lead::LeadershipWatch;
 use super::machine_name::machine_name;
-use super::publisher::{ImagePublisher, Shown};
+use super::publisher::{ImagePublisher, PublishedOffset};
 use super::{ControllerHost, STOP_MS, Threads, transport, voters_check};
 use crate::config::connections;
 use crate::config::rules::Rules;
@@ -38,26 +38,26 @@ use crate::storage::dirs::Dirs;
 const KRAFT_VERSIONS: VersionRange = VersionRange { min: 0, max: 1 };
 
 /// The quorum's startup settings, read and validated before anything on disk changes.
-pub(crate) struct Plan {
+pub(crate) struct QuorumStartup {
     replica: ReplicaConfig,
     bootstrap: Bootstrap,
     controllers: Vec<Listener>,
     metadata_log: std::path::PathBuf,
 }
 
-impl Plan {
+impl QuorumStartup {
     /// Reads and validates the settings and the metadata log. Writes nothing.
     pub(crate) fn new(
         config: &NodeConfig,
         dirs: &Dirs,
         bound_port: impl Fn(&str) -> Option<u16>,
-    ) -> Result<Plan, StartError> {
+    ) -> Result<QuorumStartup, StartError> {
         let metadata_log = dirs.metadata.path().join(ottla_quorum::METADATA_DIRECTORY);
         voters_check::check(config, dirs)?;
         let controllers = resolve(&config.listeners.advertised_controllers, bound_port, machine_name);
         let offer = offer(config);
-        look_over(dirs, offer)?;
-        Ok(Plan {
+        check_metadata_log(dirs, offer)?;
+        Ok(QuorumStartup {
             bootstrap: read_bootstrap(dirs, offer)?,
             replica: replica_config(config, dirs, &controllers),
             controllers,
@@ -69,10 +69,13 @@ impl Plan {
 impl ControllerHost {
     /// Opens the metadata log and starts the quorum and the controller. Call [`ControllerHost::publish_to`]
     /// next.
-    pub(crate) fn start(replicas: &Arc<ReplicaManager>, plan: Plan) -> Result<ControllerHost, StartError> {
+    pub(crate) fn start(
+        replicas: &Arc<ReplicaManager>,
+        plan: QuorumStartup,
+    ) -> Result<ControllerHost, StartError> {
         let (config, life) = (replicas.static_config(), replicas.life());
         let to_controllers = replicas.dynamic_config().ways().to_controllers.clone();
-        let Plan { replica, bootstrap, controllers, metadata_log } = plan;
+        let QuorumStartup { replica, bootstrap, controllers, metadata_log } = plan;
         let alone = replica.raft.static_voters.is_empty() && replica.raft.bootstrap.is_empty();
         let (events, controller_inbox) = unbounded();
         let (committed, publisher_inbox) = unbounded();
@@ -106,7 +109,7 @@ impl ControllerHost {
                 return Err(error);
             }
         };
-        let (lead, shown) = (Lead::default(), Shown::default());
+        let (lead, shown) = (LeadershipWatch::default(), PublishedOffset::default());
         let rules = SnapshotRules {
             after_bytes: u64::try_from(config.metadata.snapshot_after_bytes).unwrap_or(1).max(1),
             after_ms: config.metadata.snapshot_interval_ms.map(|ms| ms.max(0)),
@@ -239,7 +242,7 @@ pub(super) fn settings(config: &NodeConfig, cluster_id: &str) -> Settings {
 
 /// Checks that this release supports every record in the metadata log, so that an unsupported one is found
 /// before the directory is modified.
-fn look_over(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
+fn check_metadata_log(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
     let path = dirs.metadata.path();
     survey(&**dirs.metadata.disk(), path, &mut |record| understood_by(offer, record).map(drop), &mut |level| {
         let (name, min, max) = (features::KRAFT_VERSION, KRAFT_VERSIONS.min, KRAFT_VERSIONS.max);
@@ -249,7 +252,7 @@ fn look_over(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
         Err(MetadataError::UnsupportedFeature { name: name.to_owned(), level, min, max }.to_string())
     })
     .map_err(|error| match error {
-        SurveyError::Refused { .. } => of_a_newer_release(error, path),
+        SurveyError::Refused { .. } => newer_release_error(error, path),
         error => StartError::Quorum(format!(
             "{error}\n    nothing was changed; next: put back a copy of this directory, or, if its topics are not needed, format the node anew"
         )),
@@ -257,7 +260,7 @@ fn look_over(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
 }
 
 /// Builds the error for a directory that a newer release wrote. That release can still use it.
-fn of_a_newer_release(met: impl Display, directory: &Path) -> StartError {
+fn newer_release_error(met: impl Display, directory: &Path) -> StartError {
     StartError::Quorum(format!(
         "{met}\n    a newer release wrote this; nothing in {} was changed\n    next: start this node with the program that ran it before, which can go on with the directory as it is",
         directory.display()
@@ -271,7 +274,7 @@ fn read_bootstrap(dirs: &Dirs, offer: Offer) -> Result<Bootstrap, StartError> {
         .map_err(|error| StartError::Quorum(error.to_string()))?;
     let Some(values) = values else { return Ok(Bootstrap::missing()) };
     bootstrap(&values, offer).map_err(|why| {
-        of_a_newer_release(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)
+        newer_release_error(format!("{}: {why}", path.join(format::BOOTSTRAP_FILE).display()), path)
     })
 }
 

@@ -20,18 +20,18 @@ use ottla_raft::{Endpoints, HostPort, VoterSet};
 use uuid::Uuid;
 
 use super::controller_thread::{ControllerThread, Event, Job};
-use super::lead::Lead;
+use super::lead::LeadershipWatch;
 use super::start::listener;
 use super::{Committed, Turn, Unavailable};
 use crate::config::rules::Rules;
 
 const CLUSTER: &str = "test-cluster";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A transport for a single voter, which has no peers.
-struct Nobody(Handle);
+struct NoPeers(Handle);
 
-impl ottla_quorum::Transport for Nobody {
+impl ottla_quorum::Transport for NoPeers {
     fn send(&mut self, _to: ottla_raft::Destination, correlation: u64, _request: ottla_raft::Request) {
         self.0.response(correlation, None);
     }
@@ -43,7 +43,7 @@ struct Host {
     controller: JoinHandle<()>,
     events: Sender<Event>,
     committed: Receiver<QuorumEvent>,
-    lead: Lead,
+    lead: LeadershipWatch,
 }
 
 impl Host {
@@ -61,7 +61,8 @@ impl Host {
         let (limits, retention) = (LogLimits::default(), Retention::default());
         let replica = ReplicaConfig { log_dir, clean: false, raft, limits, retention, seed: 1 };
         let listener = listener(Arc::default(), events.clone(), sender, Arc::default());
-        let (driver, quorum) = Driver::start(DriverConfig::new(replica), listener, Nobody).expect("a quorum");
+        let (driver, quorum) =
+            Driver::start(DriverConfig::new(replica), listener, NoPeers).expect("a quorum");
         let file =
             b"process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
                      controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@localhost:9093\n";
@@ -70,11 +71,11 @@ impl Host {
         let controller = Controller::new(Settings::new(1, CLUSTER), Box::new(rules));
         let bootstrap = Bootstrap::formatted(MetadataVersion::LATEST);
         let periods = Periods { no_op_ms, balance_ms: Some(1), unclean_ms: 1 };
-        let lead = Lead::default();
+        let lead = LeadershipWatch::default();
         let controller = QuorumController::new(controller, bootstrap, 7, periods);
         let controller = ControllerThread::new(controller, quorum.clone(), events.clone(), lead.clone());
         let controller = std::thread::spawn(move || controller.run(&inbox));
-        assert!(lead.wait(PATIENCE), "a lone voter leads");
+        assert!(lead.wait(TEST_TIMEOUT), "a lone voter leads");
         Host { quorum, driver, controller, events, committed, lead }
     }
 
@@ -108,7 +109,7 @@ impl Host {
             };
             turn.controller.register_broker(&request, context)
         });
-        let (response, offset) = answer.recv_timeout(PATIENCE).expect("an answer").expect("decided");
+        let (response, offset) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
         assert_eq!(response.error_code, 0);
         (response.broker_epoch, offset)
     }
@@ -139,7 +140,7 @@ impl Host {
     fn image(&self) -> Image {
         loop {
             let answer = self.ask(|turn| ottla_metadata::Decision::read(turn.controller.image().clone()));
-            match answer.recv_timeout(PATIENCE).expect("an answer") {
+            match answer.recv_timeout(TEST_TIMEOUT).expect("an answer") {
                 Ok((image, _)) => return image,
                 // The controller may be between epochs, so retry.
                 Err(error) => assert_eq!(error, Unavailable::NotController),
@@ -187,12 +188,12 @@ fn answers_come_when_committed_and_say_where() {
     let first: Vec<_> = (0..50).map(|_| host.allocate(epoch)).collect();
     let mut last = offset;
     for (number, answer) in first.into_iter().enumerate() {
-        let (start, offset) = answer.recv_timeout(PATIENCE).expect("an answer").expect("decided");
+        let (start, offset) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
         assert_eq!(start, number as i64 * 1_000, "each sees what those before it decided");
         assert!(offset > last);
         last = offset;
     }
-    let refused = host.allocate(epoch + 1).recv_timeout(PATIENCE).expect("an answer").expect("decided");
+    let refused = host.allocate(epoch + 1).recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
     assert!(refused.1 >= last, "an answer without records is true after those before it");
     let image = host.image();
     assert_eq!(image.next_producer_id.0, 50_000);
@@ -210,11 +211,11 @@ fn rafts_own_records_between_decisions_shift_nothing() {
         ottla_metadata::Decision::read(raised)
     });
     let after: Vec<_> = (0..5).map(|_| host.allocate(epoch)).collect();
-    assert!(before.recv_timeout(PATIENCE).expect("an answer").is_ok());
-    let raised = raised.recv_timeout(PATIENCE).expect("an answer").expect("decided").0;
+    assert!(before.recv_timeout(TEST_TIMEOUT).expect("an answer").is_ok());
+    let raised = raised.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided").0;
     assert_eq!(raised, Ok(Ok(true)));
     for answer in after {
-        assert!(answer.recv_timeout(PATIENCE).expect("an answer").is_ok());
+        assert!(answer.recv_timeout(TEST_TIMEOUT).expect("an answer").is_ok());
     }
     // The next offset is exact again, so the next registration's epoch is its own offset.
     let (epoch, offset) = host.register();
@@ -224,7 +225,7 @@ fn rafts_own_records_between_decisions_shift_nothing() {
 }
 
 #[test]
-fn a_lost_lead_loses_no_answer_and_no_record() {
+fn losing_leadership_loses_no_response_and_no_record() {
     let directory = tempfile::tempdir().expect("a directory");
     let host = Host::start(directory.path(), Some(2));
     let (broker_epoch, _) = host.register();
@@ -240,16 +241,16 @@ fn a_lost_lead_loses_no_answer_and_no_record() {
             })
             .collect();
         for answer in answers {
-            match answer.recv_timeout(PATIENCE).expect("every request is answered") {
+            match answer.recv_timeout(TEST_TIMEOUT).expect("every request is answered") {
                 Ok(_) => granted += 1,
                 Err(error) => assert_eq!(error, Unavailable::NotController),
             }
         }
-        assert!(host.lead.wait(PATIENCE), "it leads again");
+        assert!(host.lead.wait(TEST_TIMEOUT), "it leads again");
     }
     let mut again = Err(Unavailable::NotController);
     for _ in 0..12_000 {
-        again = host.allocate(broker_epoch).recv_timeout(PATIENCE).expect("an answer");
+        again = host.allocate(broker_epoch).recv_timeout(TEST_TIMEOUT).expect("an answer");
         if again.is_ok() {
             break;
         }
@@ -276,10 +277,10 @@ fn two_clients_that_create_one_topic_get_one_topic() {
     };
     let beat =
         host.ask(move |turn| turn.controller.broker_heartbeat(&request, turn.next_offset, turn.now_ms));
-    assert!(!beat.recv_timeout(PATIENCE).expect("an answer").expect("decided").0.is_fenced);
+    assert!(!beat.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided").0.is_fenced);
     let answers = [host.create("t"), host.create("t")];
     let codes = answers.map(|answer| {
-        let (response, _) = answer.recv_timeout(PATIENCE).expect("an answer").expect("decided");
+        let (response, _) = answer.recv_timeout(TEST_TIMEOUT).expect("an answer").expect("decided");
         response.topics[0].error_code
     });
     assert_eq!(codes, [0, 36], "the second is told that the topic exists");
@@ -296,14 +297,14 @@ fn a_controller_that_stopped_answers_nobody_twice() {
     host.stop();
     for answer in answers {
         // Committed, failed or dropped with the controller, but never left hanging.
-        let first = answer.recv_timeout(PATIENCE);
+        let first = answer.recv_timeout(TEST_TIMEOUT);
         assert!(!matches!(first, Err(RecvTimeoutError::Timeout)));
         assert!(answer.try_recv().is_err(), "at most one answer");
     }
 }
 
 #[test]
-fn what_is_unavailable_has_a_code_and_words() {
+fn unavailable_errors_have_a_code_and_a_message() {
     use ottla_protocol::ErrorCode;
     let told = |error: Unavailable| (error.code(), error.to_string());
     let nobody = "No controller appears to be active.".to_owned();

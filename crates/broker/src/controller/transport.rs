@@ -6,7 +6,7 @@
 //! detected within
 //! milliseconds instead of by a timeout.
 
-mod news;
+mod peer_states;
 mod wire;
 
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use tracing::debug;
 
 use crate::config::connections;
 use crate::start_error::StartError;
-use news::News;
-pub(super) use news::PeerStates;
+use peer_states::ConnectionLogger;
+pub(super) use peer_states::PeerStates;
 
 /// The response size limit. A response may exceed the requested size by one batch.
 const MAX_FRAME_BYTES: usize = 100 << 20;
@@ -57,20 +57,20 @@ pub(super) struct Sender {
     inbox: mpsc::UnboundedReceiver<Outbound>,
     options: Options,
     security: Security,
-    news: News,
+    logger: ConnectionLogger,
 }
 
 /// Creates both ends of the request queue.
 pub(super) fn channel(config: &NodeConfig, security: Security) -> (Wire, Sender) {
     let (outbox, inbox) = mpsc::unbounded_channel();
     let options = Options { max_frame_bytes: MAX_FRAME_BYTES, ..connections::voter(config) };
-    (Wire(outbox), Sender { inbox, options, security, news: News::new(config) })
+    (Wire(outbox), Sender { inbox, options, security, logger: ConnectionLogger::new(config) })
 }
 
 impl Sender {
     /// Returns the connection states of the other controllers.
     pub(super) fn peers(&self) -> PeerStates {
-        self.news.peers()
+        self.logger.peers()
     }
 
     /// Starts the sender thread, which reports to `quorum` and exits with it. `beside` is spawned on the same
@@ -95,10 +95,10 @@ impl Sender {
     }
 
     async fn run(mut self, quorum: Handle) {
-        let news = self.news;
-        let states = news.peers();
+        let logger = self.logger;
+        let states = logger.peers();
         let way = (self.options, self.security);
-        let peers = Peers::secured(way, PAUSE, || 0, move |peer, event| news.tell(peer, event));
+        let peers = Peers::secured(way, PAUSE, || 0, move |peer, event| logger.log(peer, event));
         let (peers, quorum) = (Arc::new(peers), Arc::new(quorum));
         while let Some(outbound) = self.inbox.recv().await {
             tokio::spawn(deliver(peers.clone(), quorum.clone(), states.clone(), outbound));

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 /// The failure time of each directory, and whether it has been reported.
 #[derive(Debug, Default)]
-pub(super) struct Unreported(BTreeMap<Uuid, (Instant, bool)>);
+pub(super) struct UnreportedDirFailures(BTreeMap<Uuid, (Instant, bool)>);
 
-impl Unreported {
+impl UnreportedDirFailures {
     /// Records offline directories.
     pub(super) fn offline(&mut self, dirs: &[Uuid], now: Instant) {
         for dir in dirs {
@@ -20,10 +20,10 @@ impl Unreported {
     }
 
     /// Marks the directories of an accepted heartbeat as reported.
-    pub(super) fn told(&mut self, dirs: &[Uuid]) {
+    pub(super) fn reported(&mut self, dirs: &[Uuid]) {
         for dir in dirs {
-            if let Some((_, told)) = self.0.get_mut(dir) {
-                *told = true;
+            if let Some((_, reported)) = self.0.get_mut(dir) {
+                *reported = true;
             }
         }
     }
@@ -31,7 +31,7 @@ impl Unreported {
     /// Returns a directory that has been unreported for at least `timeout`.
     pub(super) fn overdue(&self, now: Instant, timeout: Duration) -> Option<Uuid> {
         let late = |since: Instant| now.saturating_duration_since(since) >= timeout;
-        self.0.iter().find(|(_, (since, told))| !told && late(*since)).map(|(dir, _)| *dir)
+        self.0.iter().find(|(_, (since, reported))| !reported && late(*since)).map(|(dir, _)| *dir)
     }
 }
 
@@ -40,21 +40,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_was_not_told_in_time_is_overdue() {
+    fn only_unreported_failures_become_overdue() {
         let (begun, timeout) = (Instant::now(), Duration::from_millis(300));
         let at = |ms| begun + Duration::from_millis(ms);
         let [one, other] = [Uuid::from_u128(1), Uuid::from_u128(2)];
-        let mut unreported = Unreported::default();
+        let mut unreported = UnreportedDirFailures::default();
         assert_eq!(unreported.overdue(at(10_000), timeout), None, "nothing has failed");
         unreported.offline(&[one], at(0));
         unreported.offline(&[one, other], at(200));
         assert_eq!(unreported.overdue(at(299), timeout), None);
         assert_eq!(unreported.overdue(at(300), timeout), Some(one), "counted from when it was first seen");
-        unreported.told(&[one]);
+        unreported.reported(&[one]);
         assert_eq!(unreported.overdue(at(499), timeout), None);
         assert_eq!(unreported.overdue(at(500), timeout), Some(other));
         unreported.offline(&[one, other], at(600));
-        unreported.told(&[one, other]);
+        unreported.reported(&[one, other]);
         assert_eq!(unreported.overdue(at(10_000), timeout), None);
     }
 }

@@ -6,17 +6,17 @@ use ottla_quorum::Status;
 use tracing::info;
 
 use super::ControllerHost;
-use super::absence::Absence;
+use super::reachability::VoterReachability;
 use super::transport::PeerStates;
 use crate::partition::ReplicaManager;
 use crate::start_error::StartError;
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The interval at which an unchanged state is logged again.
-const REMIND: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before the first log line, so that peers that are just starting are not reported.
-const QUIET: Duration = Duration::from_secs(1);
+const FIRST_LOG_DELAY: Duration = Duration::from_secs(1);
 
 impl ControllerHost {
     /// Blocks until there is a leader and the local image has caught up. A single voter must elect itself
@@ -26,47 +26,49 @@ impl ControllerHost {
     /// [`StartError::Interrupted`], or [`StartError::Quorum`] if a single voter times out or the controllers
     /// belong to another cluster.
     pub(crate) fn wait_for_quorum(&self) -> Result<(), StartError> {
-        let held = &self.replicas;
-        let config = held.static_config();
+        let replicas = &self.replicas;
+        let config = replicas.static_config();
         let listener = config.listeners.controller_names.first().map_or("", String::as_str);
-        let patience = Duration::from_millis(config.broker.registration_timeout_ms.max(1) as u64);
+        let election_timeout = Duration::from_millis(config.broker.registration_timeout_ms.max(1) as u64);
         let begun = Instant::now();
-        let mut said: Option<(String, Instant)> = None;
+        let mut last_logged: Option<(String, Instant)> = None;
         loop {
             let status = self.quorum.status();
             let alone = status.is_voter && status.voters.len() == 1;
             if self.is_caught_up(&status, alone) {
-                if said.is_some() {
+                if last_logged.is_some() {
                     info!("Quorum formed: leader {}, epoch {}", status.leader.unwrap_or(-1), status.epoch);
                 }
                 break;
             }
             self.check_start()?;
-            if let Some(error) = of_another_cluster(held, &status) {
+            if let Some(error) = of_another_cluster(replicas, &status) {
                 return Err(error);
             }
-            if alone && status.role != "Leader" && begun.elapsed() >= patience {
+            if alone && status.role != "Leader" && begun.elapsed() >= election_timeout {
                 return Err(StartError::Quorum(format!(
                     "no controller became active within {} ms (role {}, epoch {}, leader {})",
-                    patience.as_millis(),
+                    election_timeout.as_millis(),
                     status.role,
                     status.epoch,
                     status.leader.unwrap_or(-1)
                 )));
             }
-            if begun.elapsed() >= QUIET {
-                let text = |now| waits_for(&status, &self.peers, held.node_id(), listener, now);
+            if begun.elapsed() >= FIRST_LOG_DELAY {
+                let text = |now| waits_for(&status, &self.peers, replicas.node_id(), listener, now);
                 let still = text(None);
-                let due = said.as_ref().is_none_or(|(before, at)| *before != still || at.elapsed() >= REMIND);
+                let due = last_logged
+                    .as_ref()
+                    .is_none_or(|(before, at)| *before != still || at.elapsed() >= LOG_INTERVAL);
                 if due {
                     info!("{}", text(Some(Instant::now())));
-                    said = Some((still, Instant::now()));
+                    last_logged = Some((still, Instant::now()));
                 }
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         if config.roles.controller {
-            self.register_controller(&self.controllers, held.dynamic_config().offer());
+            self.register_controller(&self.controllers, replicas.dynamic_config().offer());
         }
         Ok(())
     }
@@ -97,7 +99,7 @@ impl ControllerHost {
 fn waits_for(status: &Status, peers: &PeerStates, own: i32, listener: &str, now: Option<Instant>) -> String {
     match led_by(status) {
         Some(leader) => format!("Waiting for the metadata of leader {leader}, epoch {}", status.epoch),
-        None => Absence::of(status, peers, own, listener).waiting(now),
+        None => VoterReachability::of(status, peers, own, listener).waiting(now),
     }
 }
 
@@ -112,8 +114,8 @@ fn is_led(role: &str) -> bool {
 }
 
 /// Returns an error if so many controllers belong to another cluster that the rest are no majority.
-fn of_another_cluster(held: &ReplicaManager, status: &Status) -> Option<StartError> {
-    let quorum = &held.static_config().quorum;
+fn of_another_cluster(replicas: &ReplicaManager, status: &Status) -> Option<StartError> {
+    let quorum = &replicas.static_config().quorum;
     // Bootstrap servers have negative placeholder ids. Once the voters are known, count only those.
     let (known, strangers, majority) = match status.voters.len() {
         0 => (quorum.bootstrap_servers.len(), status.strangers.len(), quorum.bootstrap_servers.len()),
@@ -137,7 +139,7 @@ fn of_another_cluster(held: &ReplicaManager, status: &Status) -> Option<StartErr
         .map(|voter| format!("controller {}@{}", voter.id, voter.address))
         .collect();
     let who = if names.is_empty() { format!("a controller of {key}") } else { names.join(", ") };
-    Some(StartError::another_cluster(held.life().cluster_id(), &who, key))
+    Some(StartError::another_cluster(replicas.life().cluster_id(), &who, key))
 }
 
 /// Returns whether the controllers that are not `strangers` (of another cluster) are too few for a majority.
@@ -157,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn one_stranger_of_three_is_its_own_problem() {
+    fn one_foreign_controller_of_three_does_not_fail_startup() {
         assert!(!is_hopeless(3, 0, 2));
         assert!(!is_hopeless(3, 1, 2), "the other two are a quorum");
         assert!(is_hopeless(3, 2, 2), "this one is the stranger");

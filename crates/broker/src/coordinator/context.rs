@@ -12,7 +12,7 @@ use super::partition_writer::{CoordinatorLog, PartitionWriter};
 use crate::metrics::line_budget::{LineBudget, tame};
 
 /// A shard's outputs: the log line limiter, the high watermark watcher's queue and the background task queue.
-pub(super) type Ways<S> = (
+pub(super) type ShardOutputs<S> = (
     Arc<LineBudget>,
     mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     mpsc::UnboundedSender<(i32, <S as CoordinatorShard>::Errand)>,
@@ -23,7 +23,7 @@ pub(super) struct CoordinatorContext<S: CoordinatorShard> {
     index: i32,
     /// `None` for the shard that responds for partitions that this node does not lead.
     pub(super) partition: Option<Arc<dyn CoordinatorLog>>,
-    ways: Ways<S>,
+    outputs: ShardOutputs<S>,
     pub(super) inner: Mutex<Inner<S>>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Inner<S: CoordinatorShard> {
     pub(super) waiting: HashMap<Token, oneshot::Sender<S::Response>>,
     pub(super) last_token: Token,
     /// Whether a task is watching the high watermark for this shard.
-    pub(super) is_followed: bool,
+    pub(super) is_watched: bool,
     /// Set on resignation, so that a load in progress is discarded.
     pub(super) resigned: bool,
 }
@@ -42,17 +42,17 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         index: i32,
         partition: Option<Arc<dyn CoordinatorLog>>,
         keeper: Keeper<S>,
-        ways: Ways<S>,
+        outputs: ShardOutputs<S>,
     ) -> Arc<CoordinatorContext<S>> {
         let inner =
-            Inner { keeper, waiting: HashMap::new(), last_token: 0, is_followed: false, resigned: false };
-        Arc::new(CoordinatorContext { index, partition, ways, inner: Mutex::new(inner) })
+            Inner { keeper, waiting: HashMap::new(), last_token: 0, is_watched: false, resigned: false };
+        Arc::new(CoordinatorContext { index, partition, outputs, inner: Mutex::new(inner) })
     }
 
     /// Executes the shard's pending effects in order: appends, responses, log lines and background tasks.
     pub(super) fn settle(self: &Arc<Self>, inner: &mut Inner<S>, now: Moment) {
         let Inner { keeper, waiting, .. } = inner;
-        let (lines, behind, errands) = &self.ways;
+        let (lines, behind, errands) = &self.outputs;
         let mut writer = self.partition.clone().map(PartitionWriter);
         let journal = writer.as_mut().map(|writer| writer as &mut dyn Journal);
         keeper.settle(journal, now, &mut |said| match said {
@@ -70,8 +70,8 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
             // The receiver is gone only during shutdown, just before the shard is unloaded.
             Said::Errand(errand) => drop(errands.send((self.index, errand))),
         });
-        if inner.keeper.waits() && !inner.is_followed {
-            inner.is_followed = true;
+        if inner.keeper.waits() && !inner.is_watched {
+            inner.is_watched = true;
             let _ = behind.send(self.clone());
         }
     }

@@ -67,19 +67,19 @@ impl InterBrokerChannel {
         let endpoint = image.broker(broker).and_then(|known| known.endpoint(&self.listener));
         let endpoint = endpoint.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let peer = Peer { id: broker, host: endpoint.host.to_string(), port: endpoint.port };
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let peers = self.peers.clone();
         let job = async move {
             // The caller may have given up.
-            let _ = answer.send(ask(&peers, &peer, &request).await);
+            let _ = sender.send(send_request(&peers, &peer, &request).await);
         };
         let _ = self.jobs.send(Box::pin(job));
         // The sender is dropped only when the node stops.
-        answered.await.unwrap_or(Err(ErrorCode::NetworkException))
+        receiver.await.unwrap_or(Err(ErrorCode::NetworkException))
     }
 }
 
-async fn ask<R: Request>(peers: &Peers, peer: &Peer, request: &R) -> Result<R::Response, ErrorCode> {
+async fn send_request<R: Request>(peers: &Peers, peer: &Peer, request: &R) -> Result<R::Response, ErrorCode> {
     let connection = peers.connection(peer).await.map_err(|error| {
         info!("failed to connect to broker {}: {error}", peer.id);
         ErrorCode::NetworkException

@@ -7,15 +7,15 @@ use std::sync::Arc;
 use super::GroupCoordinator;
 
 /// The most members tracked per connection. A client has one; for a proxy with more, the latest are kept.
-const MOST: usize = 16;
+const MAX_MEMBERS: usize = 16;
 
 /// The group members seen on one connection.
 #[derive(Default)]
 pub(crate) struct MemberConnection {
-    heard: RefCell<Option<Heard>>,
+    seen: RefCell<Option<SeenMembers>>,
 }
 
-struct Heard {
+struct SeenMembers {
     groups: Arc<GroupCoordinator>,
     members: Vec<Member>,
 }
@@ -25,9 +25,9 @@ struct Member {
     group: String,
     id: String,
     /// The time of its last request, on the coordinator's clock.
-    heard_ms: i64,
+    seen_ms: i64,
     /// The interval between its last two requests.
-    apart_ms: i64,
+    interval_ms: i64,
 }
 
 impl MemberConnection {
@@ -36,28 +36,35 @@ impl MemberConnection {
         if id.is_empty() {
             return;
         }
-        let heard_ms = groups.running_ms();
-        let mut heard = self.heard.borrow_mut();
-        let members =
-            &mut heard.get_or_insert_with(|| Heard { groups: groups.clone(), members: Vec::new() }).members;
+        let seen_ms = groups.running_ms();
+        let mut seen = self.seen.borrow_mut();
+        let members = &mut seen
+            .get_or_insert_with(|| SeenMembers { groups: groups.clone(), members: Vec::new() })
+            .members;
         if let Some(member) = members.iter_mut().find(|member| member.id == id && member.group == group) {
-            member.apart_ms = heard_ms - member.heard_ms;
-            (member.partition, member.heard_ms) = (partition, heard_ms);
+            member.interval_ms = seen_ms - member.seen_ms;
+            (member.partition, member.seen_ms) = (partition, seen_ms);
             return;
         }
-        if members.len() == MOST {
+        if members.len() == MAX_MEMBERS {
             members.remove(0);
         }
-        members.push(Member { partition, group: group.to_owned(), id: id.to_owned(), heard_ms, apart_ms: 0 });
+        members.push(Member {
+            partition,
+            group: group.to_owned(),
+            id: id.to_owned(),
+            seen_ms,
+            interval_ms: 0,
+        });
     }
 
     /// Notifies the coordinators that the client closed the connection. Not for when the broker closes it:
     /// the client may be alive then.
     pub(crate) fn was_left(&self) {
-        let Some(Heard { groups, members }) = self.heard.take() else { return };
-        for Member { partition, group, id, heard_ms, apart_ms } in members {
+        let Some(SeenMembers { groups, members }) = self.seen.take() else { return };
+        for Member { partition, group, id, seen_ms, interval_ms } in members {
             groups.tell(partition, |shard, now| {
-                shard.at(now).member_disconnected(now.running_ms, &group, &id, heard_ms, apart_ms);
+                shard.at(now).member_disconnected(now.running_ms, &group, &id, seen_ms, interval_ms);
             });
         }
     }

@@ -18,7 +18,7 @@ use crate::metrics::line_budget::LineBudget;
 const LINES: (u32, i64) = (1_000, 200);
 
 /// The background tasks that shards emit, each with its shard's partition.
-pub(crate) type Errands<S> = mpsc::UnboundedReceiver<(i32, <S as CoordinatorShard>::Errand)>;
+pub(crate) type BackgroundTasks<S> = mpsc::UnboundedReceiver<(i32, <S as CoordinatorShard>::Errand)>;
 
 /// The shards of this node.
 pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
@@ -26,7 +26,7 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     pub(super) clock: Clock,
     pub(super) shards: RwLock<BTreeMap<i32, Arc<CoordinatorContext<S>>>>,
     /// An unloaded shard that responds for the partitions that this node does not lead.
-    elsewhere: Arc<CoordinatorContext<S>>,
+    not_coordinator: Arc<CoordinatorContext<S>>,
     /// The earliest shard deadline, on [`Clock`].
     pub(super) next_tick_ms: AtomicI64,
     pub(super) earlier: Notify,
@@ -36,9 +36,9 @@ pub(crate) struct CoordinatorRuntime<S: CoordinatorShard> {
     behind: mpsc::UnboundedSender<Arc<CoordinatorContext<S>>>,
     pub(super) to_follow: Mutex<Option<mpsc::UnboundedReceiver<Arc<CoordinatorContext<S>>>>>,
     errands: mpsc::UnboundedSender<(i32, S::Errand)>,
-    to_run: Mutex<Option<Errands<S>>>,
+    to_run: Mutex<Option<BackgroundTasks<S>>>,
     /// The last logged reason why clients cannot be served.
-    said: Mutex<String>,
+    last_logged: Mutex<String>,
 }
 
 /// A shard that is waiting to be loaded.
@@ -51,17 +51,17 @@ pub(crate) struct Loading<S: CoordinatorShard> {
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(crate) fn new(config: S::Config) -> CoordinatorRuntime<S> {
         let clock = Clock::start();
-        let mut nowhere = Keeper::new(config.clone(), -1);
-        nowhere.unload(clock.now());
+        let mut unloaded = Keeper::new(config.clone(), -1);
+        unloaded.unload(clock.now());
         let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
         let (behind, to_follow) = mpsc::unbounded_channel();
         let (errands, to_run) = mpsc::unbounded_channel();
-        let ways = (lines.clone(), behind.clone(), errands.clone());
+        let outputs = (lines.clone(), behind.clone(), errands.clone());
         CoordinatorRuntime {
             config: RwLock::new(config),
             clock,
             shards: RwLock::default(),
-            elsewhere: CoordinatorContext::new(-1, None, nowhere, ways),
+            not_coordinator: CoordinatorContext::new(-1, None, unloaded, outputs),
             lines,
             next_tick_ms: AtomicI64::new(i64::MAX),
             earlier: Notify::new(),
@@ -69,7 +69,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             to_follow: Mutex::new(Some(to_follow)),
             errands,
             to_run: Mutex::new(Some(to_run)),
-            said: Mutex::default(),
+            last_logged: Mutex::default(),
         }
     }
 
@@ -98,8 +98,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             return None;
         }
         let keeper = Keeper::new(self.config.read().clone(), leader_epoch);
-        let ways = (self.lines.clone(), self.behind.clone(), self.errands.clone());
-        let context = CoordinatorContext::new(index, Some(partition.clone()), keeper, ways);
+        let outputs = (self.lines.clone(), self.behind.clone(), self.errands.clone());
+        let context = CoordinatorContext::new(index, Some(partition.clone()), keeper, outputs);
         let before = shards.insert(index, context.clone());
         drop(shards);
         if let Some(before) = before {
@@ -117,7 +117,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     fn context(&self, partition: i32) -> Arc<CoordinatorContext<S>> {
-        self.shards.read().get(&partition).unwrap_or(&self.elsewhere).clone()
+        self.shards.read().get(&partition).unwrap_or(&self.not_coordinator).clone()
     }
 
     /// Submits a request to the shard of `partition`. The response may be ready immediately.
@@ -140,8 +140,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Sends the shard of `partition` an event that has no response.
-    pub(crate) fn tell(&self, partition: i32, news: impl FnOnce(&mut S, Moment)) {
-        self.with(partition, |inner, now| news(inner.keeper.shard_mut(), now));
+    pub(crate) fn tell(&self, partition: i32, event: impl FnOnce(&mut S, Moment)) {
+        self.with(partition, |inner, now| event(inner.keeper.shard_mut(), now));
     }
 
     fn with(&self, partition: i32, act: impl FnOnce(&mut Inner<S>, Moment)) {
@@ -166,9 +166,9 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Sends an event to every shard.
-    pub(crate) fn tell_all(&self, news: impl Fn(&mut S, Moment)) {
+    pub(crate) fn tell_all(&self, event: impl Fn(&mut S, Moment)) {
         for index in self.led() {
-            self.tell(index, &news);
+            self.tell(index, &event);
         }
     }
 
@@ -190,10 +190,10 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
 
     /// Returns whether `line` differs from the previous one, so that a client's retries are logged only once.
     pub(crate) fn is_news(&self, line: &str) -> bool {
-        let mut said = self.said.lock();
-        let is_news = *said != line;
+        let mut last_logged = self.last_logged.lock();
+        let is_news = *last_logged != line;
         if is_news {
-            line.clone_into(&mut said);
+            line.clone_into(&mut last_logged);
         }
         is_news
     }
@@ -204,7 +204,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Takes the receiver of the shards' background tasks. Returns `None` after the first call.
-    pub(crate) fn errands(&self) -> Option<Errands<S>> {
+    pub(crate) fn errands(&self) -> Option<BackgroundTasks<S>> {
         self.to_run.lock().take()
     }
 

@@ -56,8 +56,8 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let (goes_on, deadline) = {
                 let mut inner = context.inner.lock();
                 context.settle(&mut inner, self.clock.now());
-                inner.is_followed = inner.keeper.waits();
-                (inner.is_followed, inner.keeper.next_deadline())
+                inner.is_watched = inner.keeper.waits();
+                (inner.is_watched, inner.keeper.next_deadline())
             };
             self.schedule(deadline);
             if !goes_on {

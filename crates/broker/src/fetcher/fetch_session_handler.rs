@@ -17,12 +17,12 @@ impl FetchSessionHandler {
     }
 
     /// Returns whether the next request is a full fetch that opens a session.
-    pub(super) fn opens(&self) -> bool {
+    pub(super) fn is_full_fetch(&self) -> bool {
         self.epoch == FIRST
     }
 
     /// Advances the epoch after a response. A `session_id` of 0 means that the leader created no session.
-    pub(super) fn answered(&mut self, session_id: i32) {
+    pub(super) fn on_response(&mut self, session_id: i32) {
         if session_id == 0 {
             return self.reset();
         }
@@ -44,16 +44,16 @@ mod tests {
     #[test]
     fn a_session_goes_on_until_it_is_lost() {
         let mut session = FetchSessionHandler::default();
-        assert_eq!((session.next(), session.opens()), ((0, 0), true));
-        session.answered(99);
-        assert_eq!((session.next(), session.opens()), ((99, 1), false));
+        assert_eq!((session.next(), session.is_full_fetch()), ((0, 0), true));
+        session.on_response(99);
+        assert_eq!((session.next(), session.is_full_fetch()), ((99, 1), false));
         session.epoch = i32::MAX;
-        session.answered(99);
+        session.on_response(99);
         assert_eq!(session.next(), (99, 1), "never back to the epoch that opens");
-        session.answered(0);
-        assert!(session.opens(), "the leader keeps none");
-        session.answered(7);
+        session.on_response(0);
+        assert!(session.is_full_fetch(), "the leader keeps none");
+        session.on_response(7);
         session.reset();
-        assert_eq!((session.next(), session.opens()), ((0, 0), true));
+        assert_eq!((session.next(), session.is_full_fetch()), ((0, 0), true));
     }
 }

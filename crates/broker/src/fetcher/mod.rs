@@ -28,7 +28,7 @@ use partition_states::Key;
 use replica_fetcher::{Change, ReplicaFetcher};
 
 /// The delay that batches consecutive changes.
-const GATHER: Duration = Duration::from_millis(2);
+const BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// The owner of the replica fetcher threads.
 #[derive(Debug, Default)]
@@ -184,10 +184,10 @@ async fn follow(replicas: &Arc<ReplicaManager>, queue: &FetchQueue) {
                 known.task.abort();
                 fetching.remove(&leader);
             } else {
-                known.fetcher.tell();
+                known.fetcher.wake();
             }
         }
-        tokio::time::sleep(GATHER).await;
+        tokio::time::sleep(BATCH_DELAY).await;
     }
 }
 

@@ -15,15 +15,15 @@ use crate::partition::Question;
 pub(super) type Key = (Uuid, i32);
 
 /// The initial backoff for a partition whose leader has stale metadata.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A partition in a Fetch request, with its fetch position.
-pub(super) type Named<P> = (Key, P, Fetch);
+pub(super) type RequestEntry<P> = (Key, P, Fetch);
 
 /// The follower interface of a partition, which tests replace.
-pub(super) trait Follows {
+pub(super) trait FollowerPartition {
     /// Returns the next request for `leader`.
-    fn asks(&self, leader: i32) -> Question;
+    fn next_request(&self, leader: i32) -> Question;
     /// The topic's name.
     fn topic(&self) -> &str;
 }
@@ -33,12 +33,12 @@ pub(super) trait Follows {
 struct PartitionFetchState<P> {
     partition: P,
     /// The desired fetch position, or `None` while the partition is paused.
-    wants: Option<Fetch>,
+    desired: Option<Fetch>,
     /// The fetch position in the leader's session.
     sent: Option<Fetch>,
     is_due: bool,
     /// The number of consecutive stale-metadata errors. The partition is paused until `until`.
-    held: u32,
+    stale_errors: u32,
     until: Option<Instant>,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct PartitionStates<P> {
     fetching: usize,
 }
 
-impl<P: Follows + Clone> PartitionStates<P> {
+impl<P: FollowerPartition + Clone> PartitionStates<P> {
     pub(super) fn new(leader: i32) -> PartitionStates<P> {
         PartitionStates {
             leader,
@@ -77,15 +77,15 @@ impl<P: Follows + Clone> PartitionStates<P> {
         match self.all.get_mut(&key) {
             Some(state) => {
                 state.partition = partition;
-                (state.held, state.until) = (0, None);
+                (state.stale_errors, state.until) = (0, None);
             }
             None => {
                 let state = PartitionFetchState {
                     partition,
-                    wants: None,
+                    desired: None,
                     sent: None,
                     is_due: false,
-                    held: 0,
+                    stale_errors: 0,
                     until: None,
                 };
                 self.all.insert(key, state);
@@ -96,7 +96,7 @@ impl<P: Follows + Clone> PartitionStates<P> {
 
     /// Removes a partition.
     pub(super) fn leave(&mut self, key: Key) {
-        self.rest(key);
+        self.suspend(key);
         self.all.remove(&key);
     }
 
@@ -111,16 +111,16 @@ impl<P: Follows + Clone> PartitionStates<P> {
     }
 
     /// Pauses a partition and schedules its removal from the session.
-    fn rest(&mut self, key: Key) {
+    fn suspend(&mut self, key: Key) {
         let Some(state) = self.all.get_mut(&key) else { return };
-        self.fetching -= usize::from(state.wants.take().is_some());
+        self.fetching -= usize::from(state.desired.take().is_some());
         if state.sent.take().is_some() {
             self.forgotten.insert(key, state.partition.topic().to_owned());
         }
     }
 
     /// Re-evaluates the marked partitions. Returns the ListOffsets queries that must precede the next fetch.
-    pub(super) fn look(&mut self, now: Instant, now_ms: i64) -> Vec<(Key, P, OffsetQuery)> {
+    pub(super) fn evaluate(&mut self, now: Instant, now_ms: i64) -> Vec<(Key, P, OffsetQuery)> {
         while let Some(&Reverse((at, key))) = self.timers.peek()
             && at <= now
         {
@@ -133,13 +133,13 @@ impl<P: Follows + Clone> PartitionStates<P> {
             state.is_due = false;
             if let Some(until) = state.until.filter(|until| *until > now) {
                 self.timers.push(Reverse((until, key)));
-                self.rest(key);
+                self.suspend(key);
                 continue;
             }
-            match state.partition.asks(self.leader) {
+            match state.partition.next_request(self.leader) {
                 Question::Fetch(fetch) => {
-                    self.fetching += usize::from(state.wants.is_none());
-                    state.wants = Some(fetch);
+                    self.fetching += usize::from(state.desired.is_none());
+                    state.desired = Some(fetch);
                     if state.sent != Some(fetch) {
                         self.changed.push(key);
                     }
@@ -152,7 +152,7 @@ impl<P: Follows + Clone> PartitionStates<P> {
                 }
                 Question::Nothing => {}
             }
-            self.rest(key);
+            self.suspend(key);
         }
         offsets
     }
@@ -173,20 +173,23 @@ impl<P: Follows + Clone> PartitionStates<P> {
     }
 
     /// Returns the partitions for the next request and those to remove from the session, and marks them as
-    /// sent. With `opens`, builds a full fetch.
-    pub(super) fn ask(&mut self, opens: bool) -> (Vec<Named<P>>, Vec<(Key, String)>) {
+    /// sent. With `is_full_fetch`, builds a full fetch.
+    pub(super) fn build_request(
+        &mut self,
+        is_full_fetch: bool,
+    ) -> (Vec<RequestEntry<P>>, Vec<(Key, String)>) {
         let changed = std::mem::take(&mut self.changed);
         let mut forgotten = std::mem::take(&mut self.forgotten);
         let mut named = Vec::new();
         let mut name = |key: Key, state: &mut PartitionFetchState<P>| {
-            if let Some(fetch) = state.wants
-                && (opens || state.sent != Some(fetch))
+            if let Some(fetch) = state.desired
+                && (is_full_fetch || state.sent != Some(fetch))
             {
                 state.sent = Some(fetch);
                 named.push((key, state.partition.clone(), fetch));
             }
         };
-        if opens {
+        if is_full_fetch {
             self.all.iter_mut().for_each(|(key, state)| name(*key, state));
             return (named, Vec::new());
         }
@@ -202,28 +205,28 @@ impl<P: Follows + Clone> PartitionStates<P> {
     }
 
     /// Marks a partition in a response for re-evaluation. Returns it with the position that was sent.
-    pub(super) fn answered(&mut self, key: Key) -> Option<(P, Fetch)> {
+    pub(super) fn on_response(&mut self, key: Key) -> Option<(P, Fetch)> {
         let state = self.all.get(&key)?;
-        let answered = (state.partition.clone(), state.sent?);
+        let on_response = (state.partition.clone(), state.sent?);
         self.due(key);
-        Some(answered)
+        Some(on_response)
     }
 
     /// Clears a partition's stale-metadata backoff.
-    pub(super) fn release(&mut self, key: Key) {
+    pub(super) fn clear_backoff(&mut self, key: Key) {
         if let Some(state) = self.all.get_mut(&key) {
-            (state.held, state.until) = (0, None);
+            (state.stale_errors, state.until) = (0, None);
         }
     }
 
     /// Backs off a partition whose leader has stale metadata. Returns whether the backoff is still below
-    /// `most`, in which case the error need not be passed to the replica.
-    pub(super) fn hold(&mut self, key: Key, now: Instant, most: Duration) -> bool {
+    /// `max_backoff`, in which case the error need not be passed to the replica.
+    pub(super) fn back_off(&mut self, key: Key, now: Instant, max_backoff: Duration) -> bool {
         let Some(state) = self.all.get_mut(&key) else { return false };
-        let pause = FIRST_PAUSE * (1 << state.held.min(10));
-        (state.held, state.until) = (state.held + 1, Some(now + pause));
+        let pause = MIN_BACKOFF * (1 << state.stale_errors.min(10));
+        (state.stale_errors, state.until) = (state.stale_errors + 1, Some(now + pause));
         self.due(key);
-        pause < most
+        pause < max_backoff
     }
 
     /// Maps topic names to ids, for Fetch responses before version 13.
@@ -249,8 +252,8 @@ mod tests {
     #[derive(Clone)]
     struct Fake(Rc<Cell<Question>>);
 
-    impl Follows for Fake {
-        fn asks(&self, _: i32) -> Question {
+    impl FollowerPartition for Fake {
+        fn next_request(&self, _: i32) -> Question {
             self.0.get()
         }
         fn topic(&self) -> &str {
@@ -275,8 +278,8 @@ mod tests {
         (states, fakes)
     }
 
-    fn asked(states: &mut PartitionStates<Fake>, opens: bool) -> (Vec<i32>, Vec<i32>) {
-        let (named, forgotten) = states.ask(opens);
+    fn sent_request(states: &mut PartitionStates<Fake>, is_full_fetch: bool) -> (Vec<i32>, Vec<i32>) {
+        let (named, forgotten) = states.build_request(is_full_fetch);
         let mut named: Vec<i32> = named.iter().map(|(key, ..)| key.1).collect();
         let mut forgotten: Vec<i32> = forgotten.iter().map(|(key, _)| key.1).collect();
         named.sort_unstable();
@@ -285,77 +288,77 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_asked_again() {
+    fn only_changed_partitions_are_sent_again() {
         let (mut states, fakes) = three();
         let now = Instant::now();
-        assert!(states.look(now, 0).is_empty());
-        assert_eq!((asked(&mut states, true), states.fetching()), ((vec![0, 1, 2], vec![]), 3));
+        assert!(states.evaluate(now, 0).is_empty());
+        assert_eq!((sent_request(&mut states, true), states.fetching()), ((vec![0, 1, 2], vec![]), 3));
         // Both get a response, but only one advances.
         fakes[1].0.set(at(9));
-        assert!(states.answered(key(1)).is_some_and(|(_, fetch)| fetch.offset == 1));
-        assert!(states.answered(key(2)).is_some());
+        assert!(states.on_response(key(1)).is_some_and(|(_, fetch)| fetch.offset == 1));
+        assert!(states.on_response(key(2)).is_some());
         // This one was not marked for re-evaluation.
         fakes[0].0.set(at(5));
-        states.look(now, 0);
-        assert_eq!(asked(&mut states, false), (vec![1], vec![]));
-        states.look(now, 0);
-        assert_eq!(asked(&mut states, false), (vec![], vec![]));
+        states.evaluate(now, 0);
+        assert_eq!(sent_request(&mut states, false), (vec![1], vec![]));
+        states.evaluate(now, 0);
+        assert_eq!(sent_request(&mut states, false), (vec![], vec![]));
         states.join(key(0), fakes[0].clone());
-        states.look(now, 0);
-        assert_eq!(asked(&mut states, false), (vec![0], vec![]));
+        states.evaluate(now, 0);
+        assert_eq!(sent_request(&mut states, false), (vec![0], vec![]));
         states.leave(key(2));
-        states.look(now, 0);
-        assert_eq!((asked(&mut states, false), states.fetching()), ((vec![], vec![2]), 2));
-        assert!(states.answered(key(2)).is_none());
+        states.evaluate(now, 0);
+        assert_eq!((sent_request(&mut states, false), states.fetching()), ((vec![], vec![2]), 2));
+        assert!(states.on_response(key(2)).is_none());
         // The leader forgot the session.
         states.session_lost();
-        assert!(states.answered(key(1)).is_none(), "of that session");
-        assert_eq!(asked(&mut states, true), (vec![0, 1], vec![]));
+        assert!(states.on_response(key(1)).is_none(), "of that session");
+        assert_eq!(sent_request(&mut states, true), (vec![0, 1], vec![]));
     }
 
     #[test]
     fn a_partition_that_pauses_leaves_the_session_and_comes_back() {
         let (mut states, fakes) = three();
         let now = Instant::now();
-        states.look(now, 0);
-        asked(&mut states, true);
-        assert!(states.hold(key(0), now, Duration::from_secs(1)));
+        states.evaluate(now, 0);
+        sent_request(&mut states, true);
+        assert!(states.back_off(key(0), now, Duration::from_secs(1)));
         fakes[1].0.set(Question::Wait { until_ms: 30 });
         states.due(key(1));
         assert!(!states.has_forgotten());
-        states.look(now, 0);
+        states.evaluate(now, 0);
         assert!(states.has_forgotten(), "worth a request, even if nothing else is fetched");
-        assert_eq!((asked(&mut states, false), states.fetching()), ((vec![], vec![0, 1]), 1));
+        assert_eq!((sent_request(&mut states, false), states.fetching()), ((vec![], vec![0, 1]), 1));
         assert!(!states.has_forgotten());
         let first = states.next_timer().unwrap();
-        assert_eq!(first, now + FIRST_PAUSE);
-        states.look(first, 20);
-        assert_eq!(asked(&mut states, false), (vec![0], vec![]));
+        assert_eq!(first, now + MIN_BACKOFF);
+        states.evaluate(first, 20);
+        assert_eq!(sent_request(&mut states, false), (vec![0], vec![]));
         fakes[1].0.set(at(1));
-        states.look(now + Duration::from_millis(30), 30);
-        assert_eq!((asked(&mut states, false), states.fetching()), ((vec![1], vec![]), 3));
+        states.evaluate(now + Duration::from_millis(30), 30);
+        assert_eq!((sent_request(&mut states, false), states.fetching()), ((vec![1], vec![]), 3));
         // Removed and added again between two requests: it is sent, not forgotten.
-        assert!(states.hold(key(2), now, Duration::from_secs(1)));
-        states.look(now, 0);
-        states.look(now + Duration::from_secs(1), 1000);
-        assert_eq!(asked(&mut states, false), (vec![2], vec![]));
+        assert!(states.back_off(key(2), now, Duration::from_secs(1)));
+        states.evaluate(now, 0);
+        states.evaluate(now + Duration::from_secs(1), 1000);
+        assert_eq!(sent_request(&mut states, false), (vec![2], vec![]));
         // The backoff grows until the error is passed to the replica.
         for _ in 0..5 {
-            assert!(states.hold(key(2), now, Duration::from_secs(1)));
+            assert!(states.back_off(key(2), now, Duration::from_secs(1)));
         }
-        assert!(!states.hold(key(2), now, Duration::from_secs(1)));
-        states.release(key(2));
-        assert!(states.hold(key(2), now, Duration::from_secs(1)));
+        assert!(!states.back_off(key(2), now, Duration::from_secs(1)));
+        states.clear_backoff(key(2));
+        assert!(states.back_off(key(2), now, Duration::from_secs(1)));
     }
 
     #[test]
-    fn questions_for_offsets_go_before_fetches() {
+    fn offset_queries_precede_fetches() {
         let (mut states, fakes) = three();
         let query = OffsetQuery { leader_epoch: 1, which: ottla_replication::follower::LeaderOffset::Latest };
         fakes[1].0.set(Question::Offset(query));
-        let offsets = states.look(Instant::now(), 0);
+        let offsets = states.evaluate(Instant::now(), 0);
         assert_eq!(offsets.len(), 1);
         assert_eq!((offsets[0].0, states.fetching()), (key(1), 2));
-        assert_eq!(asked(&mut states, true), (vec![0, 2], vec![]));
+        assert_eq!(sent_request(&mut states, true), (vec![0, 2], vec![]));
     }
 }

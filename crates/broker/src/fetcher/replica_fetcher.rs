@@ -22,21 +22,21 @@ use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 use super::fetch_session_handler::FetchSessionHandler;
-use super::partition_states::{Follows, Key, PartitionStates};
+use super::partition_states::{FollowerPartition, Key, PartitionStates};
 use crate::config::connections;
 use crate::partition::ReplicaManager;
 use crate::partition::{Partition, Question};
 
 /// The first Fetch version that carries the follower's broker epoch (KIP-903).
-const STATE_FROM: i16 = 15;
+const REPLICA_STATE_VERSION: i16 = 15;
 /// The initial backoff after a failure. It doubles up to `replica.fetch.backoff.ms`.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
 /// How long to wait for a change when there is nothing to fetch.
 const IDLE: Duration = Duration::from_secs(3600);
 /// Up to this many partitions, a new one interrupts the fetch in flight: the fetcher reconnects and sends a
 /// full fetch. With more, that costs more than it saves, so the new partition waits for up to
 /// `replica.fetch.wait.max.ms`.
-const FEW: usize = 2_000;
+const MAX_PARTITIONS_TO_RECONNECT: usize = 2_000;
 
 /// A change to a fetcher's set of partitions.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl ReplicaFetcher {
         }
     }
 
-    /// Queues a change. Call [`ReplicaFetcher::tell`] after the last one.
+    /// Queues a change. Call [`ReplicaFetcher::wake`] after the last one.
     pub(super) fn put(&self, change: Change, is_urgent: bool) {
         self.changes.lock().push(change);
         if is_urgent {
@@ -76,11 +76,11 @@ impl ReplicaFetcher {
     }
 
     /// Wakes the fetcher task to apply the queued changes.
-    pub(super) fn tell(&self) {
+    pub(super) fn wake(&self) {
         self.changed.notify_one();
     }
 
-    fn settle(&self, states: &mut PartitionStates<Arc<Partition>>) {
+    fn apply_changes(&self, states: &mut PartitionStates<Arc<Partition>>) {
         self.is_urgent.store(false, Ordering::Release);
         for change in std::mem::take(&mut *self.changes.lock()) {
             match change {
@@ -91,8 +91,8 @@ impl ReplicaFetcher {
     }
 }
 
-impl Follows for Arc<Partition> {
-    fn asks(&self, leader: i32) -> Question {
+impl FollowerPartition for Arc<Partition> {
+    fn next_request(&self, leader: i32) -> Question {
         match self.following() {
             Some((followed, _)) if followed == leader => self.question(),
             _ => Question::Nothing,
@@ -107,11 +107,11 @@ impl Follows for Arc<Partition> {
 /// Fetches until it is aborted.
 pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetcher>) {
     let mut states = PartitionStates::new(fetcher.leader);
-    let mut pause = FIRST_PAUSE;
+    let mut pause = MIN_BACKOFF;
     let mut is_down = false;
     let mut failures = 0;
     loop {
-        let most = Duration::from_millis(replicas.brokers().fetch_backoff_ms().max(1) as u64);
+        let max_backoff = Duration::from_millis(replicas.brokers().fetch_backoff_ms().max(1) as u64);
         let connection = match connect(&replicas, fetcher.leader, failures).await {
             Ok(connection) => connection,
             Err(why) => {
@@ -121,7 +121,7 @@ pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetch
                 is_down = true;
                 failures += 1;
                 sleep(pause).await;
-                pause = (pause * 2).min(most);
+                pause = (pause * 2).min(max_backoff);
                 continue;
             }
         };
@@ -133,14 +133,14 @@ pub(super) async fn run(replicas: Arc<ReplicaManager>, fetcher: Arc<ReplicaFetch
         match fetch_from(&replicas, &fetcher, &connection, &mut states).await {
             Ended::Changed => {}
             Ended::Failed(why) => {
-                if pause == FIRST_PAUSE {
+                if pause == MIN_BACKOFF {
                     warn!("[ReplicaFetcher leaderId={}] fetch failed, reconnecting: {why}", fetcher.leader);
                 }
                 sleep(pause).await;
             }
         }
         connection.close();
-        pause = if began.elapsed() > most { FIRST_PAUSE } else { (pause * 2).min(most) };
+        pause = if began.elapsed() > max_backoff { MIN_BACKOFF } else { (pause * 2).min(max_backoff) };
     }
 }
 
@@ -173,27 +173,27 @@ async fn fetch_from(
     states.session_lost();
     let config = replicas.config();
     let socket_timeout = Duration::from_millis(config.replication.socket_timeout_ms.max(1) as u64);
-    let most = Duration::from_millis(replicas.brokers().fetch_backoff_ms().max(1) as u64);
+    let max_backoff = Duration::from_millis(replicas.brokers().fetch_backoff_ms().max(1) as u64);
     let version = match connection.version_of::<FetchRequest>() {
         Ok(version) => version,
         Err(error) => return Ended::Failed(error.to_string()),
     };
     loop {
-        fetcher.settle(states);
-        let offsets = states.look(Instant::now(), replicas.brokers().now_ms());
+        fetcher.apply_changes(states);
+        let offsets = states.evaluate(Instant::now(), replicas.brokers().now_ms());
         if !offsets.is_empty() {
             for (key, partition, query) in offsets {
                 // Re-evaluate whatever the outcome, so that a broken connection does not lose the query.
                 states.due(key);
-                if let Err(why) = ask_offset(replicas, connection, &partition, query).await {
+                if let Err(why) = list_offset(replicas, connection, &partition, query).await {
                     return Ended::Failed(why);
                 }
             }
             continue;
         }
         // Send removals even with nothing to fetch, or the leader keeps waiting for this follower.
-        let has_word = !session.opens() && states.has_forgotten();
-        if states.fetching() == 0 && !has_word {
+        let has_removals = !session.is_full_fetch() && states.has_forgotten();
+        if states.fetching() == 0 && !has_removals {
             let until = states.next_timer().unwrap_or_else(|| Instant::now() + IDLE);
             let _ = timeout_at(until, fetcher.changed.notified()).await;
             continue;
@@ -206,7 +206,7 @@ async fn fetch_from(
                 response = &mut answer => break response,
                 () = fetcher.changed.notified() => {
                     // The leader handles requests in order, so a new partition would wait behind this fetch.
-                    if fetcher.is_urgent.load(Ordering::Acquire) && states.fetching() <= FEW {
+                    if fetcher.is_urgent.load(Ordering::Acquire) && states.fetching() <= MAX_PARTITIONS_TO_RECONNECT {
                         return Ended::Changed;
                     }
                 }
@@ -214,7 +214,7 @@ async fn fetch_from(
         };
         match response {
             Ok(response) => {
-                if let Err(why) = take(&mut session, states, response, most) {
+                if let Err(why) = handle_response(&mut session, states, response, max_backoff) {
                     debug!("[ReplicaFetcher leaderId={}] {why}", fetcher.leader);
                 }
             }
@@ -232,7 +232,7 @@ fn request(
     let config = replicas.config();
     let replication = &config.replication;
     let (session_id, session_epoch) = session.next();
-    let (named, forgotten) = states.ask(session.opens());
+    let (named, forgotten) = states.build_request(session.is_full_fetch());
     let mut topics: HashMap<Uuid, FetchTopic> = HashMap::new();
     for ((topic_id, index), partition, fetch) in named {
         let topic = topics.entry(topic_id).or_insert_with(|| FetchTopic {
@@ -258,7 +258,7 @@ fn request(
     }
     let state =
         ReplicaState { replica_id: replicas.node_id(), replica_epoch: replicas.life().broker_epoch() };
-    let (replica_id, replica_state) = match version >= STATE_FROM {
+    let (replica_id, replica_state) = match version >= REPLICA_STATE_VERSION {
         true => (-1, state),
         false => (state.replica_id, ReplicaState::default()),
     };
@@ -276,11 +276,11 @@ fn request(
     }
 }
 
-fn take(
+fn handle_response(
     session: &mut FetchSessionHandler,
     states: &mut PartitionStates<Arc<Partition>>,
     response: FetchResponse,
-    most: Duration,
+    max_backoff: Duration,
 ) -> Result<(), String> {
     if response.error_code != 0 {
         session.reset();
@@ -288,7 +288,7 @@ fn take(
         let error = ErrorCode::from_i16(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         return Err(format!("lost the fetch session: {}", error.name()));
     }
-    session.answered(response.session_id);
+    session.on_response(response.session_id);
     // Responses before version 13 identify topics by name.
     let by_name = response.responses.iter().any(|topic| topic.topic_id.is_nil());
     let ids: HashMap<String, Uuid> = match by_name {
@@ -301,24 +301,29 @@ fn take(
             false => topic.topic_id,
         };
         for data in &topic.partitions {
-            take_one(states, (id, data.partition_index), data, most);
+            handle_partition_response(states, (id, data.partition_index), data, max_backoff);
         }
     }
-    if session.opens() {
+    if session.is_full_fetch() {
         // The leader created no session, so the next request is a full fetch again.
         states.session_lost();
     }
     Ok(())
 }
 
-fn take_one(states: &mut PartitionStates<Arc<Partition>>, key: Key, data: &PartitionData, most: Duration) {
-    let Some((partition, asked)) = states.answered(key) else { return };
+fn handle_partition_response(
+    states: &mut PartitionStates<Arc<Partition>>,
+    key: Key,
+    data: &PartitionData,
+    max_backoff: Duration,
+) {
+    let Some((partition, sent_request)) = states.on_response(key) else { return };
     let error = match data.error_code {
         0 => None,
         code => Some(ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError)),
     };
     // These errors are transient while the leader's metadata lags behind ours.
-    let is_early = matches!(
+    let is_leader_stale = matches!(
         error,
         Some(
             ErrorCode::UnknownTopicId
@@ -327,11 +332,11 @@ fn take_one(states: &mut PartitionStates<Arc<Partition>>, key: Key, data: &Parti
                 | ErrorCode::UnknownLeaderEpoch
         )
     );
-    if is_early && states.hold(key, Instant::now(), most) {
+    if is_leader_stale && states.back_off(key, Instant::now(), max_backoff) {
         return;
     }
-    if !is_early {
-        states.release(key);
+    if !is_leader_stale {
+        states.clear_backoff(key);
     }
     let answer = match error {
         Some(error) => Err(error),
@@ -348,17 +353,17 @@ fn take_one(states: &mut PartitionStates<Arc<Partition>>, key: Key, data: &Parti
             log_start: data.log_start_offset,
         }),
     };
-    partition.fetched(&asked, answer);
+    partition.fetched(&sent_request, answer);
 }
 
 /// Queries the leader's log start or end offset with ListOffsets.
-async fn ask_offset(
+async fn list_offset(
     replicas: &ReplicaManager,
     connection: &Connection,
     partition: &Arc<Partition>,
     query: OffsetQuery,
 ) -> Result<(), String> {
-    let asked = ListOffsetsPartition {
+    let sent_request = ListOffsetsPartition {
         partition_index: partition.index(),
         current_leader_epoch: query.leader_epoch,
         timestamp: match query.which {
@@ -366,7 +371,7 @@ async fn ask_offset(
             LeaderOffset::Earliest => -2,
         },
     };
-    let topic = ListOffsetsTopic { name: partition.topic().to_owned(), partitions: vec![asked] };
+    let topic = ListOffsetsTopic { name: partition.topic().to_owned(), partitions: vec![sent_request] };
     let request =
         ListOffsetsRequest { replica_id: replicas.node_id(), topics: vec![topic], ..Default::default() };
     let response = connection.call(&request).await.map_err(|error| error.to_string())?;
@@ -376,6 +381,6 @@ async fn ask_offset(
         Some(found) => Err(ErrorCode::from_i16(found.error_code).unwrap_or(ErrorCode::UnknownServerError)),
         None => Err(ErrorCode::UnknownServerError),
     };
-    partition.offset_answered(&query, answer);
+    partition.on_list_offsets_response(&query, answer);
     Ok(())
 }

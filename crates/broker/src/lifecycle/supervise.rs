@@ -12,13 +12,13 @@ use crate::lifecycle::Lifecycle;
 /// A guard that fails the node if it is dropped during a panic.
 pub(crate) struct Supervised {
     life: Weak<Lifecycle>,
-    what: &'static str,
+    name: &'static str,
 }
 
 impl Supervised {
     /// Creates the guard for the thread or task with this name. Keep it for as long as that runs.
-    pub(crate) fn new(life: &Arc<Lifecycle>, what: &'static str) -> Supervised {
-        Supervised { life: Arc::downgrade(life), what }
+    pub(crate) fn new(life: &Arc<Lifecycle>, name: &'static str) -> Supervised {
+        Supervised { life: Arc::downgrade(life), name }
     }
 }
 
@@ -27,25 +27,25 @@ impl Drop for Supervised {
         if std::thread::panicking()
             && let Some(life) = self.life.upgrade()
         {
-            life.fail(&format!("the {} panicked", self.what));
+            life.fail(&format!("the {} panicked", self.name));
         }
     }
 }
 
-/// Panics if the process was started with `OTTLA_TEST_PANIC=<what>`, so that the panic policy can be tested in the shipped
+/// Panics if the process was started with `OTTLA_TEST_PANIC=<name>`, so that the panic policy can be tested in the shipped
 /// program. Neither a request nor a configuration key can trigger it.
-pub(crate) fn panic_if_requested(what: &str) {
+pub(crate) fn panic_if_requested(name: &str) {
     static REQUESTED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("OTTLA_TEST_PANIC").ok());
-    assert!(REQUESTED.as_deref() != Some(what), "OTTLA_TEST_PANIC={what} is set");
+    assert!(REQUESTED.as_deref() != Some(name), "OTTLA_TEST_PANIC={name} is set");
 }
 
 /// Spawns a task whose panic fails the node.
 pub(crate) fn spawn(
     life: &Arc<Lifecycle>,
-    what: &'static str,
+    name: &'static str,
     work: impl Future<Output = ()> + Send + 'static,
 ) {
-    let supervised = Supervised::new(life, what);
+    let supervised = Supervised::new(life, name);
     tokio::spawn(async move {
         let _supervised = supervised;
         work.await;
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_after_the_node_is_gone_is_nobodys() {
+    fn a_panic_after_the_node_is_dropped_is_ignored() {
         let life = Arc::new(Lifecycle::default());
         let supervised = Supervised::new(&life, "replica fetcher");
         drop(life);

@@ -24,18 +24,18 @@ const RELEASE_MS: u64 = 60_000;
 const BUDGET_MS: u64 = 10_000;
 
 /// A periodic job.
-struct Round {
+struct PeriodicJob {
     every_ms: u64,
     next: Instant,
     job: fn(&Arc<ReplicaManager>),
     /// Whether the job is queued or running.
-    under_way: Arc<AtomicBool>,
+    is_running: Arc<AtomicBool>,
 }
 
 /// Clears a job's running flag on drop.
-struct UnderWay(Arc<AtomicBool>);
+struct RunningGuard(Arc<AtomicBool>);
 
-impl Drop for UnderWay {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Release);
     }
@@ -48,7 +48,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
     let millis = |ms: i64| u64::try_from(ms).unwrap_or(1).max(1);
     let flush_every = millis(log.flush_scheduler_interval_ms.min(i64::from(i32::MAX)));
     let start = Instant::now();
-    let mut rounds: Vec<Round> = [
+    let mut rounds: Vec<PeriodicJob> = [
         (millis(log.retention_check_interval_ms), retention as fn(&Arc<ReplicaManager>)),
         (millis(log.high_watermark_checkpoint_interval_ms), high_watermarks),
         (millis(log.recovery_point_checkpoint_interval_ms.into()), recovery_points),
@@ -62,7 +62,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
     .into_iter()
     .map(|(every_ms, job)| {
         let next = start + Duration::from_millis(every_ms);
-        Round { every_ms, next, job, under_way: Arc::default() }
+        PeriodicJob { every_ms, next, job, is_running: Arc::default() }
     })
     .collect();
     loop {
@@ -72,12 +72,13 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>) {
         for round in rounds.iter_mut().filter(|r| r.next <= now) {
             round.next = now + Duration::from_millis(round.every_ms);
             // Skip this turn if the previous run has not finished.
-            if round.under_way.swap(true, Ordering::AcqRel) {
+            if round.is_running.swap(true, Ordering::AcqRel) {
                 continue;
             }
-            let (runner, job, under_way) = (replicas.clone(), round.job, UnderWay(round.under_way.clone()));
+            let (runner, job, is_running) =
+                (replicas.clone(), round.job, RunningGuard(round.is_running.clone()));
             replicas.disk().run(move || {
-                let _under_way = under_way;
+                let _running = is_running;
                 job(&runner);
             });
         }

@@ -3,4 +3,4 @@
 pub(crate) mod budget;
 pub(crate) mod cleaner;
 pub(crate) mod housekeeping;
-pub(crate) mod pace;
+pub(crate) mod throttler;

@@ -22,12 +22,7 @@ pub(crate) struct Coordinators {
 
 impl Coordinators {
     /// Handles a new leader epoch on this node, and loads the partition's coordinator shard if it has one.
-    pub(super) fn begin_to_lead(
-        &self,
-        partition: &Arc<Partition>,
-        local: &LocalPartition,
-        leader_epoch: i32,
-    ) {
+    pub(super) fn on_election(&self, partition: &Arc<Partition>, local: &LocalPartition, leader_epoch: i32) {
         // Another broker may have led it and delivered records meanwhile, so reload the share partition
         // state.
         self.share.partition_left(local.topic_id, local.index);

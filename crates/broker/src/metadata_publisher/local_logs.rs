@@ -11,7 +11,7 @@ use tracing::{error, warn};
 
 use crate::controller::ControllerHost;
 use crate::lifecycle::clock::wall_ms;
-use crate::movers::Movers;
+use crate::movers::LogDirMover;
 use crate::partition::{OpenError, Partition, Relocation, ReplicaManager};
 use crate::storage::dirs::place;
 use crate::storage::disk_pool::in_parallel;
@@ -20,13 +20,13 @@ use crate::storage::disk_pool::in_parallel;
 #[derive(Clone)]
 pub(crate) struct LocalLogs {
     pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) movers: Arc<Movers>,
+    pub(crate) movers: Arc<LogDirMover>,
     pub(crate) controller: Arc<ControllerHost>,
 }
 
 impl LocalLogs {
     /// Calls `act` for each partition and role, first opening or creating its log if necessary.
-    pub(super) fn at_hand(
+    pub(super) fn open_and_apply(
         &self,
         image: &Arc<Image>,
         locals: Vec<(LocalPartition, LocalRole)>,
@@ -57,9 +57,11 @@ impl LocalLogs {
         for (local, role, config) in fresh {
             let replica = (&local.topic, local.index);
             let assigned = local.partition.directory(self.replicas.node_id());
-            let wished =
-                self.replicas.take_wish(&local.topic, local.index).map(|dir| self.replicas.dirs()[dir].id());
-            let assigned = wished.or(assigned);
+            let preferred = self
+                .replicas
+                .take_preferred_dir(&local.topic, local.index)
+                .map(|dir| self.replicas.dirs()[dir].id());
+            let assigned = preferred.or(assigned);
             match place(self.replicas.dirs(), self.replicas.has_offline_dir(), replica, assigned, &held) {
                 Some(dir) => {
                     held[dir] += 1;

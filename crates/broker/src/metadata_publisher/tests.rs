@@ -57,7 +57,7 @@ fn led_by(incarnation_id: Uuid, topic_id: Uuid, leader_epoch: i32) -> Delta {
 /// The log may have lost records of the earlier incarnation. Leading in the same epoch would claim that it
 /// has them all.
 #[test]
-fn what_a_former_life_led_is_opened_and_not_led() {
+fn a_partition_led_by_an_earlier_incarnation_is_opened_but_not_led() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
     let (services, publisher) = (node.services(), node.publisher());
@@ -73,7 +73,7 @@ fn what_a_former_life_led_is_opened_and_not_led() {
 
 /// Another broker may have led it between the two epochs, and members may have acknowledged records there.
 #[test]
-fn who_leads_again_reads_anew_what_share_groups_did() {
+fn a_reelected_leader_reloads_share_partition_state() {
     let dir = tempfile::tempdir().unwrap();
     let node = alone(dir.path());
     let (services, publisher) = (node.services(), node.publisher());

@@ -43,21 +43,21 @@ pub(crate) struct TopicTraffic {
 /// The traffic counters of all topics. A topic's counters live as long as any of its partitions is on this
 /// node.
 #[derive(Debug, Default)]
-pub(crate) struct TrafficBook(Mutex<HashMap<Uuid, Weak<TopicTraffic>, RandomState>>);
+pub(crate) struct TopicTrafficRegistry(Mutex<HashMap<Uuid, Weak<TopicTraffic>, RandomState>>);
 
-impl TrafficBook {
+impl TopicTrafficRegistry {
     /// Returns a topic's counters, creating them if necessary.
     pub(crate) fn of(&self, topic_id: Uuid) -> Arc<TopicTraffic> {
-        let mut book = self.0.lock();
-        if let Some(traffic) = book.get(&topic_id).and_then(Weak::upgrade) {
+        let mut topics = self.0.lock();
+        if let Some(traffic) = topics.get(&topic_id).and_then(Weak::upgrade) {
             return traffic;
         }
         // Purge deleted topics only when the map would otherwise grow.
-        if book.len() == book.capacity() {
-            book.retain(|_, traffic| traffic.strong_count() > 0);
+        if topics.len() == topics.capacity() {
+            topics.retain(|_, traffic| traffic.strong_count() > 0);
         }
         let traffic = Arc::new(TopicTraffic::default());
-        book.insert(topic_id, Arc::downgrade(&traffic));
+        topics.insert(topic_id, Arc::downgrade(&traffic));
         traffic
     }
 }
@@ -93,24 +93,24 @@ mod tests {
 
     #[test]
     fn a_topic_counts_on_while_one_of_its_partitions_is_here() {
-        let (book, id) = (TrafficBook::default(), Uuid::from_u128(1));
-        let first = book.of(id);
+        let (topics, id) = (TopicTrafficRegistry::default(), Uuid::from_u128(1));
+        let first = topics.of(id);
         first.bytes_in.add(5);
-        let second = book.of(id);
+        let second = topics.of(id);
         drop(first);
         second.bytes_in.add(2);
-        assert_eq!(book.of(id).bytes_in.get(), 7);
+        assert_eq!(topics.of(id).bytes_in.get(), 7);
         drop(second);
-        assert_eq!(book.of(id).bytes_in.get(), 0, "it was gone in between");
+        assert_eq!(topics.of(id).bytes_in.get(), 0, "it was gone in between");
     }
 
     #[test]
-    fn topics_that_are_gone_do_not_stay_in_the_book() {
-        let book = TrafficBook::default();
+    fn deleted_topics_are_purged_from_the_registry() {
+        let topics = TopicTrafficRegistry::default();
         for id in 0..10_000 {
-            drop(book.of(Uuid::from_u128(id)));
+            drop(topics.of(Uuid::from_u128(id)));
         }
-        assert!(book.0.lock().len() < 100, "{}", book.0.lock().len());
+        assert!(topics.0.lock().len() < 100, "{}", topics.0.lock().len());
     }
 
     #[test]

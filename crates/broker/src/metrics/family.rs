@@ -2,7 +2,7 @@
 
 /// The Prometheus type of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FigureKind {
+pub enum MetricType {
     /// A value that only increases, until the node restarts.
     Counter,
     /// A value that can rise and fall.
@@ -17,15 +17,15 @@ pub struct Family {
     /// A one-line description.
     pub help: &'static str,
     /// The metric type.
-    pub kind: FigureKind,
+    pub kind: MetricType,
 }
 
 pub(crate) const fn gauge(name: &'static str, help: &'static str) -> Family {
-    Family { name, help, kind: FigureKind::Gauge }
+    Family { name, help, kind: MetricType::Gauge }
 }
 
 pub(crate) const fn counter(name: &'static str, help: &'static str) -> Family {
-    Family { name, help, kind: FigureKind::Counter }
+    Family { name, help, kind: MetricType::Counter }
 }
 
 /// A callback that receives one sample: its family, labels and value. The samples of a family are
@@ -33,6 +33,6 @@ pub(crate) const fn counter(name: &'static str, help: &'static str) -> Family {
 pub type Tell<'a> = dyn FnMut(&Family, &[(&str, &str)], f64) + 'a;
 
 /// Converts a boolean to a gauge value of 1 or 0.
-pub(crate) fn yes(is_so: bool) -> f64 {
-    f64::from(u8::from(is_so))
+pub(crate) fn bool_gauge(value: bool) -> f64 {
+    f64::from(u8::from(value))
 }

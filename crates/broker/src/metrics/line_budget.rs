@@ -26,11 +26,11 @@ struct State {
 
 /// A permit to write one line. Append its `Display` output to the line to report the suppressed ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Leave {
+pub(crate) struct LinePermit {
     left_out: u64,
 }
 
-impl fmt::Display for Leave {
+impl fmt::Display for LinePermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.left_out {
             0 => Ok(()),
@@ -63,7 +63,7 @@ impl LineBudget {
     }
 
     /// Returns a permit for one line, or `None` if the line must be suppressed.
-    pub(crate) fn spend(&self, now_ms: i64) -> Option<Leave> {
+    pub(crate) fn spend(&self, now_ms: i64) -> Option<LinePermit> {
         let mut state = self.state.lock();
         // Restart the refill if the clock went backwards.
         if state.filled_ms == i64::MIN || now_ms < state.filled_ms {
@@ -77,7 +77,7 @@ impl LineBudget {
         match state.left.checked_sub(1) {
             Some(left) => {
                 state.left = left;
-                Some(Leave { left_out: std::mem::take(&mut state.left_out) })
+                Some(LinePermit { left_out: std::mem::take(&mut state.left_out) })
             }
             None => {
                 state.left_out += 1;

@@ -4,6 +4,6 @@ mod count;
 mod family;
 pub(crate) mod line_budget;
 
-pub(crate) use count::{Count, Requests, TopicTraffic, TrafficBook};
-pub use family::{Family, FigureKind, Tell};
-pub(crate) use family::{counter, gauge, yes};
+pub(crate) use count::{Count, Requests, TopicTraffic, TopicTrafficRegistry};
+pub use family::{Family, MetricType, Tell};
+pub(crate) use family::{bool_gauge, counter, gauge};

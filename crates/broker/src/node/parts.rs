@@ -4,9 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use ottla_config::NodeConfig;
 
-use crate::config::connections::Ways;
+use crate::config::connections::OutboundSecurity;
 use crate::config::dynamic::DynamicConfig;
-use crate::controller::isr;
+use crate::controller::alter_partition;
 use crate::controller::producer_ids::ProducerIdManager;
 use crate::coordinator::{
     GroupCoordinator, InterBrokerChannel, TransactionCoordinator, TransactionMarkerWriter,
@@ -28,7 +28,7 @@ use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
 use crate::share::{self, Persister, ShareCoordinator, SharePartitionManager};
 use crate::start_error::StartError;
-use crate::storage::dirs::{Dirs, Volumes};
+use crate::storage::dirs::{Dirs, DiskMonitor};
 use crate::storage::disk_pool::DiskPool;
 use crate::telemetry::ClientTelemetry;
 
@@ -40,14 +40,14 @@ const DISK_THREADS: usize = 2;
 /// Constructs the node's components.
 pub(super) fn services(
     config: NodeConfig,
-    ways: Ways,
+    ways: OutboundSecurity,
     life: Lifecycle,
     dirs: &Dirs,
     sockets: &[Accepting],
 ) -> Result<Services, StartError> {
     let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
     let disk = DiskPool::start(DISK_THREADS, &life).map_err(StartError::Thread)?;
-    let volumes = Volumes::new(dirs, &config);
+    let volumes = DiskMonitor::new(dirs, &config);
     let dynamic = Arc::new(DynamicConfig::new(config, ways.clone()));
     let replicas = ReplicaManager::new(dynamic.clone(), metadata.clone(), life.clone(), dirs, disk);
     let file = dynamic.file();
@@ -145,14 +145,14 @@ pub(super) fn run_broker(services: &Arc<Services>) {
     supervise::spawn(life, "marker writer", markers.run());
     supervise::spawn(life, "housekeeper", housekeeping::run(replicas.clone()));
     services.cleaners.start(replicas);
-    let beating = controller.clone();
-    supervise::spawn(life, "heartbeat task", async move { beating.live().await });
-    let asking = services.clone();
+    let heartbeater = controller.clone();
+    supervise::spawn(life, "heartbeat task", async move { heartbeater.run_heartbeats().await });
+    let prefetcher = services.clone();
     supervise::spawn(life, "producer id task", async move {
-        asking.producer_ids.prepare(asking.controller()).await;
+        prefetcher.producer_ids.prepare(prefetcher.controller()).await;
     });
-    supervise::spawn(life, "ISR task", isr::run(replicas.clone(), controller.clone()));
-    supervise::spawn(life, "ISR watch", isr::watch(replicas.clone()));
+    supervise::spawn(life, "ISR task", alter_partition::run(replicas.clone(), controller.clone()));
+    supervise::spawn(life, "ISR watch", alter_partition::watch(replicas.clone()));
     if let Err(error) = services.fetchers.start(replicas) {
         life.fail(&format!("the replica fetchers cannot start: {error}"));
     }

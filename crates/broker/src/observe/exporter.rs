@@ -1,43 +1,43 @@
 //! Cluster-wide metrics with the names of kafka_exporter. Its dashboards query a single instance, so every
-//! node reports them from its metadata. Offsets, which only leaders know, are in [`super::figures`].
+//! node reports them from its metadata. Offsets, which only leaders know, are in [`super::metrics`].
 
 use std::net::Ipv6Addr;
 
 use ottla_metadata::Image;
 use ottla_metadata::image::{Endpoint, Partition};
 
-use super::figures::MOST_PARTITIONS;
-use crate::metrics::{Family, Tell, gauge, yes};
+use super::metrics::MAX_PARTITIONS;
+use crate::metrics::{Family, Tell, bool_gauge, gauge};
 use crate::services::Services;
 
 impl Services {
-    /// Reports the cluster's brokers, topics and partitions. Above [`MOST_PARTITIONS`], reports only the
+    /// Reports the cluster's brokers, topics and partitions. Above [`MAX_PARTITIONS`], reports only the
     /// partitions that this node leads.
-    pub(super) fn tell_cluster(&self, image: &Image, tell: &mut Tell<'_>) {
+    pub(super) fn report_cluster(&self, image: &Image, sink: &mut Tell<'_>) {
         const BROKERS: Family = gauge("kafka_brokers", "Number of Brokers in the Kafka Cluster.");
         const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");
         const PARTITIONS: Family = gauge("kafka_topic_partitions", "Number of partitions for this Topic");
         let listeners = &self.config.file().listeners;
         let for_clients = self.life.bound().iter().find(|(name, _)| !listeners.is_controller(name));
         let serving = || image.brokers.values().filter(|broker| !broker.fenced);
-        tell(&BROKERS, &[], serving().count() as f64);
+        sink(&BROKERS, &[], serving().count() as f64);
         for broker in serving() {
             let named = for_clients.and_then(|(name, _)| broker.endpoint(name));
             let address = named.or(broker.endpoints.first()).map(address).unwrap_or_default();
-            tell(&INFO, &[("id", &broker.id.to_string()), ("address", &address)], 1.0);
+            sink(&INFO, &[("id", &broker.id.to_string()), ("address", &address)], 1.0);
         }
-        if image.topics.len() <= MOST_PARTITIONS {
+        if image.topics.len() <= MAX_PARTITIONS {
             for topic in image.topics.iter_by_name() {
-                tell(&PARTITIONS, &[("topic", &topic.name)], topic.partitions.len() as f64);
+                sink(&PARTITIONS, &[("topic", &topic.name)], topic.partitions.len() as f64);
             }
         }
-        let is_small = image.topics.partition_count() <= MOST_PARTITIONS;
+        let is_small = image.topics.partition_count() <= MAX_PARTITIONS;
         let own = self.config.node_id();
-        tell_partitions(image, |partition| is_small || partition.leader == own, tell);
+        report_partitions(image, |partition| is_small || partition.leader == own, sink);
     }
 }
 
-fn tell_partitions(image: &Image, told: impl Fn(&Partition) -> bool, tell: &mut Tell<'_>) {
+fn report_partitions(image: &Image, is_reported: impl Fn(&Partition) -> bool, sink: &mut Tell<'_>) {
     type Read = fn(&Partition) -> Option<f64>;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_topic_partition_leader", "Leader Broker ID of this Topic/Partition"), |partition| {
@@ -48,7 +48,7 @@ fn tell_partitions(image: &Image, told: impl Fn(&Partition) -> bool, tell: &mut 
                 "kafka_topic_partition_leader_is_preferred",
                 "1 if Topic/Partition is using the Preferred Broker",
             ),
-            |partition| Some(yes(partition.has_preferred_leader())),
+            |partition| Some(bool_gauge(partition.has_preferred_leader())),
         ),
         (
             gauge("kafka_topic_partition_replicas", "Number of Replicas for this Topic/Partition"),
@@ -66,14 +66,15 @@ fn tell_partitions(image: &Image, told: impl Fn(&Partition) -> bool, tell: &mut 
                 "kafka_topic_partition_under_replicated_partition",
                 "1 if Topic/Partition is under Replicated",
             ),
-            |partition| Some(yes(partition.isr.len() < partition.replicas.len())),
+            |partition| Some(bool_gauge(partition.isr.len() < partition.replicas.len())),
         ),
     ];
     for (family, read) in FAMILIES {
         for topic in image.topics.iter_by_name() {
-            for (index, partition) in topic.partitions.iter().filter(|(_, partition)| told(partition)) {
+            for (index, partition) in topic.partitions.iter().filter(|(_, partition)| is_reported(partition))
+            {
                 let Some(value) = read(partition) else { continue };
-                tell(family, &[("topic", &topic.name), ("partition", &index.to_string())], value);
+                sink(family, &[("topic", &topic.name), ("partition", &index.to_string())], value);
             }
         }
     }

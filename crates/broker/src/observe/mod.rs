@@ -2,19 +2,19 @@
 //! against.
 //!
 //! Counters are updated where the events happen ([`crate::metrics`]). They are read and named at scrape time
-//! ([`figures`]).
+//! ([`metrics`]).
 //! Nothing here contacts another node.
 
-mod doors;
 mod exporter;
-mod figures;
+mod metrics;
+mod sasl_listeners;
 mod shares;
 
 use std::path::Path;
 
 use ottla_config::node::fault_tolerance;
 
-pub use doors::Door;
+pub use sasl_listeners::SaslListener;
 
 use crate::controller::led_by;
 use crate::lifecycle::Phase;
@@ -77,10 +77,10 @@ impl Services {
         seen.notices.extend(fault_tolerance(seen.voters.len()));
         let offline = self.offline_dirs();
         seen.notices.extend(offline.map(|path| format!("the log directory {} is offline", path.display())));
-        seen.notices.extend(self.cleaners.complaints());
+        seen.notices.extend(self.cleaners.warnings());
         let is_fenced = image.broker(seen.node_id).is_some_and(|broker| broker.fenced);
-        seen.notices.extend(self.volumes.standing().iter().filter_map(|disk| disk.notice()));
-        judge(&mut seen, quorum, is_fenced);
+        seen.notices.extend(self.volumes.status().iter().filter_map(|disk| disk.notice()));
+        check_readiness(&mut seen, quorum, is_fenced);
         seen
     }
 
@@ -93,7 +93,7 @@ impl Services {
 
 /// Adds the reasons why the node is not ready. Without a quorum, a running broker still serves its
 /// partitions, so it stays ready with a warning. A controller-only node is not ready then.
-fn judge(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
+fn check_readiness(seen: &mut Observation, quorum: Option<String>, is_fenced: bool) {
     match seen.phase {
         Phase::Starting => {
             seen.obstacles.push(quorum.unwrap_or_else(|| "the log directories are being opened".to_owned()));
@@ -143,32 +143,32 @@ mod tests {
 
     const MISSING: &str = "Waiting for controller quorum: 1 of 2 reachable, need 2.";
 
-    fn judged(phase: Phase, is_broker: bool, quorum: bool, fenced: bool) -> (Vec<String>, Vec<String>) {
+    fn readiness(phase: Phase, is_broker: bool, quorum: bool, fenced: bool) -> (Vec<String>, Vec<String>) {
         let mut seen = seen(phase, is_broker);
-        judge(&mut seen, quorum.then(|| MISSING.to_owned()), fenced);
+        check_readiness(&mut seen, quorum.then(|| MISSING.to_owned()), fenced);
         (seen.obstacles, seen.notices)
     }
 
     #[test]
     fn a_node_that_waits_for_its_quorum_says_so_and_is_not_ready() {
         for phase in [Phase::Starting, Phase::Recovering] {
-            assert_eq!(judged(phase, true, true, false).0, [MISSING]);
-            assert_eq!(judged(phase, true, false, false).0.len(), 1, "not ready before it serves");
+            assert_eq!(readiness(phase, true, true, false).0, [MISSING]);
+            assert_eq!(readiness(phase, true, false, false).0.len(), 1, "not ready before it serves");
         }
     }
 
     #[test]
     fn a_broker_that_runs_is_ready_without_a_quorum_and_a_controller_is_not() {
-        assert_eq!(judged(Phase::Running, true, false, false), (vec![], vec![]));
-        assert_eq!(judged(Phase::Running, true, true, false), (vec![], vec![MISSING.to_owned()]));
-        assert_eq!(judged(Phase::Running, false, true, false), (vec![MISSING.to_owned()], vec![]));
-        assert_eq!(judged(Phase::Running, false, false, false), (vec![], vec![]));
+        assert_eq!(readiness(Phase::Running, true, false, false), (vec![], vec![]));
+        assert_eq!(readiness(Phase::Running, true, true, false), (vec![], vec![MISSING.to_owned()]));
+        assert_eq!(readiness(Phase::Running, false, true, false), (vec![MISSING.to_owned()], vec![]));
+        assert_eq!(readiness(Phase::Running, false, false, false), (vec![], vec![]));
     }
 
     #[test]
     fn a_fenced_broker_and_one_that_stops_are_not_ready() {
-        assert!(judged(Phase::Running, true, false, true).0[0].contains("fenced"));
-        assert!(judged(Phase::Leaving, true, false, false).0[0].contains("controlled shutdown"));
-        assert!(judged(Phase::Stopping, true, false, false).0[0].contains("shutting down"));
+        assert!(readiness(Phase::Running, true, false, true).0[0].contains("fenced"));
+        assert!(readiness(Phase::Leaving, true, false, false).0[0].contains("controlled shutdown"));
+        assert!(readiness(Phase::Stopping, true, false, false).0[0].contains("shutting down"));
     }
 }

@@ -4,7 +4,7 @@
 use ottla_client::in_flight::Records;
 use ottla_metadata::Image;
 
-use super::figures::MOST_PARTITIONS;
+use super::metrics::MAX_PARTITIONS;
 use crate::metrics::{Family, Tell, gauge};
 use crate::services::Services;
 use crate::share::ShareFigures;
@@ -47,10 +47,10 @@ fn of_members(figures: &ShareFigures) -> Records {
 }
 
 impl Services {
-    /// Reports the metrics of each share partition, or nothing if there are more than [`MOST_PARTITIONS`].
-    pub(super) fn tell_shares(&self, image: &Image, tell: &mut Tell<'_>) {
+    /// Reports the metrics of each share partition, or nothing if there are more than [`MAX_PARTITIONS`].
+    pub(super) fn report_shares(&self, image: &Image, sink: &mut Tell<'_>) {
         let mut all = self.share.figures(None);
-        if all.len() > MOST_PARTITIONS {
+        if all.len() > MAX_PARTITIONS {
             return;
         }
         all.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -59,7 +59,7 @@ impl Services {
                 let Some(topic) = image.topics.by_id(key.topic_id) else { continue };
                 let partition = key.partition.to_string();
                 let labels = [("group", &*key.group_id), ("topic", &*topic.name), ("partition", &*partition)];
-                tell(family, &labels, read(figures));
+                sink(family, &labels, read(figures));
             }
         }
     }

@@ -64,7 +64,7 @@ impl Partition {
         rules.accept(records, now_ms, tools, |accepted| {
             let mut state = self.state.lock();
             let appended =
-                self.call(&mut state, |replica, around| replica.append(accepted, now_ms, guard, around));
+                self.call(&mut state, |replica, host| replica.append(accepted, now_ms, guard, host));
             match appended {
                 Ok(done) => Ok(self.appended(state, done)),
                 Err(AppendRefusal::Full(_)) => Err(AppendRefusal::Full(state.dir.no_room())),
@@ -83,8 +83,8 @@ impl Partition {
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, ErrorCode> {
         let mut state = self.state.lock();
-        self.call(&mut state, |replica, around| {
-            replica.begin_verification(producer, sequence, supports_epoch_bump, around)
+        self.call(&mut state, |replica, host| {
+            replica.begin_verification(producer, sequence, supports_epoch_bump, host)
         })
     }
 
@@ -98,9 +98,8 @@ impl Partition {
         check: TransactionCheck,
     ) -> Result<Appended, ErrorCode> {
         let mut state = self.state.lock();
-        let done = self.call(&mut state, |replica, around| {
-            replica.append_own(batch, leader_epoch, now_ms, check, around)
-        })?;
+        let done = self
+            .call(&mut state, |replica, host| replica.append_own(batch, leader_epoch, now_ms, check, host))?;
         Ok(self.appended(state, done))
     }
 
@@ -111,7 +110,7 @@ impl Partition {
         done: ottla_replica::Appended,
     ) -> Appended {
         let durable = done.flush_due.then(|| self.flush_soon(&mut state));
-        self.settle(state);
+        self.dispatch_effects(state);
         Appended { done, durable }
     }
 
@@ -119,12 +118,12 @@ impl Partition {
     pub(super) fn flush_segments(self: &Arc<Self>, work: FlushWork, dir: &LogDir) {
         let partition = self.clone();
         dir.flusher().submit(work, move |flushed| {
-            partition.act(|replica, around| replica.segments_flushed(flushed.as_ref(), around));
+            partition.with_replica(|replica, host| replica.segments_flushed(flushed.as_ref(), host));
         });
     }
 
     pub(super) fn note_flushed(self: &Arc<Self>, flushed: &Flushed) {
-        self.act(|replica, around| replica.flushed(flushed, around));
+        self.with_replica(|replica, host| replica.flushed(flushed, host));
     }
 
     /// Submits the log's unflushed files to the directory's flusher, which batches the fsyncs of many

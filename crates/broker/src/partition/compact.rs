@@ -16,21 +16,21 @@ use crate::storage::dirs::Dir;
 
 /// The size at which coordinator logs are compacted without waiting for `segment.bytes`. This keeps the log
 /// of a group that commits for weeks close to the size of its offsets.
-const COORDINATORS_BYTES: u32 = 1 << 20;
+const COORDINATOR_COMPACTION_BYTES: u32 = 1 << 20;
 
 /// The cleaner's access to a partition, valid while the partition stays in `dir`.
-struct Held<'a> {
+struct CleanerAccess<'a> {
     partition: &'a Partition,
     dir: Arc<Dir>,
     write_checkpoint: &'a dyn Fn(CheckpointKind),
 }
 
-impl Holder for Held<'_> {
-    fn lend<R>(&mut self, act: impl FnOnce(&mut Replica) -> R) -> Option<R> {
+impl Holder for CleanerAccess<'_> {
+    fn lend<R>(&mut self, action: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let mut state = self.partition.state.lock();
         // After a move the replica has a different log, so stop.
         let stays = Arc::ptr_eq(&state.dir, &self.dir) && state.relocation.is_none();
-        stays.then(|| act(&mut state.replica))
+        stays.then(|| action(&mut state.replica))
     }
 
     fn flush(&mut self, work: FlushWork) -> Result<Flushed, Error> {
@@ -60,7 +60,7 @@ impl Partition {
         if state.relocation.is_some() {
             return Ok(None);
         }
-        state.replica.backlog(is_coordinators.then_some(COORDINATORS_BYTES), now_ms)
+        state.replica.backlog(is_coordinators.then_some(COORDINATOR_COMPACTION_BYTES), now_ms)
     }
 
     /// Compacts the partition. Returns `None` if `pace` aborted the run or there was nothing to do.
@@ -71,7 +71,7 @@ impl Partition {
         write_checkpoint: &dyn Fn(CheckpointKind),
     ) -> Result<Option<Compacted>, Error> {
         let dir = self.state.lock().dir.clone();
-        let mut held = Held { partition: self, dir, write_checkpoint };
+        let mut held = CleanerAccess { partition: self, dir, write_checkpoint };
         let mut cleaning = Cleaning::default();
         loop {
             match cleaning.turn(&mut held, tools, pace)? {

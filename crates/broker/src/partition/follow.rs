@@ -12,9 +12,9 @@ use super::{Partition, Question, State};
 use crate::metadata::topic_names;
 
 /// The fetch backoff while the follower replication quota is exceeded.
-const THROTTLED_MS: i64 = 100;
+const THROTTLE_BACKOFF_MS: i64 = 100;
 /// The fetch backoff while the disk is full.
-const HELD_MS: i64 = 1_000;
+const DISK_FULL_BACKOFF_MS: i64 = 1_000;
 
 impl Partition {
     /// Returns the next request for the leader. Truncates the local log first if necessary.
@@ -24,61 +24,66 @@ impl Partition {
         if !state.dir.is_online() {
             return Question::Nothing;
         }
-        let question = self.call(&mut state, |replica, around| replica.question(around));
-        let rest_ms = match question {
-            Question::Fetch(fetch) => self.rest_ms(&mut state, fetch.leader_epoch),
+        let question = self.call(&mut state, |replica, host| replica.question(host));
+        let backoff_ms = match question {
+            Question::Fetch(fetch) => self.backoff_ms(&mut state, fetch.leader_epoch),
             _ => None,
         };
-        self.settle(state);
-        rest_ms.map_or(question, |rest_ms| Question::Wait { until_ms: self.brokers.now_ms() + rest_ms })
+        self.dispatch_effects(state);
+        backoff_ms
+            .map_or(question, |backoff_ms| Question::Wait { until_ms: self.brokers.now_ms() + backoff_ms })
     }
 
     /// Returns how long to pause fetching because of a full disk or the replication quota.
-    fn rest_ms(&self, state: &mut State, leader_epoch: i32) -> Option<i64> {
+    fn backoff_ms(&self, state: &mut State, leader_epoch: i32) -> Option<i64> {
         // On a full disk, keep fetching until the leader returns records. A caught-up follower must report
         // its offset, or the high watermark could not cover the records that all replicas already have.
-        match self.is_held(state) {
-            true if state.held_in == Some(leader_epoch) => return Some(HELD_MS),
+        match self.is_disk_full(state) {
+            true if state.disk_full_epoch == Some(leader_epoch) => return Some(DISK_FULL_BACKOFF_MS),
             true => {}
-            false => state.held_in = None,
+            false => state.disk_full_epoch = None,
         }
         // A caught-up replica is in the ISR, or soon will be, so it is not throttled.
         let is_behind =
             || state.replica.follower().is_some_and(|follower| follower.lag().is_none_or(|lag| lag > 0));
-        let is_held = self.is_fetch_throttled(state)
+        let is_throttled = self.is_fetch_throttled(state)
             && is_behind()
             && self.brokers.fetching.is_exceeded(self.brokers.now_ms());
-        is_held.then_some(THROTTLED_MS)
+        is_throttled.then_some(THROTTLE_BACKOFF_MS)
     }
 
     /// Returns whether the disk is too full for replication. Internal topics are exempt: they are small, and
     /// the coordinators depend on them.
-    fn is_held(&self, state: &State) -> bool {
+    fn is_disk_full(&self, state: &State) -> bool {
         state.dir.log().level() == Level::Hold && !topic_names::is_internal(&self.topic)
     }
 
     /// Applies the leader's Fetch response: an error, a diverging epoch or records.
-    pub(crate) fn fetched(self: &Arc<Self>, asked: &Fetch, answer: Result<Fetched<'_>, ErrorCode>) {
+    pub(crate) fn fetched(self: &Arc<Self>, request: &Fetch, response: Result<Fetched<'_>, ErrorCode>) {
         let mut state = self.state.lock();
         if self.is_fetch_throttled(&state) {
-            let bytes = answer.map_or(0, |fetched| fetched.records.len());
+            let bytes = response.map_or(0, |fetched| fetched.records.len());
             self.brokers.fetching.record(bytes, self.brokers.now_ms());
         }
-        let mut answer = answer;
-        if let Ok(fetched) = &mut answer
+        let mut response = response;
+        if let Ok(fetched) = &mut response
             && !fetched.records.is_empty()
-            && self.is_held(&state)
+            && self.is_disk_full(&state)
         {
-            state.held_in = Some(asked.leader_epoch);
+            state.disk_full_epoch = Some(request.leader_epoch);
             fetched.records = &[];
         }
-        let bytes = self.call(&mut state, |replica, around| replica.fetched(asked, answer, around));
-        self.settle(state);
+        let bytes = self.call(&mut state, |replica, host| replica.fetched(request, response, host));
+        self.dispatch_effects(state);
         self.traffic.replication_bytes_in.add(bytes as u64);
     }
 
     /// Applies the leader's ListOffsets response.
-    pub(crate) fn offset_answered(self: &Arc<Self>, asked: &OffsetQuery, answer: Result<i64, ErrorCode>) {
-        self.act(|replica, around| replica.offset_answered(asked, answer, around));
+    pub(crate) fn on_list_offsets_response(
+        self: &Arc<Self>,
+        request: &OffsetQuery,
+        response: Result<i64, ErrorCode>,
+    ) {
+        self.with_replica(|replica, host| replica.offset_answered(request, response, host));
     }
 }

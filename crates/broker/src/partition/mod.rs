@@ -2,11 +2,10 @@
 //!
 //! The replication logic is in `ottla-replica`, which the simulator also runs. This module takes the lock for
 //! each call
-//! ([`Partition::act`]) and dispatches the effects to delayed requests, the replica fetcher and the
+//! ([`Partition::with_replica`]) and dispatches the effects to delayed requests, the replica fetcher and the
 //! controller.
 
 mod append;
-mod around;
 pub(crate) mod broker_registry;
 mod compact;
 pub(crate) mod delayed_produce;
@@ -15,6 +14,7 @@ mod follow;
 mod open;
 mod read;
 mod relocate;
+mod replica_host;
 mod replica_manager;
 mod role;
 mod table;
@@ -45,7 +45,7 @@ use crate::metrics::TopicTraffic;
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::partition::wait::Waiters;
 use crate::storage::dirs::Dir;
-use around::Around;
+use replica_host::ReplicaHost;
 
 /// A partition that has a replica on this node.
 pub(crate) struct Partition {
@@ -65,19 +65,19 @@ pub(crate) struct Partition {
 
 /// A snapshot of a partition's metrics.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct PartitionFigures {
+pub(crate) struct PartitionMetrics {
     pub(crate) log_start: i64,
     pub(crate) log_end: i64,
     pub(crate) high_watermark: i64,
     pub(crate) size_bytes: u64,
     pub(crate) segments: usize,
     /// Present if this node is the leader.
-    pub(crate) leads: Option<LedFigures>,
+    pub(crate) leads: Option<LeaderMetrics>,
 }
 
 /// The replication metrics of a partition leader.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LedFigures {
+pub(crate) struct LeaderMetrics {
     pub(crate) replicas: usize,
     pub(crate) in_sync: usize,
     pub(crate) is_under_replicated: bool,
@@ -92,7 +92,7 @@ struct State {
     /// The move to another log directory, if one is in progress.
     relocation: Option<Arc<Relocation>>,
     /// The leader epoch in which fetched records were dropped because the disk was full.
-    held_in: Option<i32>,
+    disk_full_epoch: Option<i32>,
 }
 
 impl Partition {
@@ -137,22 +137,22 @@ impl Partition {
     }
 
     /// Calls the replica under the lock, then dispatches its effects.
-    fn act<R>(self: &Arc<Self>, act: impl FnOnce(&mut Replica, &Around<'_>) -> R) -> R {
+    fn with_replica<R>(self: &Arc<Self>, action: impl FnOnce(&mut Replica, &ReplicaHost<'_>) -> R) -> R {
         let mut state = self.state.lock();
-        let done = self.call(&mut state, act);
-        self.settle(state);
+        let done = self.call(&mut state, action);
+        self.dispatch_effects(state);
         done
     }
 
-    /// Calls the replica. If that can produce effects, call [`Partition::settle`] afterwards.
-    fn call<R>(&self, state: &mut State, act: impl FnOnce(&mut Replica, &Around<'_>) -> R) -> R {
+    /// Calls the replica. If that can produce effects, call [`Partition::dispatch_effects`] afterwards.
+    fn call<R>(&self, state: &mut State, action: impl FnOnce(&mut Replica, &ReplicaHost<'_>) -> R) -> R {
         let State { replica, dir, .. } = state;
-        act(replica, &Around { partition: self, dir, is_throttled: false })
+        action(replica, &ReplicaHost { partition: self, dir, is_throttled: false })
     }
 
     /// Releases the lock and dispatches the replica's effects: high watermark, ISR change, segment flush and
     /// wake-ups.
-    fn settle(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+    fn dispatch_effects(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let effects = state.replica.take_effects();
         if let Some(high_watermark) = effects.high_watermark {
             self.high_watermark.store(high_watermark, Ordering::Release);
@@ -160,7 +160,7 @@ impl Partition {
         if let Some(proposal) = effects.proposal {
             self.brokers.propose(self.clone(), proposal);
         }
-        let flush = self.call(&mut state, |replica, around| replica.take_segment_flush(around));
+        let flush = self.call(&mut state, |replica, host| replica.take_segment_flush(host));
         let flush = flush.map(|work| (work, state.dir.clone()));
         drop(state);
         if let Some((work, dir)) = flush {
@@ -176,20 +176,20 @@ impl Partition {
 
     /// Applies a new topic configuration.
     pub(crate) fn configure(self: &Arc<Self>, config: Arc<TopicRules>) {
-        self.act(|replica, around| replica.configure(config, around));
+        self.with_replica(|replica, host| replica.configure(config, host));
     }
 
     /// Returns the partition's metrics, or `None` once it is closed.
-    pub(crate) fn figures(&self) -> Option<PartitionFigures> {
+    pub(crate) fn figures(&self) -> Option<PartitionMetrics> {
         let state = self.state.lock();
         let log = state.replica.log()?;
-        Some(PartitionFigures {
+        Some(PartitionMetrics {
             log_start: log.log_start(),
             log_end: log.log_end(),
             high_watermark: log.high_watermark(),
             size_bytes: log.size(),
             segments: log.segments().len(),
-            leads: state.replica.leader().map(|leader| LedFigures {
+            leads: state.replica.leader().map(|leader| LeaderMetrics {
                 replicas: leader.replicas().len(),
                 in_sync: leader.isr().len(),
                 is_under_replicated: leader.is_under_replicated(),

@@ -40,13 +40,13 @@ impl Partition {
         let name = PartitionDir::current(&**topic, index);
         let path = dir.log().partition_path(&name);
         let failed = |why: String| OpenError { path: path.clone(), why };
-        let refused = |error: ottla_log::Error| failed(error.to_string());
-        let was_held = dir.holds(topic, index);
-        let said = dir.take_checkpointed(topic, index);
-        let found = match was_held {
-            true => Some(said),
+        let log_error = |error: ottla_log::Error| failed(error.to_string());
+        let exists = dir.holds(topic, index);
+        let checkpointed = dir.take_checkpointed(topic, index);
+        let found = match exists {
+            true => Some(checkpointed),
             // A promoted future log has no checkpoints.
-            false => dir.promote(topic, index).map_err(refused)?.then(Checkpoints::default),
+            false => dir.promote(topic, index).map_err(log_error)?.then(Checkpoints::default),
         };
         let closed = dir.closed();
         let mut opening = Opening {
@@ -60,11 +60,11 @@ impl Partition {
             closed: closed.as_deref(),
         };
         let (log, report) = loop {
-            match opening.open().map_err(refused)? {
+            match opening.open().map_err(log_error)? {
                 Opened::Log(log, report) => break (*log, report),
                 // The topic was deleted and recreated while this node was down.
                 Opened::OfAnother { topic_id: other } => {
-                    let aside = dir.put_aside(&name).map_err(refused)?;
+                    let aside = dir.put_aside(&name).map_err(log_error)?;
                     warn!(
                         "partition {topic}-{index} in {} belongs to another topic of this name: topic id {} in partition.metadata, {} in the metadata; it was renamed to {aside}",
                         dir.path().display(),
@@ -75,7 +75,7 @@ impl Partition {
                 }
             }
         };
-        dir.opened(&said, &log, topic, index).map_err(refused)?;
+        dir.opened(&checkpointed, &log, topic, index).map_err(log_error)?;
         for repair in &report.repairs {
             warn!("[UnifiedLog partition={topic}-{index}] repaired: {repair}");
         }
@@ -95,7 +95,7 @@ impl Partition {
             state: Mutex::new(State {
                 replica: Replica::new(log, config),
                 dir: dir.clone(),
-                held_in: None,
+                disk_full_epoch: None,
                 relocation: None,
             }),
             waiters: Waiters::default(),

@@ -7,7 +7,7 @@ use ottla_protocol::ErrorCode;
 use ottla_replica::{FetchRead, Producer};
 use ottla_replication::follower::Fetch;
 
-use super::around::Around;
+use super::replica_host::ReplicaHost;
 use super::{Asker, FoundOffset, Moment, Partition, Reader, State};
 
 const CLOSED: &str = "the partition is closed";
@@ -25,9 +25,9 @@ impl Partition {
         let mut state = self.state.lock();
         let is_throttled = matches!(reader, Reader::Replica { .. }) && self.is_sending_throttled(&state);
         let State { replica, dir, .. } = &mut *state;
-        let around = Around { partition: self, dir, is_throttled };
-        let read = replica.fetch(fetch, max_bytes, at_least_one, reader, &around);
-        self.settle(state);
+        let host = ReplicaHost { partition: self, dir, is_throttled };
+        let read = replica.fetch(fetch, max_bytes, at_least_one, reader, &host);
+        self.dispatch_effects(state);
         let read = read?;
         // An empty read does not count against the quota.
         if let Some(slice) = read.slice.as_ref().filter(|_| is_throttled) {
@@ -44,7 +44,7 @@ impl Partition {
     /// Returns the preferred read replica for a consumer in `rack` (KIP-392).
     pub(crate) fn preferred_read_replica(&self, fetch_offset: i64, rack: &str) -> Option<i32> {
         let mut state = self.state.lock();
-        self.call(&mut state, |replica, around| replica.preferred_read_replica(fetch_offset, rack, around))
+        self.call(&mut state, |replica, host| replica.preferred_read_replica(fetch_offset, rack, host))
     }
 
     /// Returns the high watermark while this node leads in `leader_epoch`. Afterwards returns `None`, because
@@ -84,13 +84,13 @@ impl Partition {
     /// Returns the low watermark: the smallest log start offset among the live replicas.
     pub(crate) fn low_watermark(&self) -> Result<i64, ErrorCode> {
         let mut state = self.state.lock();
-        self.call(&mut state, |replica, around| replica.low_watermark(around))
+        self.call(&mut state, |replica, host| replica.low_watermark(host))
     }
 
     /// Raises the log start offset and returns the new one; -1 means the high watermark. Followers catch up
     /// later (see [`Partition::low_watermark`]).
     pub(crate) fn delete_records(self: &Arc<Self>, offset: i64) -> Result<i64, ErrorCode> {
-        self.act(|replica, around| replica.delete_records(offset, around))
+        self.with_replica(|replica, host| replica.delete_records(offset, host))
     }
 
     /// Returns the partition's producer state, for DescribeProducers. Followers have it too.

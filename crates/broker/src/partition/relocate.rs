@@ -73,11 +73,11 @@ impl Relocation {
 pub(crate) enum Copied {
     Bytes(usize),
     /// The future log has caught up.
-    All,
+    CaughtUp,
     /// The destination disk is full.
-    NoRoom,
+    DiskFull,
     /// The partition was deleted or the move was cancelled.
-    Over,
+    Cancelled,
 }
 
 impl Partition {
@@ -108,11 +108,11 @@ impl Partition {
     /// Returns whether the partition is in `dir`. If it is, cancels any move.
     pub(crate) fn stay_in(&self, dir: usize) -> bool {
         let mut state = self.state.lock();
-        let lies_there = self.dir() == dir;
-        if let Some(relocation) = state.relocation.take_if(|_| lies_there) {
+        let is_there = self.dir() == dir;
+        if let Some(relocation) = state.relocation.take_if(|_| is_there) {
             relocation.cancel();
         }
-        lies_there
+        is_there
     }
 
     /// Returns the directory that the cluster metadata should name.
@@ -164,22 +164,22 @@ impl Partition {
         let (slice, start) = {
             let state = self.state.lock();
             let Some(source) = state.replica.log().filter(|_| !relocation.is_cancelled()) else {
-                return Ok(Copied::Over);
+                return Ok(Copied::Cancelled);
             };
             if copy.dir().level() >= Level::Refuse {
-                return Ok(Copied::NoRoom);
+                return Ok(Copied::DiskFull);
             }
-            if let Some(parting) = parting(source, copy) {
+            if let Some(divergence) = divergence(source, copy) {
                 drop(state);
-                match parting {
-                    Parting::Cut(to) => copy.truncate_to(to, wall_ms()).map(drop)?,
-                    Parting::Anew(start) => copy.truncate_fully(start, wall_ms())?,
+                match divergence {
+                    Divergence::TruncateTo(to) => copy.truncate_to(to, wall_ms()).map(drop)?,
+                    Divergence::TruncateFully(start) => copy.truncate_fully(start, wall_ms())?,
                 }
                 return Ok(Copied::Bytes(0));
             }
             if copy.log_end() == source.log_end() {
                 relocation.note(copy);
-                return Ok(Copied::All);
+                return Ok(Copied::CaughtUp);
             }
             let read = source.read(copy.log_end(), max_bytes, true, ReadUpTo::LogEnd)?;
             (read.slice, source.log_start())
@@ -209,7 +209,7 @@ impl Partition {
         to: &Arc<Dir>,
     ) -> Result<Option<Log>, Error> {
         let mut state = self.state.lock();
-        let is_whole = |log: &&Log| log.log_end() == copy.log_end() && parting(log, &copy).is_none();
+        let is_whole = |log: &&Log| log.log_end() == copy.log_end() && divergence(log, &copy).is_none();
         let Some(source) = state.replica.log().filter(is_whole).filter(|_| !relocation.is_cancelled()) else {
             return Ok(Some(copy));
         };
@@ -220,7 +220,7 @@ impl Partition {
         self.dir.store(relocation.to, Ordering::Release);
         state.relocation = None;
         let delay_ms = state.replica.config().file_delete_delay_ms;
-        self.settle(state);
+        self.dispatch_effects(state);
         // Reads in progress keep the files open.
         let due_ms = wall_ms() + delay_ms;
         let deleted = former.map_or(Ok(()), |former| from.delete(former, &self.topic, self.index, due_ms));
@@ -237,21 +237,21 @@ impl Partition {
 
 /// The truncation that a diverged future log needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Parting {
+enum Divergence {
     /// Truncate to this offset.
-    Cut(i64),
+    TruncateTo(i64),
     /// Truncate fully and restart at this offset, the source's log start offset.
-    Anew(i64),
+    TruncateFully(i64),
 }
 
 /// Checks whether the future log has diverged. Since the last step, the source may have been truncated or had
 /// its start deleted.
-fn parting(source: &Log, copy: &Log) -> Option<Parting> {
+fn divergence(source: &Log, copy: &Log) -> Option<Divergence> {
     let (start, end, own) = (source.log_start(), source.log_end(), copy.log_end());
     let common = match compare_ends(own, copy.latest_epoch(), start, end, |epoch| source.end_of_epoch(epoch))
     {
         Ends::Match => return None,
-        Ends::OutOfRange if own < start => return Some(Parting::Anew(start)),
+        Ends::OutOfRange if own < start => return Some(Divergence::TruncateFully(start)),
         Ends::OutOfRange if own > end => end,
         // The source no longer has this epoch at all.
         Ends::OutOfRange => {
@@ -261,5 +261,5 @@ fn parting(source: &Log, copy: &Log) -> Option<Parting> {
         Ends::Diverging(at) => copy.end_of_epoch(at.epoch).map_or(start, |(_, end)| end.min(at.end_offset)),
     };
     // Always remove at least one offset, so that truncation terminates.
-    Some(Parting::Cut(common.clamp(0, own - 1)))
+    Some(Divergence::TruncateTo(common.clamp(0, own - 1)))
 }

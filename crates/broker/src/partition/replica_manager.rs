@@ -17,14 +17,14 @@ use super::{Partition, PartitionTable};
 use crate::config::dynamic::DynamicConfig;
 use crate::lifecycle::Lifecycle;
 use crate::metadata::cache::MetadataCache;
-use crate::metrics::{Count, TrafficBook};
+use crate::metrics::{Count, TopicTrafficRegistry};
 use crate::partition::broker_registry::BrokerRegistry;
 use crate::start_error::FailedDir;
 use crate::storage::dirs::{Dir, Dirs};
 use crate::storage::disk_pool::DiskPool;
 
 /// The limit on remembered preferred log directories.
-const MOST_WISHES: usize = 100_000;
+const MAX_PREFERRED_DIRS: usize = 100_000;
 
 /// The replicas of this node.
 pub(crate) struct ReplicaManager {
@@ -37,9 +37,9 @@ pub(crate) struct ReplicaManager {
     /// Log directories that failed at startup.
     failed_dirs: Vec<FailedDir>,
     /// Preferred log directories (AlterReplicaLogDirs) of partitions that are not on this node yet.
-    wishes: Mutex<HashMap<(String, i32), usize>>,
+    preferred_dirs: Mutex<HashMap<(String, i32), usize>>,
     disk: Arc<DiskPool>,
-    traffic: TrafficBook,
+    traffic: TopicTrafficRegistry,
     isr_shrinks: Count,
     isr_expands: Count,
 }
@@ -61,9 +61,9 @@ impl ReplicaManager {
             partitions: PartitionTable::default(),
             dirs: dirs.all.clone(),
             failed_dirs: dirs.failed.clone(),
-            wishes: Mutex::default(),
+            preferred_dirs: Mutex::default(),
             disk: Arc::new(disk),
-            traffic: TrafficBook::default(),
+            traffic: TopicTrafficRegistry::default(),
             isr_shrinks: Count::default(),
             isr_expands: Count::default(),
         }
@@ -128,7 +128,7 @@ impl ReplicaManager {
         self.partitions.by_name(topic, index).ok_or_else(|| {
             let image = self.image();
             let offline = image.topics.id_of(topic).is_some_and(|id| self.partitions.is_offline(id, index));
-            absence(offline, image.partition(topic, index))
+            missing_partition_error(offline, image.partition(topic, index))
         })
     }
 
@@ -138,7 +138,9 @@ impl ReplicaManager {
     /// As [`ReplicaManager::by_name`], and `UNKNOWN_TOPIC_ID`.
     pub(crate) fn by_id(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, ErrorCode> {
         self.partitions.by_id(topic, index).ok_or_else(|| match self.image().topics.by_id(topic) {
-            Some(known) => absence(self.partitions.is_offline(topic, index), known.partition(index)),
+            Some(known) => {
+                missing_partition_error(self.partitions.is_offline(topic, index), known.partition(index))
+            }
             None => ErrorCode::UnknownTopicId,
         })
     }
@@ -173,16 +175,16 @@ impl ReplicaManager {
 
     /// Remembers the preferred log directory of a partition that is not on this node yet.
     pub(crate) fn wish(&self, topic: &str, index: i32, dir: usize) {
-        let mut wishes = self.wishes.lock();
-        if wishes.len() < MOST_WISHES {
-            wishes.insert((topic.to_owned(), index), dir);
+        let mut preferred_dirs = self.preferred_dirs.lock();
+        if preferred_dirs.len() < MAX_PREFERRED_DIRS {
+            preferred_dirs.insert((topic.to_owned(), index), dir);
         }
     }
 
     /// Removes and returns a partition's preferred log directory.
-    pub(crate) fn take_wish(&self, topic: &str, index: i32) -> Option<usize> {
-        let mut wishes = self.wishes.lock();
-        if wishes.is_empty() { None } else { wishes.remove(&(topic.to_owned(), index)) }
+    pub(crate) fn take_preferred_dir(&self, topic: &str, index: i32) -> Option<usize> {
+        let mut preferred_dirs = self.preferred_dirs.lock();
+        if preferred_dirs.is_empty() { None } else { preferred_dirs.remove(&(topic.to_owned(), index)) }
     }
 
     /// Returns the thread pool for blocking disk I/O.
@@ -211,7 +213,7 @@ impl ReplicaManager {
     }
 
     /// Returns the per-topic traffic counters.
-    pub(crate) fn traffic(&self) -> &TrafficBook {
+    pub(crate) fn traffic(&self) -> &TopicTrafficRegistry {
         &self.traffic
     }
 
@@ -233,7 +235,7 @@ impl ReplicaManager {
 /// Returns the error for a partition that is not in the table. The table and the image can briefly disagree,
 /// so only an offline replica gives a storage error: an Apache Kafka follower treats that as a fault and
 /// reports it.
-fn absence(offline: bool, known: Option<&image::Partition>) -> ErrorCode {
+fn missing_partition_error(offline: bool, known: Option<&image::Partition>) -> ErrorCode {
     match known {
         None => ErrorCode::UnknownTopicOrPartition,
         Some(_) if offline => ErrorCode::KafkaStorageError,
@@ -252,7 +254,7 @@ mod tests {
         let (table, id) = (PartitionTable::default(), Uuid::from_u128(7));
         let image = ottla_metadata::Image::default();
         assert_eq!(
-            absence(table.is_offline(id, 0), image.partition("t", 0)),
+            missing_partition_error(table.is_offline(id, 0), image.partition("t", 0)),
             ErrorCode::UnknownTopicOrPartition
         );
         let mut delta = ottla_metadata::Delta::new(image);
@@ -271,8 +273,8 @@ mod tests {
         };
         delta.replay(&partition.into()).unwrap();
         let known = delta.after().partition("t", 0);
-        assert_eq!(absence(table.is_offline(id, 0), known), ErrorCode::NotLeaderOrFollower);
+        assert_eq!(missing_partition_error(table.is_offline(id, 0), known), ErrorCode::NotLeaderOrFollower);
         table.set_offline(id, 0);
-        assert_eq!(absence(table.is_offline(id, 0), known), ErrorCode::KafkaStorageError);
+        assert_eq!(missing_partition_error(table.is_offline(id, 0), known), ErrorCode::KafkaStorageError);
     }
 }

@@ -12,33 +12,37 @@ use super::Partition;
 impl Partition {
     /// Becomes leader, or updates the replicas and ISR if already leader (Kafka's `makeLeader`).
     pub(crate) fn lead(self: &Arc<Self>, assignment: Assignment, config: Arc<TopicRules>) {
-        self.act(|replica, around| replica.lead(assignment, config, around));
+        self.with_replica(|replica, host| replica.lead(assignment, config, host));
     }
 
     /// Becomes a follower of `leader` (Kafka's `makeFollower`).
     pub(crate) fn follow(self: &Arc<Self>, leader: BrokerId, leader_epoch: i32, config: Arc<TopicRules>) {
-        self.act(|replica, around| replica.follow(leader, leader_epoch, config, around));
+        self.with_replica(|replica, host| replica.follow(leader, leader_epoch, config, host));
     }
 
     /// Stops leading or following, because the partition has no leader.
     pub(crate) fn resign(self: &Arc<Self>, leader_epoch: i32) {
-        self.act(|replica, _| replica.resign(leader_epoch));
+        self.with_replica(|replica, _| replica.resign(leader_epoch));
     }
 
     /// Applies the controller's AlterPartition response to `proposal`.
-    pub(crate) fn answered(self: &Arc<Self>, proposal: &Proposal, answer: AlterPartitionAnswer) {
-        self.act(|replica, around| replica.answered(proposal, answer, around));
+    pub(crate) fn on_alter_partition_response(
+        self: &Arc<Self>,
+        proposal: &Proposal,
+        answer: AlterPartitionAnswer,
+    ) {
+        self.with_replica(|replica, host| replica.answered(proposal, answer, host));
     }
 
     /// Runs the leader's timed work, such as shrinking the ISR. Returns the milliseconds until the next call,
     /// or `None` if this node leads no followers.
     pub(crate) fn poll_replicas(self: &Arc<Self>) -> Option<i64> {
-        self.act(|replica, around| replica.poll(around))
+        self.with_replica(|replica, host| replica.poll(host))
     }
 
     /// Records that `replica` removed this partition from its fetch session at `since_ms`.
     pub(crate) fn follower_left(self: &Arc<Self>, replica: BrokerId, since_ms: i64) {
-        self.act(|led, around| led.follower_left(replica, since_ms, around));
+        self.with_replica(|led, host| led.follower_left(replica, since_ms, host));
     }
 
     /// Returns the leader and leader epoch, if this node is a follower.

@@ -203,7 +203,7 @@ fn an_append_is_acked_once_every_replica_in_sync_has_it() {
 }
 
 #[test]
-fn what_a_deposed_leader_had_alone_is_cut_off_and_its_recovery_point_with_it() {
+fn a_former_leader_truncates_unreplicated_records_and_lowers_its_recovery_point() {
     let (_paths, [one, two, three]) = three();
     one.lead(1, &[1, 2, 3]);
     two.follow(&one, 1);
@@ -244,7 +244,7 @@ impl PartitionListener for Moves {
 }
 
 #[test]
-fn followers_sessions_are_told_that_the_log_begins_elsewhere() {
+fn follower_sessions_are_notified_of_a_new_log_start_offset() {
     let (_paths, [one, two, _]) = three();
     one.lead(1, &[1, 2]);
     two.follow(&one, 1);
@@ -271,7 +271,7 @@ fn a_deleted_partition_leaves_no_recovery_point_to_one_of_the_same_name() {
 }
 
 #[test]
-fn a_throttle_holds_back_whoever_is_not_in_sync() {
+fn replication_quota_throttles_only_out_of_sync_replicas() {
     let (_paths, [one, two, three]) = three();
     one.lead(1, &[1, 2]);
     two.follow(&one, 1);
@@ -330,7 +330,7 @@ fn an_older_topic_of_the_same_name_is_put_aside() {
 }
 
 #[test]
-fn on_a_full_disk_clients_and_replicas_wait_and_nobody_fails() {
+fn a_full_disk_pauses_producers_and_followers_without_failing() {
     let (_paths, [one, two, _]) = three();
     one.lead(1, &[1, 2]);
     two.follow(&one, 1);

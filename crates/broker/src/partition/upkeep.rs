@@ -10,7 +10,8 @@ use super::Partition;
 impl Partition {
     /// Applies retention and returns the number of deleted segments.
     pub(crate) fn apply_retention(self: &Arc<Self>, now_ms: i64) -> Result<usize, Error> {
-        let deleted = self.act(|replica, around| replica.maintain(around, |log| log.apply_retention(now_ms)));
+        let deleted =
+            self.with_replica(|replica, host| replica.maintain(host, |log| log.apply_retention(now_ms)));
         deleted.map_or(Ok(0), |deleted| deleted.map(|deleted| deleted.segments()))
     }
 
@@ -29,7 +30,7 @@ impl Partition {
     /// Deletes the first `count` segments.
     pub(crate) fn delete_oldest(self: &Arc<Self>, count: usize, now_ms: i64) -> Result<usize, Error> {
         let deleted =
-            self.act(|replica, around| replica.maintain(around, |log| log.delete_oldest(count, now_ms)));
+            self.with_replica(|replica, host| replica.maintain(host, |log| log.delete_oldest(count, now_ms)));
         deleted.unwrap_or(Ok(0))
     }
 
@@ -66,7 +67,7 @@ impl Partition {
             relocation.cancel();
         }
         let (delay_ms, dir) = (state.replica.config().file_delete_delay_ms, state.dir.clone());
-        self.settle(state);
+        self.dispatch_effects(state);
         dir.delete(log, &self.topic, self.index, now_ms + delay_ms)
     }
 

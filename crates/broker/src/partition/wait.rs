@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_partition_gathers_no_sleepers() {
+    fn waiters_do_not_accumulate_on_an_idle_partition() {
         let waiters = Waiters::default();
         for _ in 0..100 {
             let parked = Parked::new();

@@ -26,7 +26,7 @@ use crate::start_error::{FailedDir, StartError};
 use copies::Copies;
 use ensemble::Ensemble;
 pub(crate) use placement::place;
-pub(crate) use volumes::{DiskEvents, Volumes};
+pub(crate) use volumes::{DiskEvents, DiskMonitor};
 
 /// The limit on memory-mapped log bytes, across all readers.
 const MAPPED_BYTES: usize = 16 << 20;
@@ -124,13 +124,23 @@ impl Dir {
     }
 
     /// Lowers a partition's checkpoints if they are beyond the log that was just opened or created.
-    pub(crate) fn opened(&self, said: &Checkpoints, log: &Log, topic: &str, index: i32) -> Result<(), Error> {
+    pub(crate) fn opened(
+        &self,
+        checkpointed: &Checkpoints,
+        log: &Log,
+        topic: &str,
+        index: i32,
+    ) -> Result<(), Error> {
         // Take the lock only if needed, so that logs open in parallel.
-        if said.exceed(log) { self.checkpoints.lock().opened(said, log, topic, index) } else { Ok(()) }
+        if checkpointed.exceed(log) {
+            self.checkpoints.lock().opened(checkpointed, log, topic, index)
+        } else {
+            Ok(())
+        }
     }
 
     /// Schedules a partition directory, already renamed to `-delete`, for removal at `due_ms`.
-    pub(crate) fn doom(&self, partition: PartitionDir, due_ms: i64) {
+    pub(crate) fn schedule_deletion(&self, partition: PartitionDir, due_ms: i64) {
         self.doomed.lock().push((partition, due_ms));
     }
 
@@ -200,7 +210,7 @@ impl Dir {
     pub(crate) fn delete(&self, log: Log, topic: &str, index: i32, due_ms: i64) -> Result<(), Error> {
         let doomed = PartitionDir::current(topic, index).with_kind(DirKind::Delete(Uuid::new_v4()));
         if log.put_aside(&doomed)? {
-            self.doom(doomed, due_ms);
+            self.schedule_deletion(doomed, due_ms);
         }
         // A recreated partition with the same name must not inherit these checkpoints.
         match self.lower_checkpoints(topic, index, 0, 0) {
@@ -284,12 +294,12 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     };
     let metadata_path = Path::new(&config.dirs.metadata);
     let data: Vec<&Path> = config.dirs.data.iter().map(Path::new).collect();
-    let Ensemble { cluster_id, readable, unnamed, mut failed } =
+    let Ensemble { cluster_id, readable, without_id, mut failed } =
         Ensemble::load(&*options.disk, &data, metadata_path, config.node_id)?;
     let (mut all, mut metadata) = (Vec::new(), None);
     for (path, id) in readable {
         let is_data = data.contains(&&*path);
-        match take_in(&path, id, &options, is_data, names(&config.dirs.cordoned, &path)) {
+        match open_dir(&path, id, &options, is_data, names(&config.dirs.cordoned, &path)) {
             Ok((log, dir)) => {
                 if path == metadata_path {
                     // The quorum cannot run without its log, so wait for space on a full disk instead of
@@ -318,7 +328,7 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
     let (metadata_dir_id, metadata, metadata_clean) =
         metadata.expect("DIRS-1 the metadata's directory is one of the readable ones");
     no_metadata_elsewhere(&all, &metadata)?;
-    for (path, properties) in unnamed {
+    for (path, properties) in without_id {
         let found = all.iter().map(|dir| dir.log()).find(|log| log.path() == path);
         let log = found.unwrap_or(&metadata);
         if log.path() == path {
@@ -360,7 +370,7 @@ impl From<Error> for Unusable {
 }
 
 /// Opens one directory. Returns a [`Dir`] only if it `is_data`, that is, listed in `log.dirs`.
-fn take_in(
+fn open_dir(
     path: &Path,
     id: Uuid,
     options: &DirOptions,
@@ -417,7 +427,7 @@ fn no_metadata_elsewhere(all: &[Arc<Dir>], metadata: &LogDir) -> Result<(), Star
 #[cfg(test)]
 pub(crate) fn simulated(disk: &ottla_log::fs::SimDisk) -> Arc<Dir> {
     let options = DirOptions { disk: Arc::new(disk.clone()), lock: false, ..DirOptions::default() };
-    match take_in(Path::new("/data"), Uuid::from_u128(0x51), &options, true, false) {
+    match open_dir(Path::new("/data"), Uuid::from_u128(0x51), &options, true, false) {
         Ok((_, Some(dir))) => Arc::new(dir),
         _ => panic!("DIRS-2 the test has made its directory"),
     }
@@ -435,12 +445,12 @@ mod tests {
     }
 
     fn dir_of(log: LogDir, clean: bool, id: u128) -> Dir {
-        let said = [
+        let checkpointed = [
             (CheckpointKind::RecoveryPoint, 70),
             (CheckpointKind::LogStart, 5),
             (CheckpointKind::HighWatermark, 75),
         ];
-        for (kind, offset) in said {
+        for (kind, offset) in checkpointed {
             log.write_checkpoint(kind, [CheckpointEntry { topic: "orders".into(), partition: 0, offset }])
                 .unwrap();
         }

@@ -13,9 +13,9 @@ use super::last_values::LastValues;
 use super::subscription::{ClientMetadata, Subscribed, Subscription};
 
 /// The capacity of the client instance cache, which evicts the least recently used.
-const MOST_CLIENTS: usize = 16_384;
+const MAX_CLIENTS: usize = 16_384;
 /// A client instance expires after three idle push intervals, but no sooner than this.
-const SHORTEST_LIFE_MS: i64 = 60_000;
+const MIN_TTL_MS: i64 = 60_000;
 /// The interval between scans for expired instances.
 const SWEEP_MS: i64 = 10_000;
 /// A timestamp earlier than any real one.
@@ -43,13 +43,13 @@ impl Push<'_> {
 }
 
 /// A client whose push was accepted.
-pub(super) struct Pushed {
+pub(super) struct PushingClient {
     pub(super) id: Uuid,
     pub(super) client: Arc<ClientMetadata>,
     pub(super) values: Arc<Mutex<LastValues>>,
 }
 
-impl Pushed {
+impl PushingClient {
     pub(super) fn id_text(&self) -> String {
         uuid_text::encode(&self.id)
     }
@@ -65,7 +65,7 @@ struct Instance {
     pushed_ms: i64,
     is_terminating: bool,
     /// Set after an error that makes the client refetch its subscription, which is then not throttled.
-    may_ask_at_once: bool,
+    skips_throttle: bool,
     expires_ms: i64,
     /// The position in the LRU order.
     turn: u64,
@@ -125,10 +125,10 @@ impl ClientMetricsManager {
         let last_ms = instance.got_ms.max(instance.pushed_ms);
         if now_ms - last_ms >= i64::from(instance.subscribed.interval_ms) {
             instance.got_ms = now_ms;
-        } else if !instance.may_ask_at_once {
+        } else if !instance.skips_throttle {
             return Err(ErrorCode::ThrottlingQuotaExceeded);
         }
-        instance.may_ask_at_once = false;
+        instance.skips_throttle = false;
         Ok(instance.subscribed.clone())
     }
 
@@ -142,7 +142,7 @@ impl ClientMetricsManager {
         connection: u64,
         push: &Push<'_>,
         client: impl FnOnce() -> ClientMetadata,
-    ) -> Result<Pushed, ErrorCode> {
+    ) -> Result<PushingClient, ErrorCode> {
         if push.id.as_u128() <= RESERVED {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -150,11 +150,11 @@ impl ClientMetricsManager {
         let instance = self.instance(now_ms, (push.id, connection), client);
         let checked = instance.check(now_ms, push, most_bytes);
         instance.is_terminating = push.is_terminating;
-        let asks_anew = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType];
-        instance.may_ask_at_once = checked.is_err_and(|error| asks_anew.contains(&error));
+        let refetch_errors = [ErrorCode::UnknownSubscriptionId, ErrorCode::UnsupportedCompressionType];
+        instance.skips_throttle = checked.is_err_and(|error| refetch_errors.contains(&error));
         checked?;
         instance.is_seen = true;
-        Ok(Pushed { id: push.id, client: instance.client.clone(), values: instance.values.clone() })
+        Ok(PushingClient { id: push.id, client: instance.client.clone(), values: instance.values.clone() })
     }
 
     /// Forgets a client whose connection has closed, unless it has used another connection since.
@@ -165,10 +165,10 @@ impl ClientMetricsManager {
     }
 
     /// Returns the clients that have pushed, ordered by instance id.
-    pub(super) fn seen(&self) -> Vec<Pushed> {
+    pub(super) fn seen(&self) -> Vec<PushingClient> {
         let seen = self.instances.iter().filter(|(_, instance)| instance.is_seen);
-        let mut seen: Vec<Pushed> = seen
-            .map(|(id, of)| Pushed { id: *id, client: of.client.clone(), values: of.values.clone() })
+        let mut seen: Vec<PushingClient> = seen
+            .map(|(id, of)| PushingClient { id: *id, client: of.client.clone(), values: of.values.clone() })
             .collect();
         seen.sort_unstable_by_key(|pushed| pushed.id);
         seen
@@ -203,7 +203,7 @@ impl ClientMetricsManager {
                     got_ms: NEVER,
                     pushed_ms: NEVER,
                     is_terminating: false,
-                    may_ask_at_once: false,
+                    skips_throttle: false,
                     expires_ms: 0,
                     turn,
                     connection,
@@ -212,9 +212,9 @@ impl ClientMetricsManager {
                 }
             }
         };
-        let life_ms = SHORTEST_LIFE_MS.max(3 * i64::from(instance.subscribed.interval_ms));
+        let life_ms = MIN_TTL_MS.max(3 * i64::from(instance.subscribed.interval_ms));
         (instance.expires_ms, instance.turn, instance.connection) = (now_ms + life_ms, turn, connection);
-        if self.instances.len() >= MOST_CLIENTS
+        if self.instances.len() >= MAX_CLIENTS
             && let Some((_, silent)) = self.turns.pop_first()
         {
             self.instances.remove(&silent);

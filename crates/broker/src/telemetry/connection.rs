@@ -17,10 +17,10 @@ const UNKNOWN: &str = "unknown";
 pub(crate) struct TelemetryConnection {
     /// Name and version, from ApiVersions.
     software: RefCell<Option<(String, String)>>,
-    spoken: RefCell<Option<Spoken>>,
+    instance: RefCell<Option<ClientInstance>>,
 }
 
-struct Spoken {
+struct ClientInstance {
     telemetry: Arc<ClientTelemetry>,
     number: u64,
     id: Uuid,
@@ -39,25 +39,25 @@ impl TelemetryConnection {
 
     /// Returns the state that carries over once the client has authenticated.
     pub(crate) fn known(&self) -> TelemetryConnection {
-        TelemetryConnection { software: self.software.clone(), spoken: RefCell::default() }
+        TelemetryConnection { software: self.software.clone(), instance: RefCell::default() }
     }
 
     /// Associates client instance `id` with this connection and returns the connection's number.
-    pub(super) fn speaks_for(&self, telemetry: &Arc<ClientTelemetry>, id: Uuid) -> u64 {
-        let mut spoken = self.spoken.borrow_mut();
-        let spoken = spoken.get_or_insert_with(|| Spoken {
+    pub(super) fn attach(&self, telemetry: &Arc<ClientTelemetry>, id: Uuid) -> u64 {
+        let mut instance = self.instance.borrow_mut();
+        let instance = instance.get_or_insert_with(|| ClientInstance {
             telemetry: telemetry.clone(),
             number: telemetry.connections.fetch_add(1, Ordering::Relaxed),
             id,
         });
-        spoken.id = id;
-        spoken.number
+        instance.id = id;
+        instance.number
     }
 }
 
 impl Drop for TelemetryConnection {
     fn drop(&mut self) {
-        if let Some(Spoken { telemetry, number, id }) = self.spoken.take() {
+        if let Some(ClientInstance { telemetry, number, id }) = self.instance.take() {
             telemetry.disconnected(id, number);
         }
     }

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::otlp::{Kind, Point};
 
 /// The memory limits for all clients together and for one: about 30,000 and 1,500 series.
-const MOST_BYTES: usize = 8 << 20;
-const MOST_OF_ONE: usize = 512 << 10;
+const MAX_BYTES: usize = 8 << 20;
+const MAX_BYTES_PER_CLIENT: usize = 512 << 10;
 /// The overhead of a series, excluding its strings.
-const FIGURE_BYTES: usize = 160;
+const SERIES_OVERHEAD_BYTES: usize = 160;
 
 /// The labels that the broker adds.
 const OWN_LABELS: [&str; 3] = ["client_id", "client_instance_id", "metric"];
@@ -25,7 +25,7 @@ pub(super) struct Budget(AtomicUsize);
 
 impl Budget {
     fn take(&self, bytes: usize) -> bool {
-        let has_room = self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MOST_BYTES;
+        let has_room = self.0.fetch_add(bytes, Ordering::Relaxed) + bytes <= MAX_BYTES;
         if !has_room {
             self.give_back(bytes);
         }
@@ -47,7 +47,7 @@ pub(super) struct Series {
 impl Series {
     fn bytes(&self) -> usize {
         let labels: usize = self.labels.iter().map(|(key, value)| key.len() + value.len() + 48).sum();
-        self.metric.len() + labels + FIGURE_BYTES
+        self.metric.len() + labels + SERIES_OVERHEAD_BYTES
     }
 }
 
@@ -104,7 +104,7 @@ impl LastValues {
             Entry::Occupied(mut known) => *known.get_mut() = point.value,
             Entry::Vacant(_) if point.value.is_nan() => {}
             Entry::Vacant(place) => {
-                if self.bytes + bytes > MOST_OF_ONE || !budget.take(bytes) {
+                if self.bytes + bytes > MAX_BYTES_PER_CLIENT || !budget.take(bytes) {
                     self.left_out += 1;
                     return;
                 }
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_since_the_last_push_adds_up() {
+    fn delta_sums_accumulate() {
         let (mut values, budget) = (LastValues::default(), Arc::default());
         for (kind, value) in [(Kind::Delta, 2.0), (Kind::Delta, 3.0), (Kind::Gauge, 7.0), (Kind::Gauge, 8.0)]
         {
@@ -181,12 +181,12 @@ mod tests {
             for number in 0..3_000 {
                 values.record(point(&format!("a.metric.of.some.length.{number}"), Kind::Gauge, 1.0), &budget);
             }
-            assert!(values.left_out() >= 500 && values.bytes <= MOST_OF_ONE);
+            assert!(values.left_out() >= 500 && values.bytes <= MAX_BYTES_PER_CLIENT);
             clients.push(values);
         }
         let held: usize = clients.iter().map(|values| values.bytes).sum();
         assert_eq!(held, budget.0.load(Ordering::Relaxed));
-        assert!(held <= MOST_BYTES && held > MOST_BYTES - MOST_OF_ONE, "{held}");
+        assert!(held <= MAX_BYTES && held > MAX_BYTES - MAX_BYTES_PER_CLIENT, "{held}");
     }
 
     #[test]

@@ -6,8 +6,8 @@
 
 mod client_metrics_manager;
 mod connection;
-mod figures;
 mod last_values;
+mod metrics;
 mod otlp;
 mod subscription;
 
@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use crate::metrics::Count;
 use crate::metrics::line_budget::{LineBudget, tame};
-use client_metrics_manager::{ClientMetricsManager, Pushed};
+use client_metrics_manager::{ClientMetricsManager, PushingClient};
 use last_values::Budget;
 use otlp::Malformed;
 use subscription::Subscription;
@@ -123,7 +123,7 @@ impl ClientTelemetry {
         (id, connection): (Uuid, &TelemetryConnection),
         client: impl FnOnce() -> ClientMetadata,
     ) -> Result<Subscribed, ErrorCode> {
-        let connection = connection.speaks_for(self, id);
+        let connection = connection.attach(self, id);
         let asked = self.manager.lock().get(now_ms, (id, connection), client);
         if asked.is_err() {
             self.counts.throttled.add(1);
@@ -142,7 +142,7 @@ impl ClientTelemetry {
         push: &Push<'_>,
         client: impl FnOnce() -> ClientMetadata,
     ) -> Result<(), ErrorCode> {
-        let connection = connection.speaks_for(self, push.id);
+        let connection = connection.attach(self, push.id);
         let pushed = self.manager.lock().push(now_ms, connection, push, client);
         let pushed = pushed.inspect_err(|error| {
             let count = match error {
@@ -167,7 +167,7 @@ impl ClientTelemetry {
         Ok(())
     }
 
-    fn take(&self, now_ms: i64, pushed: &Pushed, push: &Push<'_>) -> Result<(), Unreadable> {
+    fn take(&self, now_ms: i64, pushed: &PushingClient, push: &Push<'_>) -> Result<(), Unreadable> {
         let mut decompressor = Decompressor::new();
         let codec = push.compression().unwrap_or(Compression::None);
         let data =
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_too_large_is_refused_however_small_it_comes() {
+    fn the_size_limit_applies_after_decompression() {
         let telemetry = Arc::new(ClientTelemetry::new(10_000, Arc::new(LineBudget::new(9, 1_000))));
         telemetry.manager.lock().subscribe(vec![subscription(&[("metrics", "a"), ("interval.ms", "5000")])]);
         let (id, connection) = (Uuid::from_u128(7), TelemetryConnection::default());

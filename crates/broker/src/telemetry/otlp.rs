@@ -4,7 +4,7 @@
 use prost::Message;
 
 /// The most labels per data point.
-const MOST_LABELS: usize = 10;
+const MAX_LABELS: usize = 10;
 
 // The fields of the messages, by their numbers in OpenTelemetry's `.proto` files.
 const RESOURCE_METRICS: usize = 1;
@@ -18,9 +18,9 @@ const ATTRIBUTES: usize = 7;
 /// The protobuf wire type of length-delimited fields.
 const EMBEDDED: usize = 2;
 
-/// The limit on a payload's growth when client attributes are added: this factor, plus [`ROOM_BYTES`].
-const MOST_GROWTH: usize = 4;
-const ROOM_BYTES: usize = 64 << 10;
+/// The limit on a payload's growth when client attributes are added: this factor, plus [`SLACK_BYTES`].
+const MAX_GROWTH: usize = 4;
+const SLACK_BYTES: usize = 64 << 10;
 
 /// `AGGREGATION_TEMPORALITY_DELTA`.
 const DELTA: i32 = 1;
@@ -113,15 +113,15 @@ impl AnyValue {
     }
 }
 
-/// Calls `tell` with every data point.
+/// Calls `visit` with every data point.
 ///
 /// # Errors
 /// The payload is malformed. The points before the error have already been reported.
-pub(super) fn points(data: &[u8], mut tell: impl FnMut(Point<'_>)) -> Result<(), Malformed> {
+pub(super) fn points(data: &[u8], mut visit: impl FnMut(Point<'_>)) -> Result<(), Malformed> {
     for resource in Embedded::of(data, RESOURCE_METRICS) {
         for scope in Embedded::of(resource?, SCOPE_METRICS) {
             for metric in Embedded::of(scope?, METRICS) {
-                of_metric(metric?, &mut tell)?;
+                of_metric(metric?, &mut visit)?;
             }
         }
     }
@@ -147,17 +147,17 @@ pub(super) fn of_client(data: &[u8], client: &[(&str, &str)]) -> Result<Vec<u8>,
         prost::encode_length_delimiter(resource.len() + client.len(), &mut out).map_err(|_| Malformed)?;
         out.extend_from_slice(resource);
         out.extend_from_slice(&client);
-        if out.len() > MOST_GROWTH * data.len() + ROOM_BYTES {
+        if out.len() > MAX_GROWTH * data.len() + SLACK_BYTES {
             return Err(Malformed);
         }
     }
     Ok(out)
 }
 
-fn of_metric(metric: &[u8], tell: &mut impl FnMut(Point<'_>)) -> Result<(), Malformed> {
+fn of_metric(metric: &[u8], visit: &mut impl FnMut(Point<'_>)) -> Result<(), Malformed> {
     let Metric { name } = leaf(metric)?;
     for gauge in Embedded::of(metric, GAUGE) {
-        numbers((&name, Kind::Gauge), gauge?, tell)?;
+        numbers((&name, Kind::Gauge), gauge?, visit)?;
     }
     for sum in Embedded::of(metric, SUM) {
         let sum = sum?;
@@ -167,7 +167,7 @@ fn of_metric(metric: &[u8], tell: &mut impl FnMut(Point<'_>)) -> Result<(), Malf
             (_, true) => Kind::Total,
             (_, false) => Kind::Gauge,
         };
-        numbers((&name, kind), sum, tell)?;
+        numbers((&name, kind), sum, visit)?;
     }
     Ok(())
 }
@@ -175,7 +175,7 @@ fn of_metric(metric: &[u8], tell: &mut impl FnMut(Point<'_>)) -> Result<(), Malf
 fn numbers(
     (metric, kind): (&str, Kind),
     data: &[u8],
-    tell: &mut impl FnMut(Point<'_>),
+    visit: &mut impl FnMut(Point<'_>),
 ) -> Result<(), Malformed> {
     for point in Embedded::of(data, DATA_POINTS) {
         let point = point?;
@@ -184,12 +184,12 @@ fn numbers(
         let mut labels = Some(Vec::new());
         for attribute in Embedded::of(point, ATTRIBUTES) {
             let KeyValue { key, value } = leaf(attribute?)?;
-            labels = labels.filter(|known| known.len() < MOST_LABELS).map(|mut known| {
+            labels = labels.filter(|known| known.len() < MAX_LABELS).map(|mut known| {
                 known.push((key, value.and_then(AnyValue::text).unwrap_or_default()));
                 known
             });
         }
-        tell(Point { metric, kind, value, labels });
+        visit(Point { metric, kind, value, labels });
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 /// The prefix that selects every metric.
 const ALL: &str = "*";
 /// The push interval of a client without a subscription, and the upper limit for all others.
-const LONGEST_MS: i32 = 300_000;
+const MAX_INTERVAL_MS: i32 = 300_000;
 
 /// The attributes of a client other than its instance id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,8 +72,8 @@ impl Subscription {
                 _ => Vec::new(),
             },
             interval_ms: match value("interval.ms") {
-                Some(Value::Integer(interval)) => i32::try_from(interval).unwrap_or(LONGEST_MS),
-                _ => LONGEST_MS,
+                Some(Value::Integer(interval)) => i32::try_from(interval).unwrap_or(MAX_INTERVAL_MS),
+                _ => MAX_INTERVAL_MS,
             },
             matchers: read,
         })
@@ -100,7 +100,7 @@ impl Subscribed {
     pub(super) fn of(subscriptions: &[Subscription], id: Uuid, client: &ClientMetadata) -> Subscribed {
         let text = uuid_text::encode(&id);
         let client = client.attributes(&text);
-        let (mut metrics, mut interval_ms) = (BTreeSet::new(), LONGEST_MS);
+        let (mut metrics, mut interval_ms) = (BTreeSet::new(), MAX_INTERVAL_MS);
         for subscription in subscriptions.iter().filter(|subscription| subscription.is_for(&client)) {
             metrics.extend(subscription.metrics.iter().cloned());
             interval_ms = interval_ms.min(subscription.interval_ms);
@@ -186,7 +186,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_id_says_what_is_asked_of_whom() {
+    fn the_id_depends_on_subscription_and_client() {
         let id = |metrics: &[&str], interval, client| {
             let metrics: Vec<String> = metrics.iter().map(|name| (*name).to_owned()).collect();
             subscription_id(&metrics, interval, client)

@@ -18,7 +18,7 @@ fn resident_mib() -> usize {
 
 /// A single test, so that no other test affects the measurement.
 #[test]
-fn strangers_make_a_node_hold_no_more_than_they_send() {
+fn hostile_clients_cannot_amplify_memory_use() {
     let server = Server::with("auto.create.topics.enable=false\nconnections.max.idle.ms=60000");
     server.topic("t", 1, &[]);
     server.assert_serves();

@@ -21,8 +21,8 @@ fn with_header(bytes: &[u8], change: impl FnOnce(&mut BatchHeader)) -> Vec<u8> {
 }
 
 fn end(client: &mut Client, topic: &str) -> i64 {
-    let answer = client.ask::<ListOffsetsRequest>(7, &moment(topic, 0, -1));
-    answer.topics[0].partitions[0].offset
+    let response = client.ask::<ListOffsetsRequest>(7, &moment(topic, 0, -1));
+    response.topics[0].partitions[0].offset
 }
 
 #[test]
@@ -62,8 +62,8 @@ fn each_fault_of_a_batch_has_its_error() {
         ("too large", large(1_100_000, Compression::None), ErrorCode::MessageTooLarge),
     ];
     for (what, bytes, expected) in faults {
-        let answer = client.produce("t", 0, bytes);
-        assert_eq!((answer.error_code, answer.base_offset), (code(expected), -1), "{what}");
+        let response = client.produce("t", 0, bytes);
+        assert_eq!((response.error_code, response.base_offset), (code(expected), -1), "{what}");
     }
     assert_eq!(end(&mut client, "t"), 0, "nothing of it was taken");
     assert_eq!(client.append("t", 0, good), 0);
@@ -75,7 +75,7 @@ fn batch_of(timestamp_ms: i64) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_asked_for_wrongly_has_its_error_too() {
+fn invalid_produce_requests_have_their_errors() {
     let server = Server::start();
     let id = server.topic("t", 1, &[]);
     let mut client = server.client();
@@ -120,8 +120,8 @@ fn internal_topics_are_not_for_clients() {
     let server = Server::start();
     let mut client = server.client();
     crate::offsets::find_group(&mut client, "g");
-    let answer = client.produce("__consumer_offsets", 0, batch(&["x"]));
-    assert_eq!(answer.error_code, code(ErrorCode::InvalidTopicException));
+    let response = client.produce("__consumer_offsets", 0, batch(&["x"]));
+    assert_eq!(response.error_code, code(ErrorCode::InvalidTopicException));
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_failed_request_with_acks_0_closes_the_connection() {
 }
 
 #[test]
-fn what_a_batch_becomes_is_no_reason_to_refuse_it() {
+fn size_limits_apply_to_the_batch_as_sent() {
     let server = Server::start();
     let small = ("max.message.bytes", "1000000");
     server.topic("plain", 1, &[("compression.type", "uncompressed"), small]);
@@ -157,9 +157,9 @@ fn what_a_batch_becomes_is_no_reason_to_refuse_it() {
         }
         // Exceeds the limit after recompression to the topic's codec.
         for bytes in [bytes, large(2_000_000, *codec)] {
-            let answer = client.produce("plain", 0, bytes);
-            assert_eq!(answer.error_code, code(ErrorCode::MessageTooLarge), "{codec}");
-            assert!(answer.error_message.unwrap().contains("1000000"));
+            let response = client.produce("plain", 0, bytes);
+            assert_eq!(response.error_code, code(ErrorCode::MessageTooLarge), "{codec}");
+            assert!(response.error_message.unwrap().contains("1000000"));
         }
     }
     assert_eq!(client.append("plain", 0, large(100_000, Compression::Zstd)), 0);
@@ -170,12 +170,12 @@ fn what_a_batch_becomes_is_no_reason_to_refuse_it() {
 }
 
 #[test]
-fn a_topic_may_limit_what_one_record_becomes() {
+fn a_topic_may_limit_the_decompressed_record_size() {
     let server = Server::start();
     server.topic("t", 1, &[("max.decompressed.message.bytes", "100000")]);
     let mut client = server.client();
     assert_eq!(client.append("t", 0, large(99_000, Compression::Zstd)), 0);
-    let answer = client.produce("t", 0, large(100_000, Compression::Zstd));
-    assert_eq!(answer.error_code, code(ErrorCode::InvalidRecord));
-    assert!(answer.error_message.unwrap().contains("maximum record size of 100000"));
+    let response = client.produce("t", 0, large(100_000, Compression::Zstd));
+    assert_eq!(response.error_code, code(ErrorCode::InvalidRecord));
+    assert!(response.error_message.unwrap().contains("maximum record size of 100000"));
 }

@@ -7,8 +7,8 @@ use ottla_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use ottla_records::{BatchBuilder, NewRecord};
 
 use crate::fetch::{fetch, part, read};
-use crate::figures::figures;
-use crate::support::{PATIENCE, Server, batch_at, now_ms};
+use crate::metrics::metrics;
+use crate::support::{Server, TEST_TIMEOUT, batch_at, now_ms};
 
 /// Makes the log cleaner check for work continuously.
 const EAGER: &str = "log.cleaner.backoff.ms=20";
@@ -35,10 +35,10 @@ fn values(server: &Server, topic: &'static str, end: i64) -> Vec<String> {
     found
 }
 
-pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
-    while !is_so() {
-        assert!(started.elapsed() < PATIENCE, "{what}");
+    while !condition() {
+        assert!(started.elapsed() < TEST_TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -52,8 +52,8 @@ pub(crate) fn set(server: &Server, topic: Option<&str>, key: &str, value: &str) 
         configs: vec![config],
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer = server.client().ask(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = server.client().ask(1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_topic_that_nobody_writes_to_any_more_is_compacted_in_its_time() {
     let server = server.restart();
     put(&server, "t", &[("b", "b2")]);
     wait_until("it goes on after a restart", || values(&server, "t", 4) == ["a2", "b2"]);
-    assert!(figures(&server)["kafka_log_logcleaner_deadthreadcount"] == 0.0);
+    assert!(metrics(&server)["kafka_log_logcleaner_deadthreadcount"] == 0.0);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_log_that_cannot_be_compacted_is_named_and_the_others_go_on() {
         "kafka_log_logcleanermanager_uncleanable_partitions_count{{logdirectory=\"{}\"}}",
         server.path().display()
     );
-    assert_eq!(figures(&server)[&failed], 1.0);
+    assert_eq!(metrics(&server)[&failed], 1.0);
     put(&server, "bad", &[("b", "b1")]);
 }
 
@@ -120,7 +120,7 @@ fn a_log_whose_age_cannot_be_read_is_named() {
         "kafka_log_logcleanermanager_uncleanable_partitions_count{{logdirectory=\"{}\"}}",
         server.path().display()
     );
-    assert_eq!(figures(&server)[&failed], 1.0);
+    assert_eq!(metrics(&server)[&failed], 1.0);
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn the_pause_and_the_throttle_are_changed_while_the_node_runs() {
     set(&server, None, "log.cleaner.backoff.ms", "20");
     server.topic("t", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "50")]);
     put(&server, "t", &[("a", "a1"), ("a", "a2")]);
-    let dirty = || figures(&server)["kafka_log_logcleanermanager_max_dirty_percent"];
+    let dirty = || metrics(&server)["kafka_log_logcleanermanager_max_dirty_percent"];
     wait_until("it is found within the hour", || dirty() == 100.0);
     std::thread::sleep(Duration::from_millis(500));
     assert_eq!(values(&server, "t", 2), ["a1", "a2"], "at a byte a second it takes minutes");

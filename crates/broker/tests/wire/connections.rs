@@ -7,7 +7,7 @@ use ottla_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest, Met
 use ottla_protocol::messages::{fetch_request, incremental_alter_configs_request as alter};
 
 use crate::compaction::wait_until;
-use crate::support::{Client, PATIENCE, Server};
+use crate::support::{Client, Server, TEST_TIMEOUT};
 
 fn all() -> MetadataRequest {
     MetadataRequest { topics: None, ..Default::default() }
@@ -19,15 +19,15 @@ const TWO: &str = "listeners=PLAINTEXT://127.0.0.1:0,OUTSIDE://127.0.0.1:0,CONTR
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n";
 
 #[test]
-fn each_listener_tells_its_own_address() {
+fn each_listener_advertises_its_own_address() {
     let server = Server::with(TWO);
     server.topic("t", 1, &[]);
     for listener in ["PLAINTEXT", "OUTSIDE"] {
         let address = server.at(listener);
-        let answer = Client::connect(address).ask(9, &all());
-        assert_eq!(answer.brokers.len(), 1);
-        assert_eq!(answer.brokers[0].port, i32::from(address.port()), "{listener}");
-        assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions[0].leader_id), (0, 1));
+        let response = Client::connect(address).ask(9, &all());
+        assert_eq!(response.brokers.len(), 1);
+        assert_eq!(response.brokers[0].port, i32::from(address.port()), "{listener}");
+        assert_eq!((response.topics[0].error_code, response.topics[0].partitions[0].leader_id), (0, 1));
     }
 }
 
@@ -42,7 +42,7 @@ fn a_full_listener_lets_the_next_one_wait_until_one_leaves() {
     assert!(!three.is_served(), "the listener already has two connections");
     server.assert_serves();
     drop(one);
-    three.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    three.stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     three.stream.read_exact(&mut [0; 4]).unwrap();
 }
 
@@ -59,7 +59,7 @@ fn an_address_with_too_many_is_turned_away() {
 }
 
 #[test]
-fn connections_that_say_nothing_are_closed() {
+fn idle_connections_are_closed() {
     let server = Server::with("connections.max.idle.ms=400");
     let begun = Instant::now();
     let (mut idle, mut busy, mut last_used) = (server.client(), server.client(), begun);
@@ -81,7 +81,7 @@ fn connections_that_say_nothing_are_closed() {
 }
 
 #[test]
-fn visitors_give_their_places_back() {
+fn closed_connections_release_their_slots() {
     let server = Server::with("max.connections=30");
     for _ in 0..40 {
         // Stay below the listen backlog.
@@ -103,7 +103,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
         clients[index].ask(1, &all());
         std::thread::sleep(Duration::from_millis(20));
     }
-    let answer = clients[1].ask(
+    let response = clients[1].ask(
         1,
         &IncrementalAlterConfigsRequest {
             resources: vec![alter::AlterConfigsResource {
@@ -118,7 +118,7 @@ fn a_lower_limit_closes_those_that_were_silent_for_longest() {
             validate_only: false,
         },
     );
-    assert_eq!(answer.responses[0].error_code, 0);
+    assert_eq!(response.responses[0].error_code, 0);
     assert!(clients[2].is_closed() && clients[0].is_closed());
     assert!(clients[3].is_served() && clients[1].is_served());
 }
@@ -136,10 +136,10 @@ fn the_controller_refuses_a_fetch_that_knows_the_topic_by_its_name() {
         ..Default::default()
     };
     for version in 4..=12 {
-        let answer = client.ask(version, &request);
+        let response = client.ask(version, &request);
         // The top-level error code exists from version 7. Earlier versions get an empty response.
         let expected = if version >= 7 { 42 } else { 0 };
-        assert_eq!((answer.error_code, answer.responses.len()), (expected, 0), "version {version}");
+        assert_eq!((response.error_code, response.responses.len()), (expected, 0), "version {version}");
     }
 }
 

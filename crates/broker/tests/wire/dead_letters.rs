@@ -12,9 +12,9 @@ use ottla_records::BatchIter;
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
-use crate::figures::figures;
+use crate::metrics::metrics;
 use crate::offsets::find_group;
-use crate::support::{Client, PATIENCE, Server, batch};
+use crate::support::{Client, Server, TEST_TIMEOUT, batch};
 
 const GROUP: i8 = 32;
 const RELEASE: i8 = 2;
@@ -41,11 +41,11 @@ impl Member {
         };
         let since = Instant::now();
         loop {
-            let answer = client.ask(1, &request);
-            if answer.assignment.as_ref().is_some_and(|it| !it.topic_partitions.is_empty()) {
+            let response = client.ask(1, &request);
+            if response.assignment.as_ref().is_some_and(|it| !it.topic_partitions.is_empty()) {
                 return Member { client, id, topic_id, epoch: 0 };
             }
-            assert!(since.elapsed() < PATIENCE, "{answer:?}");
+            assert!(since.elapsed() < TEST_TIMEOUT, "{response:?}");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -58,7 +58,7 @@ impl Member {
             if !got.is_empty() {
                 return got;
             }
-            assert!(since.elapsed() < PATIENCE, "nothing is handed out");
+            assert!(since.elapsed() < TEST_TIMEOUT, "nothing is handed out");
         }
     }
 
@@ -78,10 +78,10 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.client.ask(1, &request);
-        assert_eq!(answer.error_code, 0, "{answer:?}");
+        let response = self.client.ask(1, &request);
+        assert_eq!(response.error_code, 0, "{response:?}");
         self.epoch += 1;
-        let partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
+        let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let got = partitions.flat_map(|it| it.acquired_records);
         got.map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
     }
@@ -102,8 +102,8 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.client.ask(1, &request);
-        assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
+        let response = self.client.ask(1, &request);
+        assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
         self.epoch += 1;
     }
 }
@@ -120,8 +120,8 @@ pub(crate) fn set(server: &Server, group: &[(&str, &str)]) {
         configs: group.iter().map(config).collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let answer = server.client().ask(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = server.client().ask(1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Waits for dead letters and returns the value, offset, delivery count and reason of each. Sorted by offset,
@@ -133,8 +133,8 @@ fn letters(
 ) -> Vec<(Option<String>, String, String, String)> {
     let (mut client, since) = (server.client(), Instant::now());
     loop {
-        let answer = client.ask(12, &fetch(&[part(queue, 0, 0)])).responses[0].partitions[0].clone();
-        let bytes = answer.records.as_ref().and_then(|records| records.as_bytes());
+        let response = client.ask(12, &fetch(&[part(queue, 0, 0)])).responses[0].partitions[0].clone();
+        let bytes = response.records.as_ref().and_then(|records| records.as_bytes());
         let mut found = Vec::new();
         for batch in BatchIter::verified(bytes.map_or(&[][..], |bytes| &bytes[..])) {
             for record in batch.unwrap().plain_records().unwrap() {
@@ -154,7 +154,7 @@ fn letters(
             found.sort_by_key(|letter: &(_, String, _, _)| letter.1.parse::<i64>().unwrap());
             return found;
         }
-        assert!(since.elapsed() < PATIENCE, "{found:?}, error {}", answer.error_code);
+        assert!(since.elapsed() < TEST_TIMEOUT, "{found:?}, error {}", response.error_code);
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -164,7 +164,7 @@ pub(crate) const NODE: &str = "share.coordinator.state.topic.replication.factor=
                     share.coordinator.state.topic.min.isr=1\n";
 
 #[test]
-fn what_is_given_up_lies_in_the_dead_letter_queue() {
+fn rejected_records_reach_the_dead_letter_queue() {
     let server = Server::newest(&format!("{NODE}errors.deadletterqueue.auto.create.topics.enable=true"));
     set(
         &server,
@@ -180,7 +180,7 @@ fn what_is_given_up_lies_in_the_dead_letter_queue() {
     let mut member = Member::join(&server, "t", topic_id);
     assert_eq!(member.get(), [(0, 1, 1)]);
     let told = |server: &Server| {
-        let all = figures(server);
+        let all = metrics(server);
         ["kafka_server_sharepartitionmetrics_inflightmessagecount", "ottla_share_group_most_deliveries"]
             .map(|name| all[&format!("{name}{{group=\"g\",topic=\"t\",partition=\"0\"}}")])
     };

@@ -60,50 +60,50 @@ fn a_waiting_fetch_wakes_when_something_is_produced() {
             .send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
         std::thread::sleep(Duration::from_millis(20));
         producer.append("t", 1, batch(&[&format!("v{n}")]));
-        let (answered, answer) = consumer.receive::<FetchRequest>(12);
+        let (answered, response) = consumer.receive::<FetchRequest>(12);
         assert_eq!(answered, id);
-        assert_eq!(read(&answer.responses[0].partitions[0]), [format!("v{n}")]);
+        assert_eq!(read(&response.responses[0].partitions[0]), [format!("v{n}")]);
     }
 }
 
 #[test]
-fn a_waiting_fetch_gives_up_when_its_time_has_come() {
+fn a_waiting_fetch_returns_after_max_wait() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let (mut consumer, mut producer) = (server.client(), server.client());
     let begun = Instant::now();
-    let answer =
+    let response =
         one(&mut consumer, &FetchRequest { max_wait_ms: 250, min_bytes: 1, ..fetch(&[part("t", 0, 0)]) });
     let took = begun.elapsed();
-    assert_eq!((answer.error_code, answer.high_watermark, read(&answer).len()), (0, 0, 0));
+    assert_eq!((response.error_code, response.high_watermark, read(&response).len()), (0, 0, 0));
     assert!(took >= Duration::from_millis(245), "{took:?}");
     // Less than `min_bytes` arrives, so the response waits for `max_wait_ms`.
     let patient = FetchRequest { max_wait_ms: 400, min_bytes: 5_000, ..fetch(&[part("t", 0, 0)]) };
     producer.append("t", 0, batch(&["little"]));
     let begun = Instant::now();
     consumer.send(12, &patient);
-    let (_, answer) = consumer.receive::<FetchRequest>(12);
+    let (_, response) = consumer.receive::<FetchRequest>(12);
     assert!(begun.elapsed() >= Duration::from_millis(350), "{:?}", begun.elapsed());
-    assert_eq!(read(&answer.responses[0].partitions[0]), ["little"]);
+    assert_eq!(read(&response.responses[0].partitions[0]), ["little"]);
     // `min_bytes` is reached in two appends.
     consumer.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, ..patient });
     std::thread::sleep(Duration::from_millis(30));
     producer.append("t", 0, large(2_000, Compression::None));
     producer.append("t", 0, large(4_000, Compression::None));
-    let (_, answer) = consumer.receive::<FetchRequest>(12);
-    assert_eq!(answer.responses[0].partitions[0].high_watermark, 3);
+    let (_, response) = consumer.receive::<FetchRequest>(12);
+    assert_eq!(response.responses[0].partitions[0].high_watermark, 3);
 }
 
 #[test]
-fn a_topic_that_is_gone_is_no_reason_to_hurry() {
+fn an_unknown_topic_does_not_end_a_fetch_early() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();
     let begun = Instant::now();
     let wanted = [part("gone", 0, 0), part("t", 0, 0)];
-    let answer = client.ask(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&wanted) });
+    let response = client.ask(12, &FetchRequest { max_wait_ms: 300, min_bytes: 1, ..fetch(&wanted) });
     assert!(begun.elapsed() >= Duration::from_millis(290), "a client would ask again at once, for ever");
-    let gone = &answer.responses.iter().find(|t| t.topic == "gone").unwrap().partitions[0];
+    let gone = &response.responses.iter().find(|t| t.topic == "gone").unwrap().partitions[0];
     assert_eq!(gone.error_code, code(ErrorCode::UnknownTopicOrPartition));
     // A fetch of only unknown partitions does not wait.
     client.ask(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[..1]) });
@@ -111,9 +111,9 @@ fn a_topic_that_is_gone_is_no_reason_to_hurry() {
     let id =
         client.send(12, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1, ..fetch(&wanted[1..]) });
     crate::topics::delete(&mut server.client(), "t");
-    let (answered, answer) = client.receive::<FetchRequest>(12);
+    let (answered, response) = client.receive::<FetchRequest>(12);
     assert_eq!(answered, id);
-    assert!(answer.responses[0].partitions[0].error_code != 0);
+    assert!(response.responses[0].partitions[0].error_code != 0);
 }
 
 #[test]
@@ -126,9 +126,9 @@ fn a_fetch_at_the_end_of_a_segment_does_not_wait_for_what_one_read_cannot_give()
         client.append("t", 0, large(900_000, Compression::None));
     }
     let wanted = fetch(&[part("t", 0, 0)]);
-    let answer =
+    let response =
         one(&mut client, &FetchRequest { max_wait_ms: LONG_WAIT_MS, min_bytes: 1_500_000, ..wanted });
-    assert_eq!((read(&answer).len(), answer.high_watermark), (2, 3));
+    assert_eq!((read(&response).len(), response.high_watermark), (2, 3));
 }
 
 #[test]
@@ -142,8 +142,8 @@ fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
     }
     let wanted = [part("t", 0, 0), part("t", 1, 0)];
     let sizes = |client: &mut Client, request: &FetchRequest| -> Vec<usize> {
-        let answer = client.ask(12, request);
-        let parts = answer.responses.iter().flat_map(|t| t.partitions.clone());
+        let response = client.ask(12, request);
+        let parts = response.responses.iter().flat_map(|t| t.partitions.clone());
         parts.map(|p| read(&p).len()).collect()
     };
     assert_eq!(sizes(&mut client, &fetch(&wanted)), [2, 2]);
@@ -162,7 +162,7 @@ fn a_partition_gets_nothing_rather_than_a_part_of_its_first_batch() {
 }
 
 #[test]
-fn offsets_and_epochs_that_are_none_have_their_errors() {
+fn invalid_offsets_and_epochs_have_their_errors() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();
@@ -182,8 +182,8 @@ fn offsets_and_epochs_that_are_none_have_their_errors() {
     let (topic, wanted) = part("t", 0, 0);
     let stale = fetch(&[(topic, FetchPartition { current_leader_epoch: 0, ..wanted })]);
     for version in 9..=12 {
-        let answer = client.ask(version, &stale);
-        assert_eq!(answer.responses[0].partitions[0].error_code, code(ErrorCode::FencedLeaderEpoch));
+        let response = client.ask(version, &stale);
+        assert_eq!(response.responses[0].partitions[0].error_code, code(ErrorCode::FencedLeaderEpoch));
     }
 }
 
@@ -194,19 +194,19 @@ fn every_version_reads_the_same() {
     let mut client = server.client();
     client.append("t", 0, batch(&["a", "b"]));
     for version in 4..=12 {
-        let answer = client.ask(version, &fetch(&[part("t", 0, 1)]));
-        assert_eq!(read(&answer.responses[0].partitions[0]), ["a", "b"], "version {version}");
+        let response = client.ask(version, &fetch(&[part("t", 0, 1)]));
+        assert_eq!(read(&response.responses[0].partitions[0]), ["a", "b"], "version {version}");
     }
     for version in 13..=17 {
-        let answer = client.ask(version, &by_id(id, part("t", 0, 0)));
-        assert_eq!(read(&answer.responses[0].partitions[0]), ["a", "b"], "version {version}");
-        let answer = client.ask(version, &by_id(Uuid::from_u128(9), part("t", 0, 0)));
-        let refused = &answer.responses[0].partitions[0];
+        let response = client.ask(version, &by_id(id, part("t", 0, 0)));
+        assert_eq!(read(&response.responses[0].partitions[0]), ["a", "b"], "version {version}");
+        let response = client.ask(version, &by_id(Uuid::from_u128(9), part("t", 0, 0)));
+        let refused = &response.responses[0].partitions[0];
         assert_eq!(refused.error_code, code(ErrorCode::UnknownTopicId));
         // Empty, whereas a successful `read_uncommitted` fetch has null.
         assert!(refused.aborted_transactions.as_ref().is_some_and(Vec::is_empty));
     }
     let committed = FetchRequest { isolation_level: 1, ..fetch(&[part("t", 0, 0)]) };
-    let answer = one(&mut client, &committed);
-    assert_eq!((answer.last_stable_offset, answer.aborted_transactions), (2, Some(vec![])));
+    let response = one(&mut client, &committed);
+    assert_eq!((response.last_stable_offset, response.aborted_transactions), (2, Some(vec![])));
 }

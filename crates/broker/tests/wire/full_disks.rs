@@ -3,7 +3,7 @@
 use ottla_protocol::ErrorCode;
 
 use crate::compaction::{set, wait_until};
-use crate::figures::figures;
+use crate::metrics::metrics;
 use crate::offsets::{self, find_group, moment};
 use crate::support::{Server, batch, batch_at, code, now_ms};
 use crate::transactions::{committed, end, init, records, started, write};
@@ -26,15 +26,15 @@ fn log_start(server: &Server, topic: &str) -> i64 {
 }
 
 fn assert_refuses(server: &Server, topic: &str) {
-    let answer = server.client().produce(topic, 0, batch(&["no room"]));
-    assert_eq!(answer.error_code, code(ErrorCode::KafkaStorageError), "{answer:?}");
+    let response = server.client().produce(topic, 0, batch(&["no room"]));
+    assert_eq!(response.error_code, code(ErrorCode::KafkaStorageError), "{response:?}");
 }
 
 #[test]
 fn a_disk_that_runs_low_takes_topics_and_records() {
     let server = Server::with(&format!("ottla.disk.low.bytes={}\nottla.disk.reserve.bytes=0", i64::MAX));
     let level = format!("ottla_log_directory_full_level{{directory=\"{}\"}}", server.path().display());
-    assert_eq!(figures(&server)[&level], 1.0);
+    assert_eq!(metrics(&server)[&level], 1.0);
     server.topic("t", 1, &[]);
     server.client().append("t", 0, batch(&["v"]));
 }
@@ -51,12 +51,12 @@ fn a_lower_retention_frees_a_full_disk_at_once() {
         let segments = files.filter(|file| file.file_name().to_string_lossy().contains(".log"));
         segments.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
     };
-    server.node.take_disks_for_full(true);
+    server.node.simulate_full_disks(true);
     assert_refuses(&server, "t");
     assert_eq!(bytes_of_segments(), 3 * size as u64);
     set(&server, Some("t"), "retention.ms", "60000");
     wait_until("the files are gone", || log_start(&server, "t") == 3 && bytes_of_segments() == 0);
-    server.node.take_disks_for_full(false);
+    server.node.simulate_full_disks(false);
     assert_eq!(server.client().append("t", 0, batch(&["v"])), 3);
 }
 
@@ -67,7 +67,7 @@ fn offsets_and_the_ends_of_transactions_go_on_on_a_full_disk() {
     for (commits, value, log_end) in [(true, "kept", 2), (false, "dropped", 4)] {
         let me = init(&mut client, "tx");
         assert_eq!(write(&mut client, 12, 0, records(me, 0, &[value])), 0);
-        server.node.take_disks_for_full(true);
+        server.node.simulate_full_disks(true);
         assert_refuses(&server, "t");
         assert_eq!(offsets::commit(&mut client, "g", "t", 0, log_end), 0);
         assert_eq!(offsets::committed(&mut client, "g", "t", 0), log_end);
@@ -78,7 +78,7 @@ fn offsets_and_the_ends_of_transactions_go_on_on_a_full_disk() {
             client.ask(7, &stable).topics[0].partitions[0].offset == log_end
         });
         assert_eq!(committed(&mut client, 0), ["kept"]);
-        server.node.take_disks_for_full(false);
+        server.node.simulate_full_disks(false);
     }
 }
 

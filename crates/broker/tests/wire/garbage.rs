@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ottla_protocol::{APIS, ApiKey};
 
-use crate::support::{Client, PATIENCE, Server, framed};
+use crate::support::{Client, Server, TEST_TIMEOUT, framed};
 
 /// A deterministic random number generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         self.0 >> 33
@@ -35,7 +35,7 @@ fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
         assert!(waits || !late, "neither answered nor closed: {what}");
         return None;
     }
-    client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let mut bytes = vec![0; i32::from_be_bytes(length) as usize];
     client.stream.read_exact(&mut bytes).unwrap();
     assert_eq!(bytes[..4], 1i32.to_be_bytes());
@@ -43,9 +43,9 @@ fn outcome(client: &mut Client, waits: bool, what: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn rubbish_in_every_api_and_version_harms_nobody() {
+fn random_bodies_in_every_api_and_version_are_harmless() {
     let server = Server::with("auto.create.topics.enable=false\ndelete.topic.enable=false");
-    let mut dice = Dice(20_260_101);
+    let mut rng = Rng(20_260_101);
     let (mut answered, mut closed) = (0, 0);
     for api in APIS.iter().filter(|api| api.on_broker) {
         // These may legitimately wait, or not respond (acks=0).
@@ -53,15 +53,14 @@ fn rubbish_in_every_api_and_version_harms_nobody() {
             matches!(api.key, ApiKey::Produce | ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         for version in api.min_version..=api.max_version {
             for length in [0, 1, 7, 40, 200, 3000] {
-                for body in [dice.bytes(length), dice.plausible(length), vec![0; length], vec![0xff; length]]
-                {
+                for body in [rng.bytes(length), rng.plausible(length), vec![0; length], vec![0xff; length]] {
                     // A random body could unregister this very broker, and would succeed.
                     if api.key == ApiKey::UnregisterBroker && body.starts_with(&1i32.to_be_bytes()) {
                         continue;
                     }
                     let mut client = server.client();
-                    let patience = if waits { Duration::from_millis(100) } else { PATIENCE };
-                    client.stream.set_read_timeout(Some(patience)).unwrap();
+                    let timeout = if waits { Duration::from_millis(100) } else { TEST_TIMEOUT };
+                    client.stream.set_read_timeout(Some(timeout)).unwrap();
                     client.write(&framed(api.key, version, 1, &body));
                     match outcome(&mut client, waits, &format!("{:?} {version} {body:?}", api.key)) {
                         Some(_) => answered += 1,

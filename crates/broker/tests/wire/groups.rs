@@ -18,9 +18,9 @@ use ottla_protocol::messages::{
 };
 
 use crate::compaction::wait_until;
-use crate::figures::figures;
+use crate::metrics::metrics;
 use crate::offsets::{committed, find_group};
-use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, code};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code};
 
 /// A JoinGroup version without the `MEMBER_ID_REQUIRED` round trip.
 const OLD: i16 = 2;
@@ -64,18 +64,18 @@ impl Member {
 
     /// Receives the response to [`Member::ask_to_join`].
     fn joined(&mut self) -> JoinGroupResponse {
-        let (_, answer) = self.client.receive::<JoinGroupRequest>(self.join_version());
-        if answer.error_code == 0 {
-            (self.id, self.generation) = (answer.member_id.clone(), answer.generation_id);
+        let (_, response) = self.client.receive::<JoinGroupRequest>(self.join_version());
+        if response.error_code == 0 {
+            (self.id, self.generation) = (response.member_id.clone(), response.generation_id);
         }
-        answer
+        response
     }
 
     fn join(&mut self) -> JoinGroupResponse {
         self.ask_to_join();
-        let answer = self.joined();
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        answer
+        let response = self.joined();
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response
     }
 
     /// Sends a SyncGroup, with assignments if this member leads.
@@ -95,8 +95,8 @@ impl Member {
     }
 
     fn assigned(&mut self) -> (i16, String) {
-        let (_, answer) = self.client.receive::<SyncGroupRequest>(1);
-        (answer.error_code, String::from_utf8_lossy(&answer.assignment).into_owned())
+        let (_, response) = self.client.receive::<SyncGroupRequest>(1);
+        (response.error_code, String::from_utf8_lossy(&response.assignment).into_owned())
     }
 
     /// Joins alone, and assigns `what` to itself.
@@ -135,8 +135,9 @@ impl Member {
 
 /// The state of group g and its member ids.
 fn described(client: &mut Client) -> (String, Vec<String>) {
-    let mut answer = client.ask(0, &DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
-    let group = answer.groups.remove(0);
+    let mut response =
+        client.ask(0, &DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
+    let group = response.groups.remove(0);
     assert_eq!(group.error_code, 0);
     (group.group_state, group.members.into_iter().map(|member| member.member_id).collect())
 }
@@ -151,7 +152,7 @@ fn a_second_member_comes_and_leaves() {
     b.ask_to_join();
     let begun = Instant::now();
     while a.heartbeat() != code(ErrorCode::RebalanceInProgress) {
-        assert!(begun.elapsed() < PATIENCE, "the first member is told of the second");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the first member is told of the second");
     }
     let first = a.join();
     let second = b.joined();
@@ -211,7 +212,7 @@ fn advance_minutes(server: &Server, minutes: u64) {
 }
 
 #[test]
-fn a_silent_member_goes_when_its_session_is_over_and_not_before() {
+fn a_member_is_removed_only_after_its_session_timeout() {
     let server = Server::start();
     let mut a = Member::of(&server);
     a.session_timeout_ms = 30 * 60_000;
@@ -239,9 +240,9 @@ fn a_member_that_is_gone_with_its_connection_keeps_its_session_unless_early_expu
         let mut other = server.client();
         assert_eq!(described(&mut other).0, "Stable");
         let name = "kafka_server_socket_server_metrics_connection_count{listener=\"PLAINTEXT\"}";
-        let connections = figures(&server)[name];
+        let connections = metrics(&server)[name];
         drop(a);
-        wait_until("the node notices the closed connection", || figures(&server)[name] < connections);
+        wait_until("the node notices the closed connection", || metrics(&server)[name] < connections);
         advance_minutes(&server, minutes.start);
         assert_eq!(described(&mut other).0, "Stable", "early: {early}");
         advance_minutes(&server, minutes.end - minutes.start);
@@ -280,7 +281,7 @@ fn a_parked_join_is_answered_when_its_coordinator_goes() {
     b.ask_to_join();
     let begun = Instant::now();
     while described(&mut server.client()).1.len() != 2 {
-        assert!(begun.elapsed() < PATIENCE, "the join has arrived");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "the join has arrived");
     }
     let topic = DeleteTopicState { name: Some("__consumer_offsets".into()), ..Default::default() };
     let delete = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 60_000, ..Default::default() };

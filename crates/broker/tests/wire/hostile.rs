@@ -15,7 +15,7 @@ fn refused(server: &Server, what: &str, bytes: &[u8]) {
 }
 
 #[test]
-fn lengths_that_are_none_close_the_connection() {
+fn invalid_lengths_close_the_connection() {
     let server = Server::with("socket.request.max.bytes=100000");
     for length in [-1, i32::MIN, i32::MAX, 100_001] {
         refused(&server, &format!("length {length}"), &[&length.to_be_bytes()[..], &[0; 100]].concat());
@@ -32,7 +32,7 @@ fn lengths_that_are_none_close_the_connection() {
 }
 
 #[test]
-fn keys_and_versions_that_nobody_has_close_the_connection() {
+fn unknown_keys_and_versions_close_the_connection() {
     let server = Server::start();
     for key in [-1i16, 4, 5, 6, 7, 93, 1000, i16::MAX] {
         let mut bytes = framed(ApiKey::Metadata, 1, 1, &[0; 4]);
@@ -60,10 +60,10 @@ fn unknown_versions_of_api_versions_are_answered_in_version_0() {
     for version in [6, 99, i16::MAX, -1] {
         let mut client = server.client();
         client.write(&framed(ApiKey::ApiVersions, version, 77, &[1, 2, 3]));
-        let (id, answer) = decode::<ApiVersionsRequest>(&client.receive_bytes(), 0);
-        assert_eq!((id, answer.error_code), (77, code(ErrorCode::UnsupportedVersion)));
+        let (id, response) = decode::<ApiVersionsRequest>(&client.receive_bytes(), 0);
+        assert_eq!((id, response.error_code), (77, code(ErrorCode::UnsupportedVersion)));
         let told: Vec<_> =
-            answer.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
+            response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version)).collect();
         assert_eq!(told, [(18, 0, 5)]);
         // The client can retry with a supported version.
         client.write(&frame(78, 0, &ApiVersionsRequest::default()));

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::support::{CLUSTER, Client, PATIENCE, Server};
+use crate::support::{CLUSTER, Client, Server, TEST_TIMEOUT};
 
 /// Broker 2, which leads the only partition of the cluster.
 struct Broker {
@@ -103,7 +103,7 @@ fn a_broker_whose_listener_refuses_leads_on_while_its_heartbeat_connection_is_op
     drop((listener, watched));
     assert!(!is_deposed(&server, Duration::from_secs(1)));
     drop(heartbeats);
-    assert!(is_deposed(&server, PATIENCE));
+    assert!(is_deposed(&server, TEST_TIMEOUT));
 }
 
 #[test]

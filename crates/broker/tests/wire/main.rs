@@ -1,24 +1,25 @@
 //! Tests of a whole in-process node through its sockets, with a raw protocol client.
 
+mod authentication;
 mod batches;
 mod compaction;
 mod connections;
-mod cut;
 mod dead_letters;
-mod entrance;
+mod delete_records;
+mod duplicate_partitions;
 mod fetch;
-mod figures;
 mod full_disks;
 mod garbage;
 mod groups;
 mod hostile;
 mod liveness;
-mod logins;
+mod metrics;
 mod moves;
 mod offsets;
 mod order;
 mod producers;
 mod quotas;
+mod reauthentication;
 mod replicas;
 mod restart;
 mod sessions;
@@ -26,5 +27,4 @@ mod shares;
 mod support;
 mod topics;
 mod transactions;
-mod twice;
 mod unsecured;

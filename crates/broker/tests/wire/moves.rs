@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::fetch::{fetch, part, read};
-use crate::support::{CLUSTER, PATIENCE, Server, batch};
+use crate::support::{CLUSTER, Server, TEST_TIMEOUT, batch};
 
 /// A throttle under which the first move copies its records and then blocks the only thread.
 const STUCK: &str = "replica.alter.log.dirs.io.max.bytes.per.second=1";
@@ -70,8 +70,8 @@ impl Disks {
     fn send(&self, server: &Server, index: i32, to: usize) {
         let topics = vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: vec![index] }];
         let dirs = vec![AlterReplicaLogDir { path: self.dirs[to].display().to_string(), topics }];
-        let answer = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
-        assert_eq!(answer.results[0].partitions[0].error_code, 0);
+        let response = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
+        assert_eq!(response.results[0].partitions[0].error_code, 0);
     }
 
     /// Starts a node with `count` partitions of one record each. Also returns their directories.
@@ -107,10 +107,10 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-fn until(what: &str, is_so: impl Fn() -> bool) {
+fn until(what: &str, condition: impl Fn() -> bool) {
     let started = Instant::now();
-    while !is_so() {
-        assert!(started.elapsed() < 3 * PATIENCE, "{what}");
+    while !condition() {
+        assert!(started.elapsed() < 3 * TEST_TIMEOUT, "{what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -123,8 +123,8 @@ fn values(server: &Server, index: i32) -> Vec<String> {
 
 /// Returns the size of each future log in DescribeLogDirs.
 fn copies(server: &Server) -> Vec<i64> {
-    let answer = server.client().ask(4, &DescribeLogDirsRequest { topics: None });
-    let all = answer.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
+    let response = server.client().ask(4, &DescribeLogDirsRequest { topics: None });
+    let all = response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
     all.filter(|partition| partition.is_future_key).map(|partition| partition.partition_size).collect()
 }
 

@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::support::{Client, PATIENCE, Server, batch_at, code, now_ms};
+use crate::support::{Client, Server, TEST_TIMEOUT, batch_at, code, now_ms};
 
 pub(crate) fn moment(topic: &str, partition_index: i32, timestamp: i64) -> ListOffsetsRequest {
     let partition = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
@@ -35,7 +35,7 @@ pub(crate) fn find_group(client: &mut Client, group: &str) {
         if found.error_code == 0 && client.ask(7, &offsets).error_code == 0 {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "{found:?}");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{found:?}");
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
 }
@@ -63,13 +63,13 @@ pub(crate) fn committed(client: &mut Client, group: &str, topic: &str, index: i3
     let topic = OffsetFetchRequestTopic { name: topic.into(), partition_indexes: vec![index] };
     let request =
         OffsetFetchRequest { group_id: group.into(), topics: Some(vec![topic]), ..Default::default() };
-    let answer = client.ask(7, &request);
-    assert_eq!(answer.error_code, 0);
-    answer.topics[0].partitions[0].committed_offset
+    let response = client.ask(7, &request);
+    assert_eq!(response.error_code, 0);
+    response.topics[0].partitions[0].committed_offset
 }
 
 #[test]
-fn special_moments_came_one_by_one() {
+fn special_timestamps_depend_on_the_version() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();
@@ -91,25 +91,25 @@ fn special_moments_came_one_by_one() {
     ];
     for (timestamp, from, offset, at) in moments {
         for version in 1..=11 {
-            let answer = client.ask(version, &moment("t", 0, timestamp)).topics[0].partitions[0].clone();
+            let response = client.ask(version, &moment("t", 0, timestamp)).topics[0].partitions[0].clone();
             let expected = match version >= from {
                 true => (0, offset, at),
                 false => (code(ErrorCode::UnsupportedVersion), -1, -1),
             };
-            let told = (answer.error_code, answer.offset, answer.timestamp);
+            let told = (response.error_code, response.offset, response.timestamp);
             assert_eq!(told, expected, "{timestamp} in version {version}");
         }
     }
     for (timestamp, version) in [(-7, 11), (i64::MIN, 11), (-12, 1)] {
-        let answer = client.ask(version, &moment("t", 0, timestamp));
-        assert_eq!(answer.topics[0].partitions[0].error_code, code(ErrorCode::UnsupportedVersion));
+        let response = client.ask(version, &moment("t", 0, timestamp));
+        assert_eq!(response.topics[0].partitions[0].error_code, code(ErrorCode::UnsupportedVersion));
     }
     let missing = client.ask(5, &moment("none", 0, -1)).topics[0].partitions[0].clone();
     assert_eq!(missing.error_code, code(ErrorCode::UnknownTopicOrPartition));
     let mut epoch = moment("t", 0, -1);
     epoch.topics[0].partitions[0].current_leader_epoch = 9;
-    let answer = client.ask(5, &epoch).topics[0].partitions[0].clone();
-    assert_eq!(answer.error_code, code(ErrorCode::UnknownLeaderEpoch));
+    let response = client.ask(5, &epoch).topics[0].partitions[0].clone();
+    assert_eq!(response.error_code, code(ErrorCode::UnknownLeaderEpoch));
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn epochs_end_where_the_next_begins() {
         let partition = OffsetForLeaderPartition { partition, leader_epoch, current_leader_epoch };
         let topic = OffsetForLeaderTopic { topic: "t".into(), partitions: vec![partition] };
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic] };
-        let answer = client.ask(4, &request).topics[0].partitions[0].clone();
-        (answer.error_code, answer.leader_epoch, answer.end_offset)
+        let response = client.ask(4, &request).topics[0].partitions[0].clone();
+        (response.error_code, response.leader_epoch, response.end_offset)
     };
     let (_, latest, end) = ask(0, -1, 0);
     assert_eq!((latest, end), (0, 2));
@@ -155,8 +155,8 @@ fn commits_have_their_errors_partition_by_partition() {
     let topics = vec![topic("t", &[0, 5, 1]), topic("none", &[0])];
     for version in 2..=9 {
         let request = OffsetCommitRequest { group_id: "g".into(), topics: topics.clone(), ..simple() };
-        let answer = client.ask(version, &request);
-        let mut told: Vec<_> = answer
+        let response = client.ask(version, &request);
+        let mut told: Vec<_> = response
             .topics
             .iter()
             .flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index, p.error_code)))
@@ -170,8 +170,8 @@ fn commits_have_their_errors_partition_by_partition() {
         ..Default::default()
     };
     let topics = vec![by_id(id), by_id(Uuid::from_u128(3))];
-    let answer = client.ask(10, &OffsetCommitRequest { group_id: "g".into(), topics, ..simple() });
-    let told: Vec<_> = answer.topics.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect();
+    let response = client.ask(10, &OffsetCommitRequest { group_id: "g".into(), topics, ..simple() });
+    let told: Vec<_> = response.topics.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect();
     assert_eq!(told, [(id, 0), (Uuid::from_u128(3), code(ErrorCode::UnknownTopicId))]);
     let none = OffsetCommitRequest { group_id: "nobody".into(), topics: vec![], ..simple() };
     assert!(client.ask(9, &none).topics.is_empty());
@@ -186,8 +186,8 @@ fn commits_have_their_errors_partition_by_partition() {
         topics: Some(vec![topic(id), topic(Uuid::from_u128(3))]),
         ..Default::default()
     };
-    let answer = client.ask(10, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
-    let told: Vec<_> = answer.groups[0]
+    let response = client.ask(10, &OffsetFetchRequest { groups: vec![group], ..Default::default() });
+    let told: Vec<_> = response.groups[0]
         .topics
         .iter()
         .map(|t| (t.topic_id, t.partitions[0].committed_offset, t.partitions[0].error_code))

@@ -16,7 +16,7 @@ fn versions() -> ApiVersionsRequest {
 }
 
 #[test]
-fn what_waits_holds_back_what_follows() {
+fn a_delayed_response_holds_back_later_ones() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut client = server.client();

@@ -27,9 +27,9 @@ pub(crate) fn producer_id(client: &mut Client) -> i64 {
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = client.ask(4, &request);
-    assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
-    answer.producer_id
+    let response = client.ask(4, &request);
+    assert_eq!((response.error_code, response.producer_epoch), (0, 0));
+    response.producer_id
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn duplicates_and_gaps() {
         assert_eq!(again, i64::from(n) * 2, "one of the last five is answered with its offset");
     }
     let refused = |client: &mut Client, epoch, sequence, count, error: ErrorCode| {
-        let answer = client.produce("t", 0, numbered((id, epoch), sequence, count));
-        assert_eq!((answer.error_code, answer.base_offset), (code(error), -1), "{epoch} {sequence}");
+        let response = client.produce("t", 0, numbered((id, epoch), sequence, count));
+        assert_eq!((response.error_code, response.base_offset), (code(error), -1), "{epoch} {sequence}");
     };
     refused(&mut client, 0, 12, 1, ErrorCode::OutOfOrderSequenceNumber);
     refused(&mut client, 0, 8, 3, ErrorCode::OutOfOrderSequenceNumber);
@@ -78,8 +78,8 @@ fn what_a_producer_sent_is_known_after_a_restart() {
     let mut client = server.client();
     assert_eq!(client.append("t", 0, numbered((id, 0), 3, 1)), 3);
     assert_eq!(client.append("t", 0, numbered((id, 0), 4, 1)), 4);
-    let answer = client.produce("t", 0, numbered((id, 0), 9, 1));
-    assert_eq!(answer.error_code, code(ErrorCode::OutOfOrderSequenceNumber));
+    let response = client.produce("t", 0, numbered((id, 0), 9, 1));
+    assert_eq!(response.error_code, code(ErrorCode::OutOfOrderSequenceNumber));
     assert!(producer_id(&mut client) > id, "no id is given twice");
 }
 

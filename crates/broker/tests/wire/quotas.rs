@@ -21,9 +21,9 @@ use ottla_records::Compression;
 #[cfg(target_os = "linux")]
 use socket2::{Domain, Socket, Type};
 
-use crate::figures::figures;
+use crate::metrics::metrics;
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, code, large, produce};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, code, large, produce};
 
 /// Limits the burst to one full quota window.
 const WINDOWS: &str = "quota.window.num=2\ncontroller.quota.window.num=2";
@@ -50,7 +50,7 @@ fn write(client: &mut Client, bytes: usize) -> i32 {
 }
 
 #[test]
-fn who_writes_too_much_is_answered_at_once_and_read_later() {
+fn a_throttled_producer_gets_its_response_and_is_then_muted() {
     let server = Server::with(WINDOWS);
     server.topic("t", 1, &[]);
     let mut client = server.client();
@@ -72,7 +72,7 @@ fn who_writes_too_much_is_answered_at_once_and_read_later() {
 }
 
 #[test]
-fn without_acks_the_connection_rests_all_the_same() {
+fn acks_0_is_throttled_too() {
     let server = Server::with(WINDOWS);
     server.topic("t", 1, &[]);
     assert_eq!(alter(&server, &[("user", None)], "producer_byte_rate", Some(10_000.0)), 0);
@@ -84,7 +84,7 @@ fn without_acks_the_connection_rests_all_the_same() {
 }
 
 #[test]
-fn who_takes_too_much_time_rests_for_a_window_at_most() {
+fn request_quota_throttles_for_at_most_one_window() {
     // Enough windows that the usage stays in the metrics for the whole test.
     let server = Server::with("quota.window.num=600");
     server.topic("t", 1, &[]);
@@ -92,7 +92,7 @@ fn who_takes_too_much_time_rests_for_a_window_at_most() {
     assert_eq!(alter(&server, &CLIENT, "request_percentage", Some(1e-9)), 0);
     let used = || {
         let name = "kafka_server_quota_request_time{resource=\"Request\",user=\"\",clientId=\"test\"}";
-        figures(&server).get(name).copied().unwrap_or(0.0)
+        metrics(&server).get(name).copied().unwrap_or(0.0)
     };
     let mut client = server.client();
     client.send(11, &produce("t", 0, 0, large(10, Compression::None)));
@@ -121,7 +121,7 @@ fn fetch(client: &mut Client, session: (i32, i32)) -> FetchResponse {
 }
 
 #[test]
-fn who_reads_too_much_gets_nothing_and_then_all_of_it() {
+fn a_throttled_consumer_gets_an_empty_response_and_the_records_later() {
     let server = Server::with(WINDOWS);
     server.topic("t", 1, &[]);
     write(&mut server.client(), 8_000);
@@ -144,7 +144,7 @@ fn who_reads_too_much_gets_nothing_and_then_all_of_it() {
         if response.throttle_time_ms > 0 {
             break (began, response);
         }
-        assert!(start.elapsed() < PATIENCE, "no fetch is throttled");
+        assert!(start.elapsed() < TEST_TIMEOUT, "no fetch is throttled");
     };
     assert_eq!((empty.error_code, empty.session_id, size(&empty)), (0, first.session_id, 0));
     let more = loop {
@@ -152,7 +152,7 @@ fn who_reads_too_much_gets_nothing_and_then_all_of_it() {
         if more.throttle_time_ms == 0 && size(&more) > 0 {
             break more;
         }
-        assert!(began.elapsed() < PATIENCE, "it never comes");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it never comes");
         epoch += 1;
     };
     assert!(size(&more) > 8_000);
@@ -170,7 +170,7 @@ fn a_batch_that_is_more_than_may_ever_pass_at_once_is_read() {
 }
 
 #[test]
-fn the_controller_refuses_who_has_asked_for_too_much() {
+fn controller_mutation_quota_rejects_excess_requests() {
     // A burst of two mutations, refilled so slowly that the test's own duration does not matter.
     let server = Server::with(&format!("{WINDOWS}\ncontroller.quota.window.size.seconds=1000"));
     assert_eq!(alter(&server, &[("user", Some("ANONYMOUS"))], "controller_mutation_rate", Some(0.001)), 0);
@@ -194,7 +194,7 @@ fn the_controller_refuses_who_has_asked_for_too_much() {
 }
 
 #[test]
-fn what_is_no_quota_is_refused_and_what_is_one_described() {
+fn invalid_quotas_are_rejected_and_valid_ones_described() {
     let server = Server::start();
     let invalid = code(ErrorCode::InvalidRequest);
     assert_eq!(alter(&server, &CLIENT, "producer_byte_rate", Some(-1.0)), invalid);
@@ -213,7 +213,7 @@ fn what_is_no_quota_is_refused_and_what_is_one_described() {
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
 #[test]
-fn who_shares_too_much_gets_it_and_waits_afterwards() {
+fn a_share_fetch_over_quota_returns_records_and_is_then_muted() {
     let state = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1";
     let server = Server::with(&format!("{WINDOWS}\n{state}"));
     let topic_id = server.topic("t", 1, &[]);
@@ -228,7 +228,7 @@ fn who_shares_too_much_gets_it_and_waits_afterwards() {
     find_group(&mut client, "g");
     let began = Instant::now();
     while client.ask(1, &joining).error_code != 0 {
-        assert!(began.elapsed() < PATIENCE, "the group has no coordinator");
+        assert!(began.elapsed() < TEST_TIMEOUT, "the group has no coordinator");
         std::thread::sleep(Duration::from_millis(20));
     }
     let mut ask = |epoch: i32| {
@@ -276,7 +276,7 @@ fn served(from: [u8; 4], to: SocketAddr) -> usize {
         let mut stream = TcpStream::from(socket);
         // A connection that is already closed was not accepted.
         let _ = stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]);
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream
     };
     let mut open: Vec<TcpStream> = std::iter::repeat_with(connect).take(20).collect();
@@ -286,7 +286,7 @@ fn served(from: [u8; 4], to: SocketAddr) -> usize {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn strangers_come_to_a_controller_no_faster_than_they_may_and_nodes_do() {
+fn connection_rate_quota_on_a_controller_exempts_cluster_nodes() {
     let server = Server::with(WINDOWS);
     let controller = server.at("CONTROLLER");
     assert_eq!(served([127, 0, 0, 2], controller), 20, "nobody has a quota");
@@ -294,13 +294,13 @@ fn strangers_come_to_a_controller_no_faster_than_they_may_and_nodes_do() {
     // The nodes' addresses must be resolved first.
     let began = Instant::now();
     while served([127, 0, 0, 2], controller) > 6 {
-        assert!(began.elapsed() < PATIENCE, "strangers come as they like");
+        assert!(began.elapsed() < TEST_TIMEOUT, "strangers come as they like");
     }
     assert_eq!(served([127, 0, 0, 1], controller), 20, "a node is there");
     // These metrics cover only the last two windows, so read them right after new connections.
     crate::compaction::wait_until("the metrics show the throttled connections", || {
         served([127, 0, 0, 2], controller);
-        let all = figures(&server);
+        let all = metrics(&server);
         let of = |name: &str, listener: &str| {
             all[&format!("kafka_server_socket_server_metrics_{name}{{listener=\"{listener}\"}}")]
         };

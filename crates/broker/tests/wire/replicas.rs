@@ -17,7 +17,7 @@ use ottla_protocol::messages::{
 use uuid::Uuid;
 
 use crate::fetch::read;
-use crate::support::{CLUSTER, Client, LONG_WAIT_MS, PATIENCE, Server, batch, produce};
+use crate::support::{CLUSTER, Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, produce};
 
 /// Keeps the follower unfenced and in the ISR for the whole test.
 const SETTINGS: &str = "broker.session.timeout.ms=600000\nreplica.lag.time.max.ms=600000\n";
@@ -64,7 +64,7 @@ impl Follower {
         };
         let begun = Instant::now();
         while control.ask(1, &heartbeat).is_fenced {
-            assert!(begun.elapsed() < PATIENCE, "it stays fenced");
+            assert!(begun.elapsed() < TEST_TIMEOUT, "it stays fenced");
             std::thread::sleep(Duration::from_millis(5));
         }
         let assignment = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1, Self::ID] };
@@ -105,15 +105,15 @@ impl Follower {
             topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.client.ask(17, &request);
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        answer
+        let response = self.client.ask(17, &request);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response
     }
 
     /// Fetches from `offset` without a session, which acknowledges the records before it.
     fn fetch(&mut self, offset: i64) -> PartitionData {
-        let answer = self.ask(offset, (0, -1), 0);
-        let part = answer.responses[0].partitions[0].clone();
+        let response = self.ask(offset, (0, -1), 0);
+        let part = response.responses[0].partitions[0].clone();
         assert_eq!(part.error_code, 0, "{part:?}");
         part
     }
@@ -122,7 +122,7 @@ impl Follower {
     fn await_log(&mut self, values: &[&str]) {
         let begun = Instant::now();
         while read(&self.fetch(0)) != values {
-            assert!(begun.elapsed() < PATIENCE, "only {:?} is in the log", read(&self.fetch(0)));
+            assert!(begun.elapsed() < TEST_TIMEOUT, "only {:?} is in the log", read(&self.fetch(0)));
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -142,8 +142,8 @@ fn a_produce_is_appended_while_another_waits_for_its_replicas() {
     producer.stream.set_nonblocking(false).unwrap();
     assert_eq!(follower.fetch(3).high_watermark, 3);
     for (base_offset, sent) in sent.into_iter().enumerate() {
-        let (answered, answer) = producer.receive::<ProduceRequest>(11);
-        let part = &answer.responses[0].partition_responses[0];
+        let (answered, response) = producer.receive::<ProduceRequest>(11);
+        let part = &response.responses[0].partition_responses[0];
         assert_eq!((answered, part.error_code, part.base_offset), (sent, 0, base_offset as i64));
     }
 }
@@ -163,6 +163,6 @@ fn a_replica_is_told_of_a_watermark_that_no_records_follow() {
     // `max_wait_ms`.
     let second = follower.ask(1, (first.session_id, 1), LONG_WAIT_MS);
     assert_eq!(second.responses[0].partitions[0].high_watermark, 1);
-    let (_, answer) = producer.receive::<ProduceRequest>(11);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let (_, response) = producer.receive::<ProduceRequest>(11);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }

@@ -44,9 +44,9 @@ fn a_node_goes_on_where_it_stopped() {
         assert!(first.session_id > 0);
         server = server.restart();
         let next = FetchRequest { session_id: first.session_id, session_epoch: 1, ..fetch(&[]) };
-        let answer = server.client().ask(12, &next);
+        let response = server.client().ask(12, &next);
         assert_eq!(
-            answer.error_code,
+            response.error_code,
             code(ErrorCode::FetchSessionIdNotFound),
             "sessions do not outlive the node"
         );
@@ -75,9 +75,9 @@ fn leaders_until_the_end(at: std::net::SocketAddr, polled: &mpsc::Sender<()>) ->
     let question = frame(1, 9, &request);
     let mut length = [0; 4];
     while client.stream.write_all(&question).is_ok() && client.stream.read_exact(&mut length).is_ok() {
-        let mut answer = vec![0; i32::from_be_bytes(length) as usize];
-        client.stream.read_exact(&mut answer).unwrap();
-        let topic = &decode::<MetadataRequest>(&answer, 9).1.topics[0];
+        let mut response = vec![0; i32::from_be_bytes(length) as usize];
+        client.stream.read_exact(&mut response).unwrap();
+        let topic = &decode::<MetadataRequest>(&response, 9).1.topics[0];
         told.push((topic.partitions[0].leader_id, topic.partitions[0].leader_epoch));
         polled.send(()).unwrap();
     }
@@ -85,7 +85,7 @@ fn leaders_until_the_end(at: std::net::SocketAddr, polled: &mpsc::Sender<()>) ->
 }
 
 #[test]
-fn the_last_broker_to_stop_tells_nobody_that_there_is_no_leader() {
+fn the_last_broker_to_stop_never_reports_a_missing_leader() {
     let server = Server::start();
     server.topic("t", 1, &[]);
     let mut reader = server.client();

@@ -9,10 +9,10 @@ use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, ShareFetchR
 use uuid::Uuid;
 
 use crate::dead_letters::{Member, NODE, set};
-use crate::support::{PATIENCE, Server, batch};
+use crate::support::{Server, TEST_TIMEOUT, batch};
 
 #[test]
-fn who_asks_for_no_bytes_gets_no_records_and_who_asks_for_one_gets_a_batch() {
+fn max_bytes_0_returns_nothing_and_1_returns_a_batch() {
     let server = Server::newest(NODE);
     set(&server, &[("share.auto.offset.reset", "earliest")]);
     let topic_id = server.topic("t", 1, &[]);
@@ -59,7 +59,7 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
     assert_eq!(client.ask(2, &CreateAclsRequest { creations: vec![of_bob] }).results[0].error_code, 0);
     let began = Instant::now();
     while client.produce("t", 1, batch(&["nowhere"])).error_code != 29 {
-        assert!(began.elapsed() < PATIENCE, "the entry never counts");
+        assert!(began.elapsed() < TEST_TIMEOUT, "the entry never counts");
     }
     let mut epochs = 0..;
     // For the one partition in the response: the fetch error, the acknowledge error and the number of
@@ -79,9 +79,9 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
             topics: named.into_iter().map(topic).collect(),
             ..Default::default()
         };
-        let answer = client.ask(1, &request);
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        let told = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let response = client.ask(1, &request);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        let told = response.responses.iter().flat_map(|topic| &topic.partitions);
         told.map(|it| (it.error_code, it.acknowledge_error_code, it.acquired_records.len()))
             .collect::<Vec<_>>()
     };
@@ -101,7 +101,7 @@ fn a_session_keeps_its_partitions_while_the_right_to_read_them_goes_and_comes() 
     server.client().ask(2, &DeleteAclsRequest { filters: vec![all] });
     let began = Instant::now();
     while fetch(None) != [(0, 0, 1)] {
-        assert!(began.elapsed() < PATIENCE, "the session has lost its partition");
+        assert!(began.elapsed() < TEST_TIMEOUT, "the session has lost its partition");
     }
     assert_eq!(fetch(Some((Uuid::new_v4(), vec![]))), [(100, 0, 0)]);
 }

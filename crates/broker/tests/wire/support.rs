@@ -24,8 +24,8 @@ use ottla_records::{BatchBuilder, BatchIter, Compression, NewRecord};
 use uuid::Uuid;
 
 /// The hang guard for anything that must eventually happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// A timeout far beyond [`PATIENCE`]. A request that has it must be completed by an event, or the test fails.
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// A timeout far beyond [`TEST_TIMEOUT`]. A request that has it must be completed by an event, or the test fails.
 pub(crate) const LONG_WAIT_MS: i32 = 600_000;
 
 /// The cluster of the directories that are formatted here.
@@ -129,8 +129,8 @@ impl Server {
 
     /// Asserts that the node serves a new client.
     pub(crate) fn assert_serves(&self) {
-        let answer = self.client().ask(9, &MetadataRequest { topics: Some(vec![]), ..Default::default() });
-        assert_eq!(answer.brokers.len(), 1);
+        let response = self.client().ask(9, &MetadataRequest { topics: Some(vec![]), ..Default::default() });
+        assert_eq!(response.brokers.len(), 1);
     }
 }
 
@@ -174,8 +174,8 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Client { stream, last: 0 }
     }
@@ -240,15 +240,15 @@ impl Client {
 
     /// Appends a batch to partition `index` of a topic with acks=all.
     pub(crate) fn produce(&mut self, topic: &str, index: i32, batch: Vec<u8>) -> PartitionProduceResponse {
-        let answer = self.ask(11, &produce(topic, index, -1, batch));
-        answer.responses[0].partition_responses[0].clone()
+        let response = self.ask(11, &produce(topic, index, -1, batch));
+        response.responses[0].partition_responses[0].clone()
     }
 
     /// Like [`Client::produce`], but asserts success and returns the base offset.
     pub(crate) fn append(&mut self, topic: &str, index: i32, batch: Vec<u8>) -> i64 {
-        let answer = self.produce(topic, index, batch);
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        answer.base_offset
+        let response = self.produce(topic, index, batch);
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response.base_offset
     }
 }
 

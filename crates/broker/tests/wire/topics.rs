@@ -10,9 +10,9 @@ use crate::support::{Client, Server, batch, code};
 
 pub(crate) fn delete(client: &mut Client, topic: &str) {
     let state = DeleteTopicState { name: Some(topic.into()), ..Default::default() };
-    let answer =
+    let response =
         client.ask(6, &DeleteTopicsRequest { topics: vec![state], timeout_ms: 60_000, ..Default::default() });
-    assert_eq!(answer.responses[0].error_code, 0);
+    assert_eq!(response.responses[0].error_code, 0);
 }
 
 fn named(name: &str) -> MetadataRequestTopic {
@@ -29,21 +29,21 @@ fn about_in(version: i16, topics: &[&str]) -> MetadataRequest {
     MetadataRequest { allow_auto_topic_creation: version < 4, ..about(topics) }
 }
 
-fn told(answer: &MetadataResponse) -> Vec<(String, i16)> {
-    answer.topics.iter().map(|t| (t.name.clone().unwrap_or_default(), t.error_code)).collect()
+fn told(response: &MetadataResponse) -> Vec<(String, i16)> {
+    response.topics.iter().map(|t| (t.name.clone().unwrap_or_default(), t.error_code)).collect()
 }
 
 #[test]
-fn every_version_tells_the_same() {
+fn every_version_returns_the_same_metadata() {
     let server = Server::with("auto.create.topics.enable=false");
     let id = server.topic("t", 2, &[]);
     let mut client = server.client();
     crate::offsets::find_group(&mut client, "g");
     let port = i32::from(server.at("PLAINTEXT").port());
     for version in 0..=13 {
-        let answer = client.ask(version, &about_in(version, &["t", "none", "a/b", "t"]));
-        assert_eq!((answer.brokers[0].node_id, answer.brokers[0].port), (1, port), "version {version}");
-        let mut topics = told(&answer);
+        let response = client.ask(version, &about_in(version, &["t", "none", "a/b", "t"]));
+        assert_eq!((response.brokers[0].node_id, response.brokers[0].port), (1, port), "version {version}");
+        let mut topics = told(&response);
         topics.sort();
         let invalid = code(ErrorCode::InvalidTopicException);
         assert_eq!(
@@ -51,7 +51,7 @@ fn every_version_tells_the_same() {
             [("a/b".into(), invalid), ("none".into(), 3), ("t".into(), 0)],
             "version {version}"
         );
-        let topic = answer.topics.iter().find(|t| t.error_code == 0).unwrap();
+        let topic = response.topics.iter().find(|t| t.error_code == 0).unwrap();
         let partition = &topic.partitions[0];
         assert_eq!(
             (partition.leader_id, &*partition.replica_nodes, &*partition.isr_nodes),
@@ -59,22 +59,22 @@ fn every_version_tells_the_same() {
         );
         assert_eq!(topic.topic_id, if version >= 10 { id } else { Uuid::nil() });
         if version >= 1 {
-            assert_eq!((answer.controller_id, topic.is_internal), (1, false));
+            assert_eq!((response.controller_id, topic.is_internal), (1, false));
         }
         if version >= 2 {
-            assert_eq!(answer.cluster_id.as_deref(), Some(server.node.cluster_id()));
+            assert_eq!(response.cluster_id.as_deref(), Some(server.node.cluster_id()));
         }
         // All topics: an empty list at first, null later.
         let all = MetadataRequest {
             topics: if version == 0 { Some(vec![]) } else { None },
             ..about_in(version, &[])
         };
-        let answer = client.ask(version, &all);
-        assert_eq!(answer.topics.len(), 2, "version {version}");
+        let response = client.ask(version, &all);
+        assert_eq!(response.topics.len(), 2, "version {version}");
         if version >= 1 {
             let internal =
                 |t: &&ottla_protocol::messages::metadata_response::MetadataResponseTopic| t.is_internal;
-            assert_eq!(answer.topics.iter().filter(internal).count(), 1);
+            assert_eq!(response.topics.iter().filter(internal).count(), 1);
             assert!(client.ask(version, &about_in(version, &[])).topics.is_empty());
         }
         // Authorized operations are returned for the cluster in versions 8 to 10, and for topics from version
@@ -85,11 +85,11 @@ fn every_version_tells_the_same() {
                 include_topic_authorized_operations: true,
                 ..about(&["t"])
             };
-            let answer = client.ask(version, &request);
+            let response = client.ask(version, &request);
             if version <= 10 {
-                assert!(answer.cluster_authorized_operations > 0);
+                assert!(response.cluster_authorized_operations > 0);
             }
-            let there = answer.topics[0].topic_authorized_operations;
+            let there = response.topics[0].topic_authorized_operations;
             assert!(there > 0);
             // Also for a nonexistent topic.
             request.topics = about(&["nothing"]).topics;
@@ -108,19 +108,19 @@ fn topics_may_be_named_by_id_from_version_12_on() {
     let unknown = Uuid::from_u128(5);
     let request = MetadataRequest { topics: Some(vec![by_id(id), by_id(unknown), by_id(id)]), ..about(&[]) };
     for version in 12..=13 {
-        let answer = client.ask(version, &request);
+        let response = client.ask(version, &request);
         let found: Vec<_> =
-            answer.topics.iter().map(|t| (t.topic_id, t.name.as_deref(), t.error_code)).collect();
+            response.topics.iter().map(|t| (t.topic_id, t.name.as_deref(), t.error_code)).collect();
         assert_eq!(found, [(id, Some("t"), 0), (unknown, None, code(ErrorCode::UnknownTopicId))]);
     }
     for version in 10..=11 {
-        let answer = client.ask(version, &request);
-        assert!(answer.topics.iter().all(|t| t.error_code == code(ErrorCode::InvalidRequest)));
+        let response = client.ask(version, &request);
+        assert!(response.topics.iter().all(|t| t.error_code == code(ErrorCode::InvalidRequest)));
     }
 }
 
 #[test]
-fn topics_come_into_being_when_they_are_asked_for() {
+fn topics_are_auto_created() {
     let server = Server::with("num.partitions=3");
     let mut client = server.client();
     assert_eq!(
@@ -129,17 +129,17 @@ fn topics_come_into_being_when_they_are_asked_for() {
         "not unless it is allowed"
     );
     let request = MetadataRequest { allow_auto_topic_creation: true, ..about(&["wanted", "b/d"]) };
-    let answer = client.ask(9, &request);
-    let made = answer.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
+    let response = client.ask(9, &request);
+    let made = response.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
     assert_eq!((made.error_code, made.partitions.len()), (0, 3), "at once, with its leaders");
     assert_eq!(client.append("wanted", 2, batch(&["x"])), 0);
     // Concurrent requests create one topic.
     let ids: Vec<Uuid> = std::thread::scope(|scope| {
         let ask = || {
             let request = MetadataRequest { allow_auto_topic_creation: true, ..about(&["together"]) };
-            let answer = server.client().ask(12, &request);
-            assert_eq!(answer.topics[0].error_code, 0);
-            answer.topics[0].topic_id
+            let response = server.client().ask(12, &request);
+            assert_eq!(response.topics[0].error_code, 0);
+            response.topics[0].topic_id
         };
         let asked: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
         asked.into_iter().map(|a| a.join().unwrap()).collect()
@@ -147,8 +147,8 @@ fn topics_come_into_being_when_they_are_asked_for() {
     assert!(!ids[0].is_nil() && ids.iter().all(|id| *id == ids[0]));
     // A deleted and recreated topic is a new, empty topic.
     delete(&mut client, "wanted");
-    let answer = client.ask(12, &request);
-    let again = answer.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
+    let response = client.ask(12, &request);
+    let again = response.topics.iter().find(|t| t.name.as_deref() == Some("wanted")).unwrap();
     assert_ne!(again.topic_id, made.topic_id);
     assert_eq!(client.append("wanted", 2, batch(&["x"])), 0);
 }

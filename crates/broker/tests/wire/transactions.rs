@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::fetch::{fetch, part};
 use crate::offsets::find_group;
-use crate::support::{Client, LONG_WAIT_MS, PATIENCE, Server, batch, code, now_ms, produce};
+use crate::support::{Client, LONG_WAIT_MS, Server, TEST_TIMEOUT, batch, code, now_ms, produce};
 
 const SETTINGS: &str = "transaction.state.log.num.partitions=3\ntransaction.state.log.replication.factor=1\n\
                         transaction.state.log.min.isr=1\ntransaction.abort.timed.out.transaction.cleanup.interval.ms=50";
@@ -32,7 +32,7 @@ fn find(client: &mut Client, id: &str) {
     let begun = Instant::now();
     let request = FindCoordinatorRequest { key: id.into(), key_type: 1, ..Default::default() };
     while client.ask(3, &request).error_code != 0 {
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < TEST_TIMEOUT);
     }
 }
 
@@ -47,17 +47,17 @@ fn init_within(client: &mut Client, id: &str, timeout_ms: i32) -> Id {
     };
     let begun = Instant::now();
     loop {
-        let answer = client.ask(4, &request);
-        if answer.error_code == 0 {
-            return (answer.producer_id, answer.producer_epoch);
+        let response = client.ask(4, &request);
+        if response.error_code == 0 {
+            return (response.producer_id, response.producer_epoch);
         }
         let again = [
             ErrorCode::ConcurrentTransactions,
             ErrorCode::CoordinatorLoadInProgress,
             ErrorCode::NotCoordinator,
         ];
-        assert!(again.map(code).contains(&answer.error_code), "{answer:?}");
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(again.map(code).contains(&response.error_code), "{response:?}");
+        assert!(begun.elapsed() < TEST_TIMEOUT);
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -90,8 +90,8 @@ fn add(client: &mut Client, producer: Id, partitions: &[i32]) -> Vec<i16> {
         v3_and_below_topics: vec![topic],
         ..Default::default()
     };
-    let answer = client.ask(3, &request);
-    let topics = answer.results_by_topic_v3_and_below;
+    let response = client.ask(3, &request);
+    let topics = response.results_by_topic_v3_and_below;
     topics.iter().flat_map(|t| &t.results_by_partition).map(|p| p.partition_error_code).collect()
 }
 
@@ -104,11 +104,11 @@ pub(crate) fn end(client: &mut Client, version: i16, producer: Id, committed: bo
     };
     let begun = Instant::now();
     loop {
-        let answer = client.ask(version, &request);
-        if answer.error_code != code(ErrorCode::ConcurrentTransactions) {
-            return (answer.error_code, (answer.producer_id, answer.producer_epoch));
+        let response = client.ask(version, &request);
+        if response.error_code != code(ErrorCode::ConcurrentTransactions) {
+            return (response.error_code, (response.producer_id, response.producer_epoch));
         }
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < TEST_TIMEOUT);
     }
 }
 
@@ -147,7 +147,7 @@ pub(crate) fn committed(client: &mut Client, index: i32) -> Vec<String> {
 fn eventually(mut what: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !what() {
-        assert!(begun.elapsed() < PATIENCE);
+        assert!(begun.elapsed() < TEST_TIMEOUT);
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -35,7 +35,7 @@ fn leader(id: i32, epoch: i32, mut endpoints: impl Iterator<Item = (i32, String,
 }
 
 /// The top-level error, if there is one.
-fn refusal(code: i16) -> Option<Response> {
+fn top_level_error(code: i16) -> Option<Response> {
     (code != 0).then(|| Response::Refused(Fault::from_code(code)))
 }
 
@@ -59,12 +59,12 @@ pub(super) fn vote(vote: &message::VoteRequest, version: i16) -> Option<VoteRequ
     Some(VoteRequest { cluster_id: vote.cluster_id.clone(), voter_id, topics: vec![topic] })
 }
 
-pub(super) fn voted(mut answer: VoteResponse) -> Option<Response> {
-    if let Some(refused) = refusal(answer.error_code) {
+pub(super) fn voted(mut response: VoteResponse) -> Option<Response> {
+    if let Some(refused) = top_level_error(response.error_code) {
         return Some(refused);
     }
-    let partition = answer.topics.pop()?.partitions.pop()?;
-    let endpoints = answer.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
+    let partition = response.topics.pop()?.partitions.pop()?;
+    let endpoints = response.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
     Some(Response::Vote(message::VoteResponse {
         error: Fault::from_code(partition.error_code),
         leader: leader(partition.leader_id, partition.leader_epoch, endpoints),
@@ -72,76 +72,76 @@ pub(super) fn voted(mut answer: VoteResponse) -> Option<Response> {
     }))
 }
 
-pub(super) fn begin_epoch(told: &message::BeginEpochRequest, version: i16) -> BeginQuorumEpochRequest {
+pub(super) fn begin_epoch(request: &message::BeginEpochRequest, version: i16) -> BeginQuorumEpochRequest {
     let partition = begin::PartitionData {
         partition_index: 0,
-        voter_directory_id: told.voter.as_ref().map(directory).unwrap_or_default(),
-        leader_id: told.leader_id,
-        leader_epoch: told.epoch,
+        voter_directory_id: request.voter.as_ref().map(directory).unwrap_or_default(),
+        leader_id: request.leader_id,
+        leader_epoch: request.epoch,
     };
-    let endpoints = told.endpoints.iter().filter(|_| version >= 1);
+    let endpoints = request.endpoints.iter().filter(|_| version >= 1);
     let endpoints = endpoints.map(|(name, at)| begin::LeaderEndpoint {
         name: name.to_owned(),
         host: at.host.clone(),
         port: at.port,
     });
     BeginQuorumEpochRequest {
-        cluster_id: told.cluster_id.clone(),
-        voter_id: told.voter.as_ref().map_or(-1, |voter| voter.id),
+        cluster_id: request.cluster_id.clone(),
+        voter_id: request.voter.as_ref().map_or(-1, |voter| voter.id),
         topics: vec![begin::TopicData { topic_name: METADATA.to_owned(), partitions: vec![partition] }],
         leader_endpoints: endpoints.collect(),
     }
 }
 
-pub(super) fn began(mut answer: BeginQuorumEpochResponse) -> Option<Response> {
-    if let Some(refused) = refusal(answer.error_code) {
+pub(super) fn began(mut response: BeginQuorumEpochResponse) -> Option<Response> {
+    if let Some(refused) = top_level_error(response.error_code) {
         return Some(refused);
     }
-    let partition = answer.topics.pop()?.partitions.pop()?;
-    let endpoints = answer.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
+    let partition = response.topics.pop()?.partitions.pop()?;
+    let endpoints = response.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
     Some(Response::BeginQuorumEpoch(message::EpochResponse {
         error: Fault::from_code(partition.error_code),
         leader: leader(partition.leader_id, partition.leader_epoch, endpoints),
     }))
 }
 
-pub(super) fn end_epoch(told: &message::EndEpochRequest, version: i16) -> EndQuorumEpochRequest {
+pub(super) fn end_epoch(request: &message::EndEpochRequest, version: i16) -> EndQuorumEpochRequest {
     let (mut successors, mut candidates, mut endpoints) = (Vec::new(), Vec::new(), Vec::new());
     if version < 1 {
-        successors = told.successors.iter().map(|key| key.id).collect();
+        successors = request.successors.iter().map(|key| key.id).collect();
     } else {
         let candidate = |key: &ReplicaKey| end::ReplicaInfo {
             candidate_id: key.id,
             candidate_directory_id: directory(key),
         };
-        candidates = told.successors.iter().map(candidate).collect();
+        candidates = request.successors.iter().map(candidate).collect();
         let endpoint = |(name, at): (&str, &HostPort)| end::LeaderEndpoint {
             name: name.to_owned(),
             host: at.host.clone(),
             port: at.port,
         };
-        endpoints = told.endpoints.iter().map(endpoint).collect();
+        endpoints = request.endpoints.iter().map(endpoint).collect();
     }
     let partition = end::PartitionData {
         partition_index: 0,
-        leader_id: told.leader_id,
-        leader_epoch: told.epoch,
+        leader_id: request.leader_id,
+        leader_epoch: request.epoch,
         preferred_successors: successors,
         preferred_candidates: candidates,
     };
     EndQuorumEpochRequest {
-        cluster_id: told.cluster_id.clone(),
+        cluster_id: request.cluster_id.clone(),
         topics: vec![end::TopicData { topic_name: METADATA.to_owned(), partitions: vec![partition] }],
         leader_endpoints: endpoints,
     }
 }
 
-pub(super) fn ended(mut answer: EndQuorumEpochResponse) -> Option<Response> {
-    if let Some(refused) = refusal(answer.error_code) {
+pub(super) fn ended(mut response: EndQuorumEpochResponse) -> Option<Response> {
+    if let Some(refused) = top_level_error(response.error_code) {
         return Some(refused);
     }
-    let partition = answer.topics.pop()?.partitions.pop()?;
-    let endpoints = answer.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
+    let partition = response.topics.pop()?.partitions.pop()?;
+    let endpoints = response.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
     Some(Response::EndQuorumEpoch(message::EpochResponse {
         error: Fault::from_code(partition.error_code),
         leader: leader(partition.leader_id, partition.leader_epoch, endpoints),

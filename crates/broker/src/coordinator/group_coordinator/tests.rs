@@ -16,23 +16,23 @@ use super::*;
 use crate::coordinator::memory::Memory;
 
 /// A coordinator that leads partition 0 in epoch 1, with its timers running.
-struct Stage {
+struct Fixture {
     host: Arc<GroupCoordinator>,
     log: Arc<Memory>,
 }
 
-impl Stage {
-    fn new(is_alone: bool) -> Stage {
-        Stage::on(Memory::led(1, is_alone), 1)
+impl Fixture {
+    fn new(is_alone: bool) -> Fixture {
+        Fixture::on(Memory::led(1, is_alone), 1)
     }
 
-    fn on(log: Arc<Memory>, epoch: i32) -> Stage {
+    fn on(log: Arc<Memory>, epoch: i32) -> Fixture {
         let config = Config { initial_rebalance_delay_ms: 0, write_timeout_ms: 600_000, ..Config::default() };
         let host = Arc::new(GroupCoordinator::new(config.into()));
         tokio::spawn(host.clone().run_timers());
         let loading = host.lead(0, log.clone(), epoch).expect("a new shard is loaded");
         host.load(&loading);
-        Stage { host, log }
+        Fixture { host, log }
     }
 
     fn ask(&self, request: Request) -> GroupFuture {
@@ -114,53 +114,53 @@ async fn soon<T>(what: impl Future<Output = T>) -> T {
 
 #[tokio::test(flavor = "current_thread")]
 async fn with_one_replica_the_answer_is_there_at_once() {
-    let stage = Stage::new(true);
-    let GroupFuture::Ready(answer) = stage.commit(5) else { panic!("nothing to wait for") };
+    let fixture = Fixture::new(true);
+    let GroupFuture::Ready(answer) = fixture.commit(5) else { panic!("nothing to wait for") };
     assert_eq!(commit_error(Some(answer)), ErrorCode::None);
-    assert_eq!(stage.committed(), 5);
+    assert_eq!(fixture.committed(), 5);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn an_answer_leaves_when_the_high_watermark_passes_its_records() {
-    let stage = Stage::new(false);
-    let first = stage.commit(5);
-    let first_end = stage.log.end();
-    let second = stage.commit(6);
+    let fixture = Fixture::new(false);
+    let first = fixture.commit(5);
+    let first_end = fixture.log.end();
+    let second = fixture.commit(6);
     assert!(matches!((&first, &second), (GroupFuture::Pending(_), GroupFuture::Pending(_))));
-    assert_eq!(stage.committed(), -1);
+    assert_eq!(fixture.committed(), -1);
 
-    stage.log.commit_up_to(first_end);
+    fixture.log.commit_up_to(first_end);
     assert_eq!(commit_error(soon(first.wait()).await), ErrorCode::None);
-    assert_eq!(stage.committed(), 5);
+    assert_eq!(fixture.committed(), 5);
 
-    stage.log.commit_up_to(stage.log.end());
+    fixture.log.commit_up_to(fixture.log.end());
     assert_eq!(commit_error(soon(second.wait()).await), ErrorCode::None);
-    assert_eq!(stage.committed(), 6);
+    assert_eq!(fixture.committed(), 6);
 
     // The next commit is tracked too.
-    let third = stage.commit(7);
-    stage.log.commit_up_to(stage.log.end());
+    let third = fixture.commit(7);
+    fixture.log.commit_up_to(fixture.log.end());
     assert_eq!(commit_error(soon(third.wait()).await), ErrorCode::None);
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn what_is_not_committed_in_time_is_an_error_that_clients_retry() {
-    let stage = Stage::new(false);
-    let answer = stage.commit(5);
-    stage.host.advance_time(600_000);
+async fn a_write_timeout_is_a_retriable_error() {
+    let fixture = Fixture::new(false);
+    let answer = fixture.commit(5);
+    fixture.host.advance_time(600_000);
     assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::CoordinatorNotAvailable);
     // It still takes effect once it is committed.
-    stage.log.commit_up_to(stage.log.end());
-    while stage.committed() != 5 {
+    fixture.log.commit_up_to(fixture.log.end());
+    while fixture.committed() != 5 {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn whoever_waits_is_told_when_the_partition_goes() {
-    let stage = Stage::new(false);
-    let (joining, committing) = (stage.join("h"), stage.commit(5));
-    stage.host.resign(0);
+async fn pending_requests_fail_on_resignation() {
+    let fixture = Fixture::new(false);
+    let (joining, committing) = (fixture.join("h"), fixture.commit(5));
+    fixture.host.resign(0);
     assert_eq!(commit_error(soon(committing.wait()).await), ErrorCode::NotCoordinator);
     match soon(joining.wait()).await {
         Some(GroupResponse::Classic(Response::JoinGroup(body))) => {
@@ -168,10 +168,10 @@ async fn whoever_waits_is_told_when_the_partition_goes() {
         }
         other => panic!("{other:?}"),
     }
-    let GroupFuture::Ready(after) = stage.commit(6) else { panic!("there is nothing to wait for") };
+    let GroupFuture::Ready(after) = fixture.commit(6) else { panic!("there is nothing to wait for") };
     assert_eq!(commit_error(Some(after)), ErrorCode::NotCoordinator);
     let heartbeat = HeartbeatRequest { group_id: "h".into(), ..Default::default() };
-    match stage.ask(Request::Heartbeat(heartbeat)) {
+    match fixture.ask(Request::Heartbeat(heartbeat)) {
         GroupFuture::Ready(GroupResponse::Classic(Response::Heartbeat(body))) => {
             assert_eq!(body.error_code, ErrorCode::NotCoordinator.code());
         }
@@ -181,42 +181,42 @@ async fn whoever_waits_is_told_when_the_partition_goes() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn the_high_watermark_of_another_epoch_commits_nothing() {
-    let stage = Stage::new(false);
-    let answer = stage.commit(5);
+    let fixture = Fixture::new(false);
+    let answer = fixture.commit(5);
     // Another leader has overwritten this commit.
-    stage.log.state.lock().epoch = 2;
-    stage.log.commit_up_to(100);
+    fixture.log.state.lock().epoch = 2;
+    fixture.log.commit_up_to(100);
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert_eq!(stage.committed(), -1);
-    stage.host.resign(0);
+    assert_eq!(fixture.committed(), -1);
+    fixture.host.resign(0);
     assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::NotCoordinator);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_new_epoch_alone_changes_nothing_for_the_groups() {
-    let stage = Stage::new(false);
-    let answer = stage.commit(5);
-    stage.log.state.lock().epoch = 2;
-    assert!(stage.host.lead(0, stage.log.clone(), 2).is_none(), "it is led here already");
-    stage.log.commit_up_to(stage.log.end());
+    let fixture = Fixture::new(false);
+    let answer = fixture.commit(5);
+    fixture.log.state.lock().epoch = 2;
+    assert!(fixture.host.lead(0, fixture.log.clone(), 2).is_none(), "it is led here already");
+    fixture.log.commit_up_to(fixture.log.end());
     assert_eq!(commit_error(soon(answer.wait()).await), ErrorCode::None);
-    let next = stage.commit(6);
-    stage.log.commit_up_to(stage.log.end());
+    let next = fixture.commit(6);
+    fixture.log.commit_up_to(fixture.log.end());
     assert_eq!(commit_error(soon(next.wait()).await), ErrorCode::None, "appends are made in the new epoch");
     // A recreated partition gets a new shard.
-    assert!(stage.host.lead(0, stage.log.copy(3), 3).is_some());
+    assert!(fixture.host.lead(0, fixture.log.copy(3), 3).is_some());
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_new_leader_serves_when_what_it_found_is_committed() {
-    let before = Stage::new(false);
+    let before = Fixture::new(false);
     drop(before.commit(5));
     let end_of_first = before.log.end();
     before.log.commit_up_to(end_of_first);
     drop(before.commit(6));
 
     // The previous leader may have acknowledged 6, so neither 6 nor 5 may be returned yet.
-    let after = Stage::on(before.log.copy(2), 2);
+    let after = Fixture::on(before.log.copy(2), 2);
     let early = after.fetch();
     assert_eq!(fetch_error(early), ErrorCode::CoordinatorLoadInProgress);
     let GroupFuture::Ready(early) = after.commit(7) else { panic!("it is answered at once") };
@@ -238,7 +238,7 @@ async fn a_new_leader_serves_when_what_it_found_is_committed() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_watermark_that_moves_while_the_log_is_read_brings_no_older_offset_back() {
-    let before = Stage::new(true);
+    let before = Fixture::new(true);
     drop(before.commit(1));
     let first = before.log.end();
     for offset in 2..=40 {
@@ -247,18 +247,18 @@ async fn a_watermark_that_moves_while_the_log_is_read_brings_no_older_offset_bac
     let log = before.log.copy(2);
     log.commit_up_to(first);
     log.rises.store(true, Ordering::SeqCst);
-    assert_eq!(Stage::on(log, 2).committed(), 40);
+    assert_eq!(Fixture::on(log, 2).committed(), 40);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn until_the_log_is_read_clients_are_told_to_wait() {
-    let stage = Stage::new(true);
-    drop(stage.commit(5));
-    let log = stage.log.copy(2);
+    let fixture = Fixture::new(true);
+    drop(fixture.commit(5));
+    let log = fixture.log.copy(2);
     let host = GroupCoordinator::new(Config::default().into());
     let loading = host.lead(0, log.clone(), 2).unwrap();
-    let stage = Stage { host: Arc::new(host), log };
-    let GroupFuture::Ready(answer) = stage.commit(6) else { panic!("it is answered at once") };
+    let fixture = Fixture { host: Arc::new(host), log };
+    let GroupFuture::Ready(answer) = fixture.commit(6) else { panic!("it is answered at once") };
     assert_eq!(commit_error(Some(answer)), ErrorCode::CoordinatorLoadInProgress);
     let sync = SyncGroupRequest {
         group_id: "g".into(),
@@ -266,36 +266,36 @@ async fn until_the_log_is_read_clients_are_told_to_wait() {
         protocol_name: Some("range".into()),
         ..Default::default()
     };
-    match stage.ask(Request::SyncGroup(sync)) {
+    match fixture.ask(Request::SyncGroup(sync)) {
         GroupFuture::Ready(GroupResponse::Classic(Response::SyncGroup(body))) => {
             assert_eq!(body.error_code, ErrorCode::CoordinatorLoadInProgress.code());
         }
         _ => panic!("it is answered at once"),
     }
-    stage.host.load(&loading);
-    assert_eq!(stage.committed(), 5);
+    fixture.host.load(&loading);
+    assert_eq!(fixture.committed(), 5);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_log_that_is_larger_than_one_read_is_loaded_to_its_end() {
-    let stage = Stage::new(true);
+    let fixture = Fixture::new(true);
     for offset in 1..=40 {
-        drop(stage.commit(offset));
+        drop(fixture.commit(offset));
     }
-    let log = stage.log.copy(2);
+    let log = fixture.log.copy(2);
     assert!(log.state.lock().bytes.len() > 4 * 500, "several reads");
-    assert_eq!(Stage::on(log, 2).committed(), 40);
+    assert_eq!(Fixture::on(log, 2).committed(), 40);
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_log_that_is_given_up_while_it_is_read_is_not_served() {
-    let stage = Stage::new(true);
-    drop(stage.commit(5));
+    let fixture = Fixture::new(true);
+    drop(fixture.commit(5));
     let host = GroupCoordinator::new(Config::default().into());
-    let loading = host.lead(0, stage.log.copy(2), 2).unwrap();
+    let loading = host.lead(0, fixture.log.copy(2), 2).unwrap();
     host.resign(0);
     host.load(&loading);
-    let stage = Stage { host: Arc::new(host), log: stage.log.clone() };
-    let GroupFuture::Ready(answer) = stage.commit(6) else { panic!("it is answered at once") };
+    let fixture = Fixture { host: Arc::new(host), log: fixture.log.clone() };
+    let GroupFuture::Ready(answer) = fixture.commit(6) else { panic!("it is answered at once") };
     assert_eq!(commit_error(Some(answer)), ErrorCode::NotCoordinator);
 }

@@ -13,20 +13,20 @@ use ottla_transactions::{Markers, Producer, TopicPartition};
 use super::*;
 use crate::coordinator::memory::Memory;
 use crate::coordinator::partition_for;
-use crate::coordinator::runtime::{Errands, Loading};
+use crate::coordinator::runtime::{BackgroundTasks, Loading};
 use crate::metadata::topic_names;
 
 /// A coordinator and the receiver of its background tasks.
-struct Stage {
+struct Fixture {
     host: Arc<TransactionCoordinator>,
-    errands: Errands<Shard>,
+    errands: BackgroundTasks<Shard>,
 }
 
-impl Stage {
-    fn new(config: Config) -> Stage {
+impl Fixture {
+    fn new(config: Config) -> Fixture {
         let host = Arc::new(TransactionCoordinator::new(config));
         let errands = host.errands().expect("nobody has them yet");
-        Stage { host, errands }
+        Fixture { host, errands }
     }
 
     /// Becomes leader of partition `index` without loading it.
@@ -101,42 +101,42 @@ async fn soon<T>(what: impl Future<Output = T>) -> T {
 
 #[tokio::test(flavor = "current_thread")]
 async fn markers_are_an_errand_of_their_shard() {
-    let mut stage = Stage::new(Config::default());
+    let mut fixture = Fixture::new(Config::default());
     for index in [0, 2] {
-        stage.serve(index);
-        assert_eq!(now(stage.init(index, 70 + i64::from(index), 60_000)), ErrorCode::None);
+        fixture.serve(index);
+        assert_eq!(now(fixture.init(index, 70 + i64::from(index), 60_000)), ErrorCode::None);
     }
-    stage.begin(2, (72, 0));
+    fixture.begin(2, (72, 0));
     let request =
         EndTxnRequest { transactional_id: "tx".into(), producer_id: 72, producer_epoch: 0, committed: true };
     let TransactionFuture::Ready(Response::EndTxn(_)) =
-        stage.host.ask(2, Request::EndTxn { request, client_version: 2 })
+        fixture.host.ask(2, Request::EndTxn { request, client_version: 2 })
     else {
         panic!("the client does not wait for the markers")
     };
-    let (index, markers) = stage.errand().await;
+    let (index, markers) = fixture.errand().await;
     assert_eq!((index, markers.producer_id, markers.coordinator_epoch), (2, 72, 4));
-    assert_eq!((stage.state(2), stage.state(0)), ("PrepareCommit".into(), "Empty".into()));
+    assert_eq!((fixture.state(2), fixture.state(0)), ("PrepareCommit".into(), "Empty".into()));
     let written = markers.partitions.iter().map(|at| (at.clone(), ErrorCode::None)).collect::<Vec<_>>();
-    stage.host.tell(index, |shard, now| shard.marked(now, "tx", markers.id, written));
-    assert_eq!(stage.state(2), "CompleteCommit");
+    fixture.host.tell(index, |shard, now| shard.marked(now, "tx", markers.id, written));
+    assert_eq!(fixture.state(2), "CompleteCommit");
 }
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_timeout_is_found_by_the_clock_alone() {
-    let mut stage = Stage::new(Config { abort_check_interval_ms: 1, ..Config::default() });
-    tokio::spawn(stage.host.clone().run_timers());
-    stage.serve(0);
-    assert_eq!(now(stage.init(0, 70, 20)), ErrorCode::None);
-    stage.begin(0, (70, 0));
+    let mut fixture = Fixture::new(Config { abort_check_interval_ms: 1, ..Config::default() });
+    tokio::spawn(fixture.host.clone().run_timers());
+    fixture.serve(0);
+    assert_eq!(now(fixture.init(0, 70, 20)), ErrorCode::None);
+    fixture.begin(0, (70, 0));
     // The first checks run before the timeout.
-    let (_, markers) = stage.errand().await;
+    let (_, markers) = fixture.errand().await;
     assert_eq!((markers.commit, markers.epoch), (false, 1));
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn what_is_found_in_the_log_goes_on_by_the_clock() {
-    let mut before = Stage::new(Config::default());
+async fn loaded_transactions_time_out() {
+    let mut before = Fixture::new(Config::default());
     let log = before.serve(0);
     assert_eq!(now(before.init(0, 70, 1)), ErrorCode::None);
     before.begin(0, (70, 0));
@@ -144,7 +144,7 @@ async fn what_is_found_in_the_log_goes_on_by_the_clock() {
 
     // The coordinator detects the timeout without any request.
     for is_committed_at_once in [true, false] {
-        let mut after = Stage::new(Config { abort_check_interval_ms: 1, ..Config::default() });
+        let mut after = Fixture::new(Config { abort_check_interval_ms: 1, ..Config::default() });
         tokio::spawn(after.host.clone().run_timers());
         let copy = log.copy(5);
         copy.commit_up_to(if is_committed_at_once { copy.end() } else { 0 });
@@ -167,8 +167,8 @@ async fn what_is_found_in_the_log_goes_on_by_the_clock() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
-    let stage = Stage::new(Config::default());
-    let mut logs = vec![stage.serve(0), stage.serve(1)];
+    let fixture = Fixture::new(Config::default());
+    let mut logs = vec![fixture.serve(0), fixture.serve(1)];
     let text = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:9093\n\
                 controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n\
                 log.dirs=/nowhere\ntransaction.max.timeout.ms=11\ntransactional.id.expiration.ms=12\n\
@@ -181,11 +181,11 @@ async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
     assert_eq!((told.abort_check_interval_ms, told.expiration_check_interval_ms), (13, 14));
     assert_eq!((told.two_phase_commit, told.transaction_version), (true, 0));
 
-    stage.host.set_transaction_version(&node, 0);
-    logs.push(stage.serve(2));
+    fixture.host.set_transaction_version(&node, 0);
+    logs.push(fixture.serve(2));
     for (index, log) in (0..).zip(logs) {
-        assert_eq!(now(stage.init(index, 70, 12)), ErrorCode::InvalidTransactionTimeout);
-        assert_eq!(now(stage.init(index, 70, 10)), ErrorCode::None);
+        assert_eq!(now(fixture.init(index, 70, 12)), ErrorCode::InvalidTransactionTimeout);
+        assert_eq!(now(fixture.init(index, 70, 10)), ErrorCode::None);
         let state = log.state.lock();
         let batch = BatchIter::new(&state.bytes).next().unwrap().unwrap();
         let record = batch.plain_records().unwrap().next().unwrap().unwrap();
@@ -195,14 +195,14 @@ async fn another_transaction_version_reaches_all_shards_and_those_to_come() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_log_that_cannot_be_read_is_not_served_until_it_is_led_anew() {
-    let stage = Stage::new(Config::default());
-    let log = stage.serve(0);
-    assert_eq!(now(stage.init(0, 70, 60_000)), ErrorCode::None);
+    let fixture = Fixture::new(Config::default());
+    let log = fixture.serve(0);
+    assert_eq!(now(fixture.init(0, 70, 60_000)), ErrorCode::None);
     let damaged = log.copy(5);
     let last = damaged.state.lock().bytes.len() - 1;
     damaged.state.lock().bytes[last] ^= 1;
 
-    let after = Stage::new(Config::default());
+    let after = Fixture::new(Config::default());
     let loading = after.lead(0, &damaged);
     assert_eq!(now(after.init(0, 71, 60_000)), ErrorCode::CoordinatorLoadInProgress);
     after.host.load(&loading);
@@ -219,30 +219,30 @@ async fn a_log_that_cannot_be_read_is_not_served_until_it_is_led_anew() {
 
 #[tokio::test(flavor = "current_thread")]
 async fn a_partition_that_was_made_anew_is_another_one() {
-    let stage = Stage::new(Config::default());
+    let fixture = Fixture::new(Config::default());
     let old = Memory::led(4, false);
-    stage.host.load(&stage.lead(0, &old));
-    let waiting = stage.init(0, 70, 60_000);
+    fixture.host.load(&fixture.lead(0, &old));
+    let waiting = fixture.init(0, 70, 60_000);
     assert!(matches!(waiting, TransactionFuture::Pending(_)));
-    let loading = stage.lead(0, &Memory::led(4, true));
+    let loading = fixture.lead(0, &Memory::led(4, true));
     assert_eq!(error_of(soon(waiting.wait()).await), ErrorCode::NotCoordinator);
-    stage.host.load(&loading);
-    assert_eq!(now(stage.init(0, 71, 60_000)), ErrorCode::None);
+    fixture.host.load(&loading);
+    assert_eq!(now(fixture.init(0, 71, 60_000)), ErrorCode::None);
     // The old partition's records no longer matter.
     old.commit_up_to(old.end());
-    assert_eq!(stage.host.look(0, Shard::size), 1);
+    assert_eq!(fixture.host.look(0, Shard::size), 1);
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn whoever_follows_the_watermark_leaves_off_when_there_is_nothing_to_wait_for() {
-    let stage = Stage::new(Config::default());
-    tokio::spawn(stage.host.clone().run_timers());
+async fn the_watermark_watcher_exits_when_nothing_is_pending() {
+    let fixture = Fixture::new(Config::default());
+    tokio::spawn(fixture.host.clone().run_timers());
     let weak = {
         let log = Memory::led(4, false);
-        stage.host.load(&stage.lead(0, &log));
-        let waiting = stage.init(0, 70, 60_000);
+        fixture.host.load(&fixture.lead(0, &log));
+        let waiting = fixture.init(0, 70, 60_000);
         tokio::task::yield_now().await;
-        stage.host.resign(0);
+        fixture.host.resign(0);
         assert_eq!(error_of(soon(waiting.wait()).await), ErrorCode::NotCoordinator);
         Arc::downgrade(&log)
     };
@@ -288,7 +288,7 @@ fn ids_lie_in_the_partitions_that_the_topic_has_whatever_is_configured() {
 }
 
 #[test]
-fn what_is_said_again_is_no_news() {
+fn repeated_lines_are_logged_once() {
     let host = TransactionCoordinator::new(Config::default());
     assert!(host.is_news("a") && !host.is_news("a") && host.is_news("b") && host.is_news("a"));
 }

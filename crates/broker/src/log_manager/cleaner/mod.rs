@@ -4,8 +4,8 @@
 //! logs that fit in the
 //! free space are compacted smallest first, to free more.
 
-mod book;
-mod figures;
+mod metrics;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -23,13 +23,13 @@ use tracing::{debug, info, warn};
 use crate::lifecycle::clock::wall_ms;
 use crate::lifecycle::supervise::{Supervised, panic_if_requested};
 use crate::log_manager::housekeeping;
-use crate::log_manager::pace::Pace;
+use crate::log_manager::throttler::Throttler;
 use crate::partition::{Partition, ReplicaManager};
-use book::{Book, Ended};
+use state::{CleanerState, Outcome};
 
 /// The owner of the log cleaner threads.
 #[derive(Default)]
-pub(crate) struct Cleaners {
+pub(crate) struct LogCleaner {
     threads: Mutex<Threads>,
     shared: Arc<Shared>,
 }
@@ -45,7 +45,7 @@ struct Shared {
     /// Incremented to stop the running threads.
     generation: AtomicU64,
     changed: Condvar,
-    book: Mutex<Book>,
+    state: Mutex<CleanerState>,
     /// Serializes the choice of a log. Separate from the state's lock, which health checks also take.
     choosing: Mutex<()>,
 }
@@ -55,10 +55,10 @@ struct Worker {
     shared: Arc<Shared>,
     generation: u64,
     settings: Settings,
-    pace: Arc<Pace>,
+    pace: Arc<Throttler>,
 }
 
-impl Cleaners {
+impl LogCleaner {
     /// Starts the configured number of threads.
     pub(crate) fn start(&self, replicas: &Arc<ReplicaManager>) {
         self.run(replicas, &mut self.threads.lock());
@@ -80,7 +80,7 @@ impl Cleaners {
             info!("compacted topics are not compacted: log.cleaner.enable=false");
             return;
         }
-        let pace = Arc::new(Pace::default());
+        let pace = Arc::new(Throttler::default());
         for index in 0..settings.threads.max(1) {
             let worker = Worker {
                 shared: self.shared.clone(),
@@ -109,7 +109,7 @@ impl Cleaners {
 
     fn end(&self, threads: &mut Threads) {
         {
-            let _book = self.shared.book.lock();
+            let _state = self.shared.state.lock();
             self.shared.generation.fetch_add(1, Ordering::AcqRel);
         }
         self.shared.changed.notify_all();
@@ -119,13 +119,13 @@ impl Cleaners {
     }
 
     /// Returns one warning for each uncleanable log.
-    pub(crate) fn complaints(&self) -> Vec<String> {
-        self.shared.book.lock().complaints()
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.shared.state.lock().warnings()
     }
 }
 
 impl Worker {
-    fn goes_on(&self) -> bool {
+    fn should_continue(&self) -> bool {
         self.shared.generation.load(Ordering::Acquire) == self.generation
     }
 
@@ -134,7 +134,7 @@ impl Worker {
         let map_bytes = usize::try_from(self.settings.dedupe_buffer_bytes).unwrap_or(0) / threads;
         let chunk_bytes = usize::try_from(self.settings.io_buffer_bytes).unwrap_or(0) / threads / 2;
         let mut tools = Compactor::new(map_bytes, self.settings.load_factor, chunk_bytes);
-        while self.goes_on() {
+        while self.should_continue() {
             let Some(replicas) = replicas.upgrade() else { return };
             if !self.round(&replicas, &mut tools) {
                 drop(replicas);
@@ -145,9 +145,9 @@ impl Worker {
 
     fn rest(&self) {
         let pause = Duration::from_millis(self.settings.backoff_ms.max(1).unsigned_abs());
-        let mut book = self.shared.book.lock();
-        if self.goes_on() {
-            self.shared.changed.wait_for(&mut book, pause);
+        let mut state = self.shared.state.lock();
+        if self.should_continue() {
+            self.shared.changed.wait_for(&mut state, pause);
         }
     }
 
@@ -158,23 +158,23 @@ impl Worker {
         let started = Instant::now();
         let ended = match self.compact(replicas, &partition, tools) {
             Ok(Some(compacted)) => {
-                tell(&partition, &compacted, started.elapsed());
-                Ended::Done(compacted.counts, started.elapsed())
+                log_compaction(&partition, &compacted, started.elapsed());
+                Outcome::Done(compacted.counts, started.elapsed())
             }
-            Ok(None) => Ended::Stopped,
+            Ok(None) => Outcome::Stopped,
             // The partition was deleted during the run.
-            Err(_) if !partition.is_compacted() => Ended::Stopped,
+            Err(_) if !partition.is_compacted() => Outcome::Stopped,
             Err(error @ Error::DiskFull { .. }) => {
                 debug!("postponed the compaction of {partition:?}: {error}");
-                Ended::NoRoom
+                Outcome::DiskFull
             }
-            Err(error) => Ended::Failed(error.to_string()),
+            Err(error) => Outcome::Failed(error.to_string()),
         };
-        if let Ended::Failed(why) = &ended {
+        if let Outcome::Failed(why) = &ended {
             warn!("cannot compact {partition:?}: {why}");
         }
-        let was_done = matches!(ended, Ended::Done(..));
-        self.shared.book.lock().end(&partition, ended, wall_ms());
+        let was_done = matches!(ended, Outcome::Done(..));
+        self.shared.state.lock().end(&partition, ended, wall_ms());
         was_done
     }
 
@@ -187,7 +187,7 @@ impl Worker {
         let limit = || self.settings.max_bytes_per_second;
         let mut pace = |bytes| {
             replicas.life().pause().wait();
-            self.pace.take(bytes, &limit, &|| self.goes_on()) && partition.is_compacted()
+            self.pace.take(bytes, &limit, &|| self.should_continue()) && partition.is_compacted()
         };
         partition.compact(tools, &mut pace, &|kind| housekeeping::write(replicas, kind))
     }
@@ -197,15 +197,15 @@ impl Worker {
         let now_ms = wall_ms();
         let all = replicas.partitions().all();
         let _turn = self.shared.choosing.lock();
-        let book = || self.shared.book.lock();
-        book().look_begins(&all);
+        let state = || self.shared.state.lock();
+        state().begin_scan(&all);
         // Free bytes of the disks that are full.
         let full =
             replicas.dirs().iter().map(|dir| dir.is_full().then(|| dir.space().map_or(0, |(_, free)| free)));
         let full: Vec<Option<u64>> = full.collect();
-        let mut chosen: Option<(Need, Arc<Partition>)> = None;
+        let mut chosen: Option<(Priority, Arc<Partition>)> = None;
         for partition in all {
-            if !book().may_begin(&partition, now_ms) {
+            if !state().may_begin(&partition, now_ms) {
                 continue;
             }
             let backlog = match partition.backlog(now_ms) {
@@ -218,27 +218,27 @@ impl Worker {
                 }
                 Err(error) => {
                     warn!("cannot compact {partition:?}: {error}");
-                    book().look_failed(&partition, error.to_string(), now_ms);
+                    state().scan_failed(&partition, error.to_string(), now_ms);
                     continue;
                 }
             };
-            book().looked_at(&partition, &backlog.dirtiness);
-            let Some(need) = need(&backlog, full[partition.dir()]).filter(|_| backlog.is_due) else {
+            state().scanned(&partition, &backlog.dirtiness);
+            let Some(priority) = priority(&backlog, full[partition.dir()]).filter(|_| backlog.is_due) else {
                 continue;
             };
-            if chosen.as_ref().is_none_or(|(most, _)| need > *most) {
-                chosen = Some((need, partition));
+            if chosen.as_ref().is_none_or(|(most, _)| priority > *most) {
+                chosen = Some((priority, partition));
             }
         }
         let (_, partition) = chosen?;
-        book().begin(&partition);
+        state().begin(&partition);
         Some(partition)
     }
 }
 
 /// The compaction priority of a log. Greater is more urgent.
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
-enum Need {
+enum Priority {
     /// The dirty ratio.
     Dirty(f64),
     /// On a full disk: the negated number of bytes that the run needs, so that the smallest goes first.
@@ -247,14 +247,14 @@ enum Need {
 
 /// Returns a log's priority. `full` is the disk's free bytes, if it is full; a run that needs more than half
 /// of them gives `None`.
-fn need(backlog: &Backlog, full: Option<u64>) -> Option<Need> {
+fn priority(backlog: &Backlog, full: Option<u64>) -> Option<Priority> {
     match full {
-        None => Some(Need::Dirty(backlog.dirtiness.ratio())),
-        Some(free) => (backlog.room <= free / 2).then_some(Need::Room(-(backlog.room as f64))),
+        None => Some(Priority::Dirty(backlog.dirtiness.ratio())),
+        Some(free) => (backlog.room <= free / 2).then_some(Priority::Room(-(backlog.room as f64))),
     }
 }
 
-fn tell(partition: &Partition, compacted: &Compacted, took: Duration) {
+fn log_compaction(partition: &Partition, compacted: &Compacted, took: Duration) {
     let Compacted { counts, dirty } = compacted;
     debug!(
         "compacted {partition:?}, dirty offsets {} to {}: retained {} of {} records, {} of {} bytes, in {} ms",

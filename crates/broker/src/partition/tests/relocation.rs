@@ -48,7 +48,7 @@ fn simulated() -> (SimDisk, Arc<Dir>) {
 }
 
 fn catch_up(partition: &Partition, relocation: &Relocation, copy: &mut Log) {
-    while partition.copy(relocation, copy, 100).expect("copied") != Copied::All {}
+    while partition.copy(relocation, copy, 100).expect("copied") != Copied::CaughtUp {}
 }
 
 #[test]
@@ -114,11 +114,11 @@ fn a_move_onto_a_full_disk_waits_until_it_is_taken_back() {
     let relocation = begin(&partitions[0]);
     let mut copy = new_copy(&partitions[0], &relocation, &to);
     to.log().set_level(Level::Refuse);
-    assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::NoRoom);
+    assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::DiskFull);
     assert_eq!(copy.log_end(), 0);
     assert!(!partitions[0].stay_in(1) && !relocation.is_cancelled());
     assert!(partitions[0].stay_in(0));
-    assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::Over);
+    assert_eq!(partitions[0].copy(&relocation, &mut copy, 100).unwrap(), Copied::Cancelled);
 }
 
 #[test]
@@ -128,10 +128,10 @@ fn a_move_that_is_taken_back_or_whose_partition_is_deleted_ends() {
     let first = begin(&partitions[0]);
     let mut copy = new_copy(&partitions[0], &first, &to);
     let second = begin(&partitions[0]);
-    assert_eq!(partitions[0].copy(&first, &mut copy, 100).unwrap(), Copied::Over, "it goes elsewhere");
-    assert_ne!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Over);
+    assert_eq!(partitions[0].copy(&first, &mut copy, 100).unwrap(), Copied::Cancelled, "it goes elsewhere");
+    assert_ne!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Cancelled);
     partitions[0].delete(1).unwrap();
-    assert_eq!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Over);
+    assert_eq!(partitions[0].copy(&second, &mut copy, 100).unwrap(), Copied::Cancelled);
     assert!(second.is_cancelled());
 }
 
@@ -169,7 +169,7 @@ fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i
 }
 
 #[test]
-fn what_has_moved_outlives_a_power_cut() {
+fn a_moved_log_survives_power_loss() {
     for seed in 0..8 {
         assert_eq!(moved_before_a_power_cut([0, 2, 4, 6], 0, seed), (0, 8), "seed {seed}");
     }
@@ -223,7 +223,7 @@ fn a_copy_from_before_goes_on_unless_its_log_is_compacted() {
 }
 
 #[test]
-fn a_directory_with_a_copy_that_nobody_has_checked_is_not_clean() {
+fn a_directory_with_an_unrecovered_future_log_is_not_clean() {
     let (_from, partitions) = led(1);
     let (disk, to) = simulated();
     let relocation = begin(&partitions[0]);

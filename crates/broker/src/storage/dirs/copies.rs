@@ -92,7 +92,7 @@ impl Dir {
             Ok(None) => Ok(()),
             _ => match self.log.rename_partition(name, &aside) {
                 Err(Error::DiskFull { .. }) => self.log.remove_partition(name),
-                renamed => renamed.map(|()| self.doom(aside, 0)),
+                renamed => renamed.map(|()| self.schedule_deletion(aside, 0)),
             },
         };
         match discarded {
@@ -114,9 +114,11 @@ impl Dir {
     /// otherwise recovery would mistake compaction gaps for lost records.
     pub(crate) fn adopt_copy(&self, name: &PartitionDir, copy: &mut Log) -> Result<(), Error> {
         copy.flush(wall_ms())?;
-        let said = Checkpoints::of(copy);
+        let checkpointed = Checkpoints::of(copy);
         let current = name.with_kind(DirKind::Current);
-        if let Err(error) = self.vouch(&current, &said).and_then(|()| copy.rename(&current)) {
+        if let Err(error) =
+            self.write_checkpoints_for(&current, &checkpointed).and_then(|()| copy.rename(&current))
+        {
             // The partition is not here after all, so a later log with its name must not inherit the
             // checkpoints.
             let _ = self.lower_checkpoints(&name.topic, name.partition, 0, 0);
@@ -127,13 +129,13 @@ impl Dir {
     }
 
     /// Checkpoints a partition's log start offset and recovery point, replacing any stale entries.
-    fn vouch(&self, name: &PartitionDir, said: &Checkpoints) -> Result<(), Error> {
+    fn write_checkpoints_for(&self, name: &PartitionDir, checkpointed: &Checkpoints) -> Result<(), Error> {
         let (topic, partition) = (name.topic.as_str(), name.partition);
         let mut files = self.checkpoints.lock();
         // This counts as a truncation, so a concurrent writer with older offsets will not overwrite the file.
-        files.lower(topic, partition, said.recovery_point, 0)?;
+        files.lower(topic, partition, checkpointed.recovery_point, 0)?;
         for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart] {
-            let offset = said.of_kind(kind);
+            let offset = checkpointed.of_kind(kind);
             if files.says(kind, topic, partition) != offset {
                 let mut entries = self.log.read_checkpoint(kind)?;
                 entries.retain(|entry| (&*entry.topic, entry.partition) != (topic, partition));

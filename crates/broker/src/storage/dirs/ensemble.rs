@@ -17,7 +17,7 @@ pub(super) struct Ensemble {
     pub(super) readable: Vec<(PathBuf, Uuid)>,
     /// The directories without a `directory.id` (formatted before Kafka 3.7, or repaired by hand), with their
     /// new properties.
-    pub(super) unnamed: Vec<(PathBuf, MetaProperties)>,
+    pub(super) without_id: Vec<(PathBuf, MetaProperties)>,
     /// Those whose `meta.properties` cannot be read or understood.
     pub(super) failed: Vec<FailedDir>,
 }
@@ -50,22 +50,22 @@ impl Ensemble {
         if read.is_empty() && !failed.is_empty() {
             return Err(StartError::NoDirectory { failed });
         }
-        let cluster_id = same(&read, node_id)?;
+        let cluster_id = check_consistent(&read, node_id)?;
         if let Some(failed) = failed.iter().find(|failed| failed.path == metadata) {
             return Err(StartError::MetadataDirectory(failed.clone()));
         }
         if let Some(path) = missing.first() {
             return Err(StartError::NotFormatted { path: path.to_path_buf() });
         }
-        let (mut readable, mut unnamed) = (Vec::new(), Vec::new());
+        let (mut readable, mut without_id) = (Vec::new(), Vec::new());
         for (path, mut properties) in read {
             let id = properties.directory_id.unwrap_or_else(uuid_text::random);
             if properties.directory_id.replace(id).is_none() {
-                unnamed.push((path.to_owned(), properties));
+                without_id.push((path.to_owned(), properties));
             }
             readable.push((path.to_owned(), id));
         }
-        Ok(Ensemble { cluster_id, readable, unnamed, failed })
+        Ok(Ensemble { cluster_id, readable, without_id, failed })
     }
 }
 
@@ -80,7 +80,7 @@ fn incomplete(path: &Path, what: &str) -> StartError {
 
 /// Checks that all directories belong to one cluster and this node, and have distinct ids. Returns the
 /// cluster id.
-fn same(read: &[(&Path, MetaProperties)], node_id: i32) -> Result<String, StartError> {
+fn check_consistent(read: &[(&Path, MetaProperties)], node_id: i32) -> Result<String, StartError> {
     let mut cluster: Option<(&str, &Path)> = None;
     for (at, (path, found)) in read.iter().enumerate() {
         let id = found.cluster_id.as_deref().ok_or_else(|| incomplete(path, "cluster.id"))?;

@@ -53,7 +53,7 @@ pub(crate) trait DiskEvents: Send + Sync + 'static {
 }
 
 /// The node's file systems and the thread that monitors them.
-pub(crate) struct Volumes {
+pub(crate) struct DiskMonitor {
     all: Mutex<Vec<Volume>>,
     is_over: Mutex<bool>,
     over: Condvar,
@@ -63,10 +63,10 @@ pub(crate) struct Volumes {
     are_full: AtomicBool,
 }
 
-impl Volumes {
+impl DiskMonitor {
     /// Groups the directories by file system and measures them, so that a full disk is known before the first
     /// write.
-    pub(crate) fn new(dirs: &Dirs, config: &NodeConfig) -> Volumes {
+    pub(crate) fn new(dirs: &Dirs, config: &NodeConfig) -> DiskMonitor {
         let logs = dirs.all.iter().map(|dir| dir.log().clone()).chain([dirs.metadata.clone()]);
         let mut all: Vec<Volume> = Vec::new();
         for log in logs {
@@ -77,7 +77,7 @@ impl Volumes {
                 None => all.push(Volume { device, gauge: Gauge::default(), dirs: vec![log] }),
             }
         }
-        let volumes = Volumes {
+        let volumes = DiskMonitor {
             all: Mutex::new(all),
             is_over: Mutex::new(false),
             over: Condvar::new(),
@@ -85,17 +85,17 @@ impl Volumes {
             is_sweeping: Arc::default(),
             are_full: AtomicBool::new(false),
         };
-        volumes.look(config);
+        volumes.measure_all(config);
         volumes
     }
 
     /// Measures every file system. Returns the worst level and the milliseconds until the next measurement.
-    fn look(&self, config: &NodeConfig) -> (Level, u64) {
-        self.look_with(config, wall_ms, measure)
+    fn measure_all(&self, config: &NodeConfig) -> (Level, u64) {
+        self.measure_all_with(config, wall_ms, measure)
     }
 
-    /// Like [`Volumes::look`], with an injected clock and measurement.
-    fn look_with(
+    /// Like [`DiskMonitor::measure_all`], with an injected clock and measurement.
+    fn measure_all_with(
         &self,
         config: &NodeConfig,
         now_ms: impl Fn() -> i64,
@@ -121,7 +121,7 @@ impl Volumes {
                 }
             }
             if verdict.level != before {
-                tell(volume, before, measured, bounds);
+                log_level_change(volume, before, measured, bounds);
             }
             worst = worst.max(verdict.level);
             again_ms = again_ms.min(verdict.again_ms);
@@ -130,14 +130,14 @@ impl Volumes {
     }
 
     /// Starts or ends the simulation of full disks. The levels are updated before this returns.
-    pub(crate) fn take_for_full(&self, are_full: bool, config: &NodeConfig) {
+    pub(crate) fn simulate_full(&self, are_full: bool, config: &NodeConfig) {
         self.are_full.store(are_full, Ordering::Relaxed);
-        self.look(config);
+        self.measure_all(config);
         // Wake the monitor thread to react.
         self.over.notify_all();
     }
 
-    /// Starts the monitor thread, which reports to `events` until [`Volumes::stop`].
+    /// Starts the monitor thread, which reports to `events` until [`DiskMonitor::stop`].
     pub(crate) fn watch<E: DiskEvents>(
         self: &Arc<Self>,
         (config, life, disk): (&Arc<DynamicConfig>, &Arc<Lifecycle>, &Arc<DiskPool>),
@@ -149,7 +149,7 @@ impl Volumes {
             let (mut swept_ms, mut handed_over_ms, mut failed) = (0, 0, 0);
             loop {
                 life.pause().wait();
-                let (worst, again_ms) = volumes.look(&config.current());
+                let (worst, again_ms) = volumes.measure_all(&config.current());
                 let offline = volumes.offline();
                 if offline > std::mem::replace(&mut failed, offline) {
                     events.directory_failed();
@@ -211,8 +211,8 @@ impl Volumes {
     }
 
     /// Returns the status of every measured file system.
-    pub(crate) fn standing(&self) -> Vec<VolumeStatus> {
-        let standing = |volume: &Volume| {
+    pub(crate) fn status(&self) -> Vec<VolumeStatus> {
+        let status = |volume: &Volume| {
             Some(VolumeStatus {
                 dirs: volume.dirs.iter().map(|dir| dir.path().to_owned()).collect(),
                 level: volume.gauge.level(),
@@ -220,7 +220,7 @@ impl Volumes {
                 full_in_seconds: volume.gauge.full_in_seconds(),
             })
         };
-        self.all.lock().iter().filter_map(standing).collect()
+        self.all.lock().iter().filter_map(status).collect()
     }
 }
 
@@ -279,7 +279,7 @@ fn bounds(config: &NodeConfig, total: u64) -> Bounds {
     }
 }
 
-fn tell(volume: &Volume, before: Level, measured: Measured, bounds: Bounds) {
+fn log_level_change(volume: &Volume, before: Level, measured: Measured, bounds: Bounds) {
     let dirs: Vec<PathBuf> = volume.dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let (dirs, left) = (names(&dirs), format!("{} of {} free", bytes(measured.free), bytes(measured.total)));
     match volume.gauge.level() {

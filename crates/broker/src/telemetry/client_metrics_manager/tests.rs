@@ -64,7 +64,7 @@ fn new_subscriptions_are_told_at_once() {
 }
 
 #[test]
-fn what_cannot_be_a_push_is_refused() {
+fn invalid_pushes_are_rejected() {
     for (change, error) in [
         (Push { compression: 5, ..a_push(0) }, ErrorCode::UnsupportedCompressionType),
         (Push { compression: -1, ..a_push(0) }, ErrorCode::UnsupportedCompressionType),
@@ -104,18 +104,18 @@ fn clients_are_forgotten_with_their_connection_or_when_they_are_silent() {
     assert_eq!(push(&mut manager, 2, a_push(subscription)), Ok(()), "it begins anew");
     let other =
         |manager: &mut ClientMetricsManager, now_ms| manager.get(now_ms, (id(2), 7), client).map(|_| ());
-    assert_eq!(other(&mut manager, 1 + SHORTEST_LIFE_MS), Ok(()));
+    assert_eq!(other(&mut manager, 1 + MIN_TTL_MS), Ok(()));
     assert_eq!(manager.instances.len(), 2);
-    assert_eq!(other(&mut manager, 2 + SHORTEST_LIFE_MS + SWEEP_MS), Ok(()));
+    assert_eq!(other(&mut manager, 2 + MIN_TTL_MS + SWEEP_MS), Ok(()));
     assert_eq!(manager.seen().len(), 0, "the first one is silent");
 }
 
 #[test]
-fn no_more_clients_are_known_than_have_room() {
+fn the_instance_cache_is_bounded() {
     let mut manager = manager();
-    for number in 0..MOST_CLIENTS as u128 + 10 {
+    for number in 0..MAX_CLIENTS as u128 + 10 {
         assert!(manager.get(0, (id(number), 0), client).is_ok());
     }
-    assert_eq!((manager.instances.len(), manager.turns.len()), (MOST_CLIENTS, MOST_CLIENTS));
+    assert_eq!((manager.instances.len(), manager.turns.len()), (MAX_CLIENTS, MAX_CLIENTS));
     assert!(!manager.instances.contains_key(&id(9)) && manager.instances.contains_key(&id(10)));
 }

@@ -29,10 +29,10 @@ pub(in super::super) fn add_voter(add: &message::AddVoterRequest, version: i16) 
     }
 }
 
-pub(in super::super) fn added(answer: AddRaftVoterResponse) -> Response {
+pub(in super::super) fn added(response: AddRaftVoterResponse) -> Response {
     Response::AddVoter(message::ChangeResponse {
-        error: Fault::from_code(answer.error_code),
-        message: answer.error_message,
+        error: Fault::from_code(response.error_code),
+        message: response.error_message,
     })
 }
 
@@ -44,10 +44,10 @@ pub(in super::super) fn remove_voter(remove: &message::RemoveVoterRequest) -> Re
     }
 }
 
-pub(in super::super) fn removed(answer: RemoveRaftVoterResponse) -> Response {
+pub(in super::super) fn removed(response: RemoveRaftVoterResponse) -> Response {
     Response::RemoveVoter(message::ChangeResponse {
-        error: Fault::from_code(answer.error_code),
-        message: answer.error_message,
+        error: Fault::from_code(response.error_code),
+        message: response.error_message,
     })
 }
 
@@ -70,21 +70,21 @@ pub(in super::super) fn update_voter(update: &message::UpdateVoterRequest) -> Up
     }
 }
 
-pub(in super::super) fn updated(answer: UpdateRaftVoterResponse) -> Response {
-    let told = answer.current_leader;
+pub(in super::super) fn updated(response: UpdateRaftVoterResponse) -> Response {
+    let current_leader = response.current_leader;
     // An invalid port means that the address is unknown.
-    let port = u16::try_from(told.port).ok().filter(|port| *port > 0);
-    let endpoint = port.map(|port| (told.leader_id, told.host, port));
+    let port = u16::try_from(current_leader.port).ok().filter(|port| *port > 0);
+    let endpoint = port.map(|port| (current_leader.leader_id, current_leader.host, port));
     Response::UpdateVoter(message::UpdateVoterResponse {
-        error: Fault::from_code(answer.error_code),
-        leader: leader(told.leader_id, told.leader_epoch, endpoint.into_iter()),
+        error: Fault::from_code(response.error_code),
+        leader: leader(current_leader.leader_id, current_leader.leader_epoch, endpoint.into_iter()),
     })
 }
 
-pub(in super::super) fn versions(answer: &ApiVersionsResponse) -> Response {
-    let feature = answer.supported_features.iter().find(|feature| feature.name == "kraft.version");
+pub(in super::super) fn versions(response: &ApiVersionsResponse) -> Response {
+    let feature = response.supported_features.iter().find(|feature| feature.name == "kraft.version");
     Response::ApiVersions(message::ApiVersionsResponse {
-        error: Fault::from_code(answer.error_code),
+        error: Fault::from_code(response.error_code),
         kraft_versions: feature
             .map(|feature| VersionRange { min: feature.min_version, max: feature.max_version }),
     })

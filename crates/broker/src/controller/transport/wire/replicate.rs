@@ -9,7 +9,7 @@ use ottla_quorum::METADATA_TOPIC_ID;
 use ottla_raft::message;
 use ottla_raft::{EpochEnd, Fault, Response, SnapshotId};
 
-use super::{directory, leader, refusal};
+use super::{directory, leader, top_level_error};
 use crate::metadata::topic_names::METADATA;
 
 /// First versions of Fetch by topic id, with a replica state, with a directory, and with a high watermark.
@@ -61,15 +61,15 @@ pub(in super::super) fn fetch(fetch: &message::FetchRequest, version: i16) -> Fe
     request
 }
 
-pub(in super::super) fn fetched(mut answer: FetchResponse) -> Option<Response> {
-    if let Some(refused) = refusal(answer.error_code) {
+pub(in super::super) fn fetched(mut response: FetchResponse) -> Option<Response> {
+    if let Some(refused) = top_level_error(response.error_code) {
         return Some(refused);
     }
-    let partition = answer.responses.pop()?.partitions.pop()?;
-    let endpoints = answer.node_endpoints.into_iter();
+    let partition = response.responses.pop()?.partitions.pop()?;
+    let endpoints = response.node_endpoints.into_iter();
     // An invalid port means that the address is unknown.
     let endpoints = endpoints.filter_map(|at| Some((at.node_id, at.host, u16::try_from(at.port).ok()?)));
-    let (end, snapshot, told) =
+    let (end, snapshot, current_leader) =
         (&partition.diverging_epoch, &partition.snapshot_id, &partition.current_leader);
     let diverging = (end.epoch >= 0 || end.end_offset >= 0)
         .then_some(EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
@@ -77,7 +77,7 @@ pub(in super::super) fn fetched(mut answer: FetchResponse) -> Option<Response> {
         .then_some(SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch });
     Some(Response::Fetch(message::FetchResponse {
         error: Fault::from_code(partition.error_code),
-        leader: leader(told.leader_id, told.leader_epoch, endpoints),
+        leader: leader(current_leader.leader_id, current_leader.leader_epoch, endpoints),
         high_watermark: partition.high_watermark,
         log_start: partition.log_start_offset,
         diverging,
@@ -115,17 +115,17 @@ pub(in super::super) fn fetch_snapshot(
     }
 }
 
-pub(in super::super) fn fetched_snapshot(mut answer: FetchSnapshotResponse) -> Option<Response> {
-    if let Some(refused) = refusal(answer.error_code) {
+pub(in super::super) fn fetched_snapshot(mut response: FetchSnapshotResponse) -> Option<Response> {
+    if let Some(refused) = top_level_error(response.error_code) {
         return Some(refused);
     }
-    let partition = answer.topics.pop()?.partitions.pop()?;
-    let endpoints = answer.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
+    let partition = response.topics.pop()?.partitions.pop()?;
+    let endpoints = response.node_endpoints.into_iter().map(|at| (at.node_id, at.host, at.port));
     let id = SnapshotId { end_offset: partition.snapshot_id.end_offset, epoch: partition.snapshot_id.epoch };
-    let told = &partition.current_leader;
+    let current_leader = &partition.current_leader;
     Some(Response::FetchSnapshot(message::FetchSnapshotResponse {
         error: Fault::from_code(partition.error_code),
-        leader: leader(told.leader_id, told.leader_epoch, endpoints),
+        leader: leader(current_leader.leader_id, current_leader.leader_epoch, endpoints),
         snapshot: (partition.error_code == 0).then_some(id),
         size: partition.size,
         position: partition.position,

@@ -41,7 +41,7 @@ fn a_node_whose_disk_fills_tells_the_time_that_is_left() {
     let begun_ms = wall_ms();
     let fill = |second: u64| {
         let measured = Measured { total: 10_000_000 * GB, free: (20_400 - second) * 100 * GB };
-        volumes.look_with(&config, || begun_ms + second as i64 * 1_000, |_| Some(measured));
+        volumes.measure_all_with(&config, || begun_ms + second as i64 * 1_000, |_| Some(measured));
     };
     (0..=600).for_each(fill);
     let (seconds, notices) = (figure(), node.observe().notices);

@@ -1,12 +1,12 @@
 //! Log cleaner metrics, named as in Apache Kafka's `LogCleaner` and `LogCleanerManager`.
 
-use super::Cleaners;
+use super::LogCleaner;
 use crate::lifecycle::clock::wall_ms;
 use crate::metrics::{Family, Tell, gauge};
 use crate::partition::ReplicaManager;
 
-impl Cleaners {
-    pub(crate) fn tell(&self, replicas: &ReplicaManager, tell: &mut Tell<'_>) {
+impl LogCleaner {
+    pub(crate) fn tell(&self, replicas: &ReplicaManager, sink: &mut Tell<'_>) {
         const USED: Family = gauge(
             "kafka_log_logcleaner_max_buffer_utilization_percent",
             "Utilization of the dedupe buffer in the last compaction.",
@@ -45,32 +45,32 @@ impl Cleaners {
             let running = threads.running.iter().filter(|thread| !thread.is_finished()).count();
             (wanted.map_or(0, |settings| settings.threads.max(1) as usize)).saturating_sub(running)
         };
-        let book = self.shared.book.lock();
+        let state = self.shared.state.lock();
         let percent = |share: f64| (share * 100.0).round();
-        let last = book.last;
+        let last = state.last;
         let recopied = last
             .map_or(0.0, |last| last.counts.bytes_written as f64 / (last.counts.bytes_read as f64).max(1.0));
-        tell(&USED, &[], percent(last.map_or(0.0, |last| last.counts.map_used)));
-        tell(&RECOPIED, &[], percent(recopied));
-        tell(&TOOK, &[], last.map_or(0.0, |last| last.took.as_secs_f64().round()));
-        tell(&OVERDUE, &[], (book.most_overdue_ms / 1000) as f64);
-        tell(&DEAD, &[], dead as f64);
-        tell(&DIRTY, &[], percent(book.most_dirty));
-        tell(&SINCE, &[], last.map_or(0, |last| (wall_ms() - last.ended_ms).max(0)) as f64);
+        sink(&USED, &[], percent(last.map_or(0.0, |last| last.counts.map_used)));
+        sink(&RECOPIED, &[], percent(recopied));
+        sink(&TOOK, &[], last.map_or(0.0, |last| last.took.as_secs_f64().round()));
+        sink(&OVERDUE, &[], (state.most_overdue_ms / 1000) as f64);
+        sink(&DEAD, &[], dead as f64);
+        sink(&DIRTY, &[], percent(state.most_dirty));
+        sink(&SINCE, &[], last.map_or(0, |last| (wall_ms() - last.ended_ms).max(0)) as f64);
         let mut failed = vec![(0_usize, 0_u64); replicas.dirs().len()];
-        for ((topic, index), failure) in book.failed() {
+        for ((topic, index), failure) in state.failed() {
             let bytes =
                 replicas.partitions().by_id(*topic, *index).map_or(0, |partition| partition.size_bytes());
             let (count, all) = &mut failed[failure.dir];
             (*count, *all) = (*count + 1, *all + bytes);
         }
-        drop(book);
+        drop(state);
         let paths: Vec<String> = replicas.dirs().iter().map(|dir| dir.path().display().to_string()).collect();
         for (path, (count, _)) in paths.iter().zip(&failed) {
-            tell(&FAILED, &[("logdirectory", path)], *count as f64);
+            sink(&FAILED, &[("logdirectory", path)], *count as f64);
         }
         for (path, (_, bytes)) in paths.iter().zip(&failed) {
-            tell(&FAILED_BYTES, &[("logdirectory", path)], *bytes as f64);
+            sink(&FAILED_BYTES, &[("logdirectory", path)], *bytes as f64);
         }
     }
 }

@@ -12,14 +12,14 @@ use crate::quota::replication;
 use crate::storage::dirs::Dir;
 
 /// The clock, broker states and checkpoints that [`Partition::call`] passes to a replica.
-pub(super) struct Around<'a> {
+pub(super) struct ReplicaHost<'a> {
     pub(super) partition: &'a Partition,
     pub(super) dir: &'a Dir,
     /// Whether the leader replication quota applies to this call.
     pub(super) is_throttled: bool,
 }
 
-impl Brokers for Around<'_> {
+impl Brokers for ReplicaHost<'_> {
     fn broker(&self, id: BrokerId) -> Option<Broker> {
         self.partition.brokers.broker(id)
     }
@@ -29,7 +29,7 @@ impl Brokers for Around<'_> {
     }
 }
 
-impl Host for Around<'_> {
+impl Host for ReplicaHost<'_> {
     fn id(&self) -> BrokerId {
         self.partition.brokers.own()
     }

@@ -16,11 +16,11 @@ use crate::partition::broker_registry::Proposed;
 /// The timeout of an AlterPartition request.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The retry delay. Slightly longer than the leader's own backoff, so that the next poll proposes again.
-const AGAIN: Duration = Duration::from_millis(60);
+const RETRY_BACKOFF: Duration = Duration::from_millis(60);
 /// A batch with more ISR changes than this is logged as one summary line.
-const FEW: usize = 100;
+const MAX_LOGGED_CHANGES: usize = 100;
 /// The minimum interval between ISR shrink checks.
-const LEAST: Duration = Duration::from_millis(100);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends the queued ISR changes to the controller until the node stops.
 pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<ControllerHost>) {
@@ -30,7 +30,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
             .iter()
             .map(|Proposed { partition, proposal }| ((partition.topic_id(), partition.index()), proposal));
         let request = alter_partition(replicas.node_id(), replicas.life().broker_epoch(), named);
-        let answers = match controller.ask_controller(request, TIMEOUT).await {
+        let answers = match controller.send_to_controller(request, TIMEOUT).await {
             Ok(response) => altered_partitions(&response),
             Err(why) => {
                 debug!("AlterPartition failed: {why}");
@@ -38,7 +38,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
             }
         };
         let mut again = Vec::new();
-        let (is_flood, mut updated) = (proposals.len() > FEW, 0);
+        let (is_flood, mut updated) = (proposals.len() > MAX_LOGGED_CHANGES, 0);
         for Proposed { partition, proposal } in proposals {
             let key = (partition.topic_id(), partition.index());
             let answer = answers.get(&key).cloned().unwrap_or(AlterPartitionAnswer::Refused(Refusal::Other));
@@ -60,7 +60,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
                 replicas.note_isr(led.in_sync, isr.len());
             }
             let is_open = answer == AlterPartitionAnswer::Refused(Refusal::Other);
-            partition.answered(&proposal, answer);
+            partition.on_alter_partition_response(&proposal, answer);
             if is_open {
                 again.push(partition);
             }
@@ -69,7 +69,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
             info!("[Partition] ISR of {updated} partitions updated");
         }
         if !again.is_empty() {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
             for partition in again {
                 partition.poll_replicas();
             }
@@ -80,7 +80,8 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
 /// Checks every `replica.lag.time.max.ms` / 2 for lagging followers and shrinks the ISR, until the node
 /// stops.
 pub(crate) async fn watch(replicas: Arc<ReplicaManager>) {
-    let every = Duration::from_millis((replicas.brokers().lag_time_max_ms() / 2).max(1) as u64).max(LEAST);
+    let every = Duration::from_millis((replicas.brokers().lag_time_max_ms() / 2).max(1) as u64)
+        .max(MIN_CHECK_INTERVAL);
     loop {
         tokio::time::sleep(every).await;
         for partition in replicas.partitions().all() {

@@ -12,7 +12,7 @@ const BURST: Duration = Duration::from_millis(300);
 const NAP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(crate) struct Pace(Mutex<Debt>);
+pub(crate) struct Throttler(Mutex<Debt>);
 
 /// The bytes consumed ahead of the rate, as of `at`.
 #[derive(Debug)]
@@ -21,23 +21,23 @@ struct Debt {
     at: Instant,
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace(Mutex::new(Debt { bytes: 0.0, at: Instant::now() }))
+impl Default for Throttler {
+    fn default() -> Throttler {
+        Throttler(Mutex::new(Debt { bytes: 0.0, at: Instant::now() }))
     }
 }
 
-impl Pace {
+impl Throttler {
     /// Consumes `bytes` and blocks until the total is within the rate, which may change meanwhile. Returns
     /// false if aborted.
     pub(crate) fn take(
         &self,
         bytes: usize,
         bytes_per_second: &dyn Fn() -> f64,
-        goes_on: &dyn Fn() -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> bool {
         let mut new = bytes as f64;
-        while goes_on() {
+        while should_continue() {
             let rate = bytes_per_second().max(1.0);
             let owed = self.owe(std::mem::take(&mut new), rate);
             let wait = (owed / rate - BURST.as_secs_f64()).min(NAP.as_secs_f64());
@@ -65,12 +65,12 @@ mod tests {
     #[test]
     fn it_takes_as_long_as_the_limit_says() {
         let started = Instant::now();
-        let pace = Pace::default();
+        let pace = Throttler::default();
         let limit = || 1_000_000.0;
         assert!((0..10).all(|_| pace.take(60_000, &limit, &|| true)));
         assert!(started.elapsed() >= Duration::from_millis(290), "600 ms of work, 300 of them at once");
-        let goes_on = || started.elapsed() < Duration::from_millis(600);
-        assert!(!pace.take(1 << 40, &limit, &goes_on), "a stop ends it");
+        let should_continue = || started.elapsed() < Duration::from_millis(600);
+        assert!(!pace.take(1 << 40, &limit, &should_continue), "a stop ends it");
         // Every sleep is followed by another check, so one check per call means no sleep.
         let checks = std::cell::Cell::new(0);
         let count_check = || {
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_limit_holds_for_all_threads_together() {
-        let (pace, started) = (Pace::default(), Instant::now());
+        let (pace, started) = (Throttler::default(), Instant::now());
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| assert!((0..10).all(|_| pace.take(20_000, &|| 1_000_000.0, &|| true))));

@@ -10,23 +10,23 @@ use uuid::Uuid;
 use crate::partition::Partition;
 
 /// The backoff after a log's first failure. It doubles with each further one.
-const FIRST_REST_MS: i64 = 60_000;
-const LONGEST_REST_MS: i64 = 3_600_000;
+const MIN_BACKOFF_MS: i64 = 60_000;
+const MAX_BACKOFF_MS: i64 = 3_600_000;
 
 type Id = (Uuid, i32);
 
 /// The outcome of a compaction.
-pub(super) enum Ended {
+pub(super) enum Outcome {
     Done(CompactionCounts, Duration),
     /// There was nothing to do, or the run was aborted.
     Stopped,
     /// The disk has too little free space.
-    NoRoom,
+    DiskFull,
     Failed(String),
 }
 
 #[derive(Default)]
-pub(super) struct Book {
+pub(super) struct CleanerState {
     running: Vec<Id>,
     failed: HashMap<Id, Failure>,
     /// Logs that lacked disk space, with their retry times. A full disk is reported separately.
@@ -45,7 +45,7 @@ pub(super) struct Failure {
     times: u32,
     until_ms: i64,
     /// Whether the failure was in measuring the backlog, before compaction began.
-    is_of_look: bool,
+    is_from_scan: bool,
     pub(super) dir: usize,
 }
 
@@ -60,9 +60,9 @@ fn id(partition: &Partition) -> Id {
     (partition.topic_id(), partition.index())
 }
 
-impl Book {
+impl CleanerState {
     /// Starts a scan. Forgets the failures of logs that were deleted or are no longer compacted.
-    pub(super) fn look_begins(&mut self, all: &[std::sync::Arc<Partition>]) {
+    pub(super) fn begin_scan(&mut self, all: &[std::sync::Arc<Partition>]) {
         (self.most_dirty, self.most_overdue_ms) = (0.0, 0);
         if !self.failed.is_empty() || !self.waiting.is_empty() {
             let there: Vec<Id> = all.iter().filter(|p| p.is_compacted()).map(|p| id(p)).collect();
@@ -72,13 +72,13 @@ impl Book {
     }
 
     /// Records a failure to measure a log's backlog. It is reported and backed off like a failed compaction.
-    pub(super) fn look_failed(&mut self, partition: &Partition, why: String, now_ms: i64) {
+    pub(super) fn scan_failed(&mut self, partition: &Partition, why: String, now_ms: i64) {
         self.fail(partition, why, true, now_ms);
     }
 
-    pub(super) fn looked_at(&mut self, partition: &Partition, dirtiness: &Dirtiness) {
+    pub(super) fn scanned(&mut self, partition: &Partition, dirtiness: &Dirtiness) {
         // Clear it now: there may be no compaction due that would clear it.
-        if self.failed.get(&id(partition)).is_some_and(|failure| failure.is_of_look) {
+        if self.failed.get(&id(partition)).is_some_and(|failure| failure.is_from_scan) {
             self.failed.remove(&id(partition));
         }
         self.most_dirty = self.most_dirty.max(dirtiness.ratio());
@@ -97,28 +97,28 @@ impl Book {
         self.running.push(id(partition));
     }
 
-    pub(super) fn end(&mut self, partition: &Partition, ended: Ended, now_ms: i64) {
+    pub(super) fn end(&mut self, partition: &Partition, ended: Outcome, now_ms: i64) {
         let id = id(partition);
         self.running.retain(|running| *running != id);
         self.waiting.remove(&id);
         match ended {
-            Ended::Done(counts, took) => {
+            Outcome::Done(counts, took) => {
                 self.failed.remove(&id);
                 self.last = Some(Last { counts, took, ended_ms: now_ms });
             }
-            Ended::Stopped => {}
-            Ended::NoRoom => drop(self.waiting.insert(id, now_ms + FIRST_REST_MS)),
-            Ended::Failed(why) => self.fail(partition, why, false, now_ms),
+            Outcome::Stopped => {}
+            Outcome::DiskFull => drop(self.waiting.insert(id, now_ms + MIN_BACKOFF_MS)),
+            Outcome::Failed(why) => self.fail(partition, why, false, now_ms),
         }
     }
 
-    fn fail(&mut self, partition: &Partition, why: String, is_of_look: bool, now_ms: i64) {
+    fn fail(&mut self, partition: &Partition, why: String, is_from_scan: bool, now_ms: i64) {
         let id = id(partition);
         let times = self.failed.get(&id).map_or(0, |failure| failure.times);
-        let rest_ms = (FIRST_REST_MS << times.min(10)).min(LONGEST_REST_MS);
+        let backoff_ms = (MIN_BACKOFF_MS << times.min(10)).min(MAX_BACKOFF_MS);
         let (name, dir) = (format!("{partition:?}"), partition.dir());
-        let until_ms = now_ms + rest_ms;
-        self.failed.insert(id, Failure { name, why, times: times + 1, until_ms, is_of_look, dir });
+        let until_ms = now_ms + backoff_ms;
+        self.failed.insert(id, Failure { name, why, times: times + 1, until_ms, is_from_scan, dir });
     }
 
     /// Returns the logs whose last compaction failed.
@@ -126,13 +126,13 @@ impl Book {
         self.failed.iter()
     }
 
-    pub(super) fn complaints(&self) -> Vec<String> {
-        let complaint = |failure: &Failure| {
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let warning = |failure: &Failure| {
             let Failure { name, why, .. } = failure;
             format!("{name} is not compacted and only grows: {why}; it is tried again")
         };
-        let mut complaints: Vec<String> = self.failed.values().map(complaint).collect();
-        complaints.sort_unstable();
-        complaints
+        let mut warnings: Vec<String> = self.failed.values().map(warning).collect();
+        warnings.sort_unstable();
+        warnings
     }
 }

@@ -76,45 +76,49 @@ impl PeerStates {
 }
 
 /// Logs changes of the connections to controllers.
-pub(super) struct News {
+pub(super) struct ConnectionLogger {
     node_id: i32,
     /// The source of the peers' addresses, for log lines.
     source: &'static str,
     peers: PeerStates,
 }
 
-impl News {
-    pub(super) fn new(config: &NodeConfig) -> News {
+impl ConnectionLogger {
+    pub(super) fn new(config: &NodeConfig) -> ConnectionLogger {
         let source = if config.quorum.voters.is_empty() {
             "controller.quorum.bootstrap.servers or the metadata log"
         } else {
             "controller.quorum.voters"
         };
-        News { node_id: config.node_id, source, peers: PeerStates::default() }
+        ConnectionLogger { node_id: config.node_id, source, peers: PeerStates::default() }
     }
 
     pub(super) fn peers(&self) -> PeerStates {
         self.peers.clone()
     }
 
-    pub(super) fn tell(&self, peer: &Peer, event: &PeerEvent) {
+    pub(super) fn log(&self, peer: &Peer, event: &PeerEvent) {
         if !self.peers.note(peer, state_of(event)) {
             return;
         }
         let (id, source) = (self.node_id, self.source);
         let Peer { host, port, .. } = peer;
-        let who = match peer.id {
+        let peer_name = match peer.id {
             known if known >= 0 => format!("controller {known} at {host}:{port}"),
             _ => format!("the controller at {host}:{port}"),
         };
         match event {
-            PeerEvent::Connected => info!("[RaftManager id={id}] connected to {who}"),
-            PeerEvent::Broken(reason) => warn!("[RaftManager id={id}] the connection to {who} was {reason}"),
+            PeerEvent::Connected => info!("[RaftManager id={id}] connected to {peer_name}"),
+            PeerEvent::Broken(reason) => {
+                warn!("[RaftManager id={id}] the connection to {peer_name} was {reason}")
+            }
             PeerEvent::Failed(ConnectError::Unresolved { host, .. }) => warn!(
-                "[RaftManager id={id}] cannot resolve {host} ({who}): check DNS or /etc/hosts; from {source}"
+                "[RaftManager id={id}] cannot resolve {host} ({peer_name}): check DNS or /etc/hosts; from {source}"
             ),
             PeerEvent::Failed(error) => {
-                warn!("[RaftManager id={id}] {who} cannot be reached: {error}; trying again (from {source})");
+                warn!(
+                    "[RaftManager id={id}] {peer_name} cannot be reached: {error}; trying again (from {source})"
+                );
             }
         }
     }
@@ -138,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_changes_are_told() {
+    fn only_changes_are_logged() {
         let states = PeerStates::default();
         let peer = Peer { id: 2, host: "h".into(), port: 9 };
         assert!(states.note(&peer, State::Refused));

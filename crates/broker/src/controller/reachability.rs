@@ -10,7 +10,7 @@ use super::transport::PeerStates;
 
 /// The reachability of the voters from this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Absence {
+pub(super) struct VoterReachability {
     voters: usize,
     majority: usize,
     reachable: usize,
@@ -21,14 +21,14 @@ pub(super) struct Absence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Missing {
     /// `id@host:port`
-    who: String,
-    why: String,
+    address: String,
+    reason: String,
     since: Option<Instant>,
 }
 
-impl Absence {
+impl VoterReachability {
     /// Reads each voter's connection state. `listener` is the controller listener's name.
-    pub(super) fn of(status: &Status, peers: &PeerStates, own: i32, listener: &str) -> Absence {
+    pub(super) fn of(status: &Status, peers: &PeerStates, own: i32, listener: &str) -> VoterReachability {
         let (mut reachable, mut missing) = (0, Vec::new());
         for voter in status.voters.iter() {
             let id = voter.key.id;
@@ -37,18 +37,23 @@ impl Absence {
                 _ if id == own => reachable += 1,
                 Some((_, Some((state, _)))) if state.is_connected() => reachable += 1,
                 Some((at, found)) => missing.push(Missing {
-                    who: format!("{id}@{}:{}", at.host, at.port),
-                    why: found.map_or("not tried yet", |(state, _)| state.text()).to_owned(),
+                    address: format!("{id}@{}:{}", at.host, at.port),
+                    reason: found.map_or("not tried yet", |(state, _)| state.text()).to_owned(),
                     since: found.map(|(_, since)| since),
                 }),
                 None => missing.push(Missing {
-                    who: id.to_string(),
-                    why: format!("no {listener} endpoint"),
+                    address: id.to_string(),
+                    reason: format!("no {listener} endpoint"),
                     since: None,
                 }),
             }
         }
-        Absence { voters: status.voters.len(), majority: status.voters.majority(), reachable, missing }
+        VoterReachability {
+            voters: status.voters.len(),
+            majority: status.voters.majority(),
+            reachable,
+            missing,
+        }
     }
 
     /// Returns the log line of a node that is waiting for a quorum. With `now`, it includes how long each
@@ -63,23 +68,27 @@ impl Absence {
         if self.missing.is_empty() {
             return format!("{head} All are there, a leader is being elected");
         }
-        let each = self.missing.iter().map(|Missing { who, why, since }| {
+        let each = self.missing.iter().map(|Missing { address, reason, since }| {
             let seconds = now.zip(*since).map(|(now, since)| now.saturating_duration_since(since).as_secs());
             match seconds.filter(|seconds| *seconds > 0) {
-                Some(seconds) => format!("{who} ({why}, {seconds} s)"),
-                None => format!("{who} ({why})"),
+                Some(seconds) => format!("{address} ({reason}, {seconds} s)"),
+                None => format!("{address} ({reason})"),
             }
         });
         format!("{head} Missing: {}", each.collect::<Vec<_>>().join(", "))
     }
 
     /// Returns the error message for clients when no controller has responded since `silent`.
-    pub(super) fn nobody(&self, silent: Instant) -> String {
+    pub(super) fn no_controller_error(&self, silent: Instant) -> String {
         if self.missing.is_empty() {
-            return format!("no controller: none of the {} voters leads since {}", self.voters, wall(silent));
+            return format!(
+                "no controller: none of the {} voters leads since {}",
+                self.voters,
+                wall_clock(silent)
+            );
         }
-        let each = self.missing.iter().map(|Missing { who, why, since }| {
-            format!("{who} unreachable since {} ({why})", wall(since.unwrap_or(silent)))
+        let each = self.missing.iter().map(|Missing { address, reason, since }| {
+            format!("{address} unreachable since {} ({reason})", wall_clock(since.unwrap_or(silent)))
         });
         format!("no controller: {}", each.collect::<Vec<_>>().join(", "))
     }
@@ -87,12 +96,12 @@ impl Absence {
 
 /// Formats `at` as wall-clock time. Uses UTC, because a multi-threaded process cannot safely read the local
 /// time zone.
-fn wall(at: Instant) -> String {
+fn wall_clock(at: Instant) -> String {
     let ago = Instant::now().saturating_duration_since(at);
-    shown(SystemTime::now().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH))
+    format_utc(SystemTime::now().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH))
 }
 
-fn shown(at: SystemTime) -> String {
+fn format_utc(at: SystemTime) -> String {
     let at = OffsetDateTime::from(at);
     let (date, time) = (at.date(), at.time());
     format!("{date} {:02}:{:02}:{:02} UTC", time.hour(), time.minute(), time.second())
@@ -104,20 +113,20 @@ mod tests {
 
     use super::*;
 
-    fn absence(missing: &[(&str, &str, Option<Instant>)]) -> Absence {
+    fn absence(missing: &[(&str, &str, Option<Instant>)]) -> VoterReachability {
         let missing: Vec<Missing> = missing
             .iter()
-            .map(|(who, why, since)| Missing {
-                who: (*who).to_owned(),
-                why: (*why).to_owned(),
+            .map(|(address, reason, since)| Missing {
+                address: (*address).to_owned(),
+                reason: (*reason).to_owned(),
                 since: *since,
             })
             .collect();
-        Absence { voters: 2, majority: 2, reachable: 2 - missing.len(), missing }
+        VoterReachability { voters: 2, majority: 2, reachable: 2 - missing.len(), missing }
     }
 
     #[test]
-    fn who_waits_says_for_whom_and_for_how_long() {
+    fn waiting_message_lists_unreachable_voters() {
         let then = Instant::now();
         let one = absence(&[("1@h:9095", "connection refused", Some(then))]);
         let later = then + Duration::from_secs(12);
@@ -132,18 +141,22 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_which_controller_is_gone_and_since_when() {
+    fn client_error_names_unreachable_controllers() {
         let then = Instant::now();
         let one = absence(&[("1@h:9093", "connection refused", Some(then))]);
-        let said = one.nobody(then);
+        let said = one.no_controller_error(then);
         let rest = said.strip_prefix("no controller: 1@h:9093 unreachable since 2").expect(&said);
         assert!(rest.ends_with(" UTC (connection refused)"), "{said}");
-        assert!(absence(&[]).nobody(then).starts_with("no controller: none of the 2 voters leads since 2"));
+        assert!(
+            absence(&[])
+                .no_controller_error(then)
+                .starts_with("no controller: none of the 2 voters leads since 2")
+        );
     }
 
     #[test]
-    fn moments_are_shown_in_utc() {
+    fn times_are_formatted_in_utc() {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-        assert_eq!(shown(at), "2023-11-14 22:13:20 UTC");
+        assert_eq!(format_utc(at), "2023-11-14 22:13:20 UTC");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Both need a majority of the voters. If so many voters refuse connections that no majority remains (as when
 //! the whole cluster
-//! is stopped at once), the node gives up after [`ALONE_LOOKS`] consecutive probes, about 100 ms. Voters that
+//! is stopped at once), the node gives up after [`NO_MAJORITY_PROBES`] consecutive probes, about 100 ms. Voters that
 //! are merely
 //! unresponsive are waited for.
 //!
@@ -26,49 +26,49 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
+use super::broker_lifecycle::{FAST_HEARTBEAT_INTERVAL, LINGER, heartbeat_error};
 use super::broker_liveness::connect;
-use super::life::{AGAIN, LINGER, refusal};
-use super::registration::passes_by_itself;
+use super::registration::is_transient;
 use super::{ControllerHost, STOP_MS};
 use crate::partition::ReplicaManager;
 
 /// The time limit of a controlled shutdown. The broker stops after it regardless.
-const LEAVE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The last part of that time, in which the broker asks to be fenced although other brokers have not seen the new leaders.
-const INSIST: Duration = Duration::from_secs(1);
+const FORCE_FENCE_WINDOW: Duration = Duration::from_secs(1);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
-const UNLIST: Duration = Duration::from_secs(1);
+const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between probes of the other voters.
-const LOOK: Duration = Duration::from_millis(40);
+const PROBE_INTERVAL: Duration = Duration::from_millis(40);
 /// The connect timeout of a probe. A voter that times out counts as running.
-const PROBE: Duration = Duration::from_millis(250);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 /// The number of consecutive probes that must find no majority.
-const ALONE_LOOKS: u32 = 3;
+const NO_MAJORITY_PROBES: u32 = 3;
 
 impl ControllerHost {
     /// Performs a controlled shutdown: moves this broker's leaderships, then has it fenced. Blocks for a few
     /// seconds at most. Returns early if no majority of controllers is left or `controlled.shutdown.enable`
     /// is false.
     pub(crate) fn leave_cluster(self: &Arc<Self>) {
-        let held = &self.replicas;
-        if !held.config().broker.controlled_shutdown || held.life().broker_epoch() < 0 {
+        let replicas = &self.replicas;
+        if !replicas.config().broker.controlled_shutdown || replicas.life().broker_epoch() < 0 {
             return;
         }
-        let (leaving, id) = (self.clone(), held.node_id());
+        let (leaving, id) = (self.clone(), replicas.node_id());
         let (done, outcome) = tokio::sync::oneshot::channel();
         let others = self.others();
         self.channel.spawn(async move {
-            let handed_over = timeout(LEAVE, hand_over(&leaving));
+            let handed_over = timeout(SHUTDOWN_TIMEOUT, request_shutdown(&leaving));
             tokio::select! {
                 over = handed_over => match over {
-                    Ok(true) => _ = timeout(UNLIST, unlisted(&leaving.replicas)).await,
+                    Ok(true) => _ = timeout(UNLIST_TIMEOUT, unlisted(&leaving.replicas)).await,
                     Ok(false) => {}
                     Err(_) => warn!(
                         "controlled shutdown did not complete within {} s; stopping anyway",
-                        LEAVE.as_secs()
+                        SHUTDOWN_TIMEOUT.as_secs()
                     ),
                 },
-                () = others.are_gone() => {
+                () = others.majority_lost() => {
                     info!("[BrokerLifecycleManager id={id}] skipping controlled shutdown: no majority of the controllers is running");
                 }
             }
@@ -84,7 +84,7 @@ impl ControllerHost {
         let hand_over_ms = if self.quorum.status().role == "Leader" { STOP_MS } else { 0 };
         let (quorum, others) = (self.quorum.clone(), self.others());
         self.channel.spawn(async move {
-            others.are_gone().await;
+            others.majority_lost().await;
             // `shutdown` blocks until the quorum thread exits, so keep it off the channel's thread.
             let _ = tokio::task::spawn_blocking(move || quorum.shutdown(0)).await;
         });
@@ -93,8 +93,8 @@ impl ControllerHost {
         }
     }
 
-    fn others(&self) -> Others {
-        Others {
+    fn others(&self) -> OtherVoters {
+        OtherVoters {
             quorum: self.quorum.clone(),
             listener: self.channel.listener().to_owned(),
             own: self.channel.own_id(),
@@ -103,28 +103,32 @@ impl ControllerHost {
 }
 
 /// Sends heartbeats until the active controller lets this broker stop. Returns whether it did.
-async fn hand_over(host: &ControllerHost) -> bool {
-    let held = &host.replicas;
-    let until = Instant::now() + LEAVE;
-    let interval = Duration::from_millis(held.config().broker.heartbeat_interval_ms.max(1) as u64);
+async fn request_shutdown(host: &ControllerHost) -> bool {
+    let replicas = &host.replicas;
+    let until = Instant::now() + SHUTDOWN_TIMEOUT;
+    let interval = Duration::from_millis(replicas.config().broker.heartbeat_interval_ms.max(1) as u64);
     let mut linger = Some(interval.min(LINGER));
     loop {
         let left = until.saturating_duration_since(Instant::now());
-        let request = BrokerHeartbeatRequest { want_fence: left <= INSIST, ..host.heartbeat_request(true) };
+        let request =
+            BrokerHeartbeatRequest { want_fence: left <= FORCE_FENCE_WINDOW, ..host.heartbeat_request(true) };
         match host.channel.ask(request, left).await {
-            Ok(response) => match refusal(&response) {
+            Ok(response) => match heartbeat_error(&response) {
                 None if response.should_shut_down => {
-                    info!("[BrokerLifecycleManager id={}] controlled shutdown completed", held.node_id());
+                    info!("[BrokerLifecycleManager id={}] controlled shutdown completed", replicas.node_id());
                     return true;
                 }
                 None => {
                     if let Some(linger) = linger.take() {
                         // Without another broker there is nothing for clients to find.
-                        let _ =
-                            timeout_at((Instant::now() + linger).min(until - INSIST), is_last(held)).await;
+                        let _ = timeout_at(
+                            (Instant::now() + linger).min(until - FORCE_FENCE_WINDOW),
+                            is_last(replicas),
+                        )
+                        .await;
                     }
                 }
-                Some(code) if passes_by_itself(code) => {}
+                Some(code) if is_transient(code) => {}
                 Some(code) => {
                     warn!("the controller rejected the controlled shutdown: {code}");
                     return false;
@@ -135,40 +139,41 @@ async fn hand_over(host: &ControllerHost) -> bool {
                 return false;
             }
         }
-        sleep(AGAIN).await;
+        sleep(FAST_HEARTBEAT_INTERVAL).await;
     }
 }
 
 /// The other brokers that are neither fenced nor in controlled shutdown.
-fn active_peers(held: &ReplicaManager) -> Vec<i32> {
+fn active_peers(replicas: &ReplicaManager) -> Vec<i32> {
     // The image in which the last of them leaves is withheld.
-    if held.metadata().is_withheld() {
+    if replicas.metadata().is_withheld() {
         return Vec::new();
     }
-    let image = held.image();
-    let active = image.brokers.values().filter(|broker| broker.id != held.node_id() && broker.is_active());
+    let image = replicas.image();
+    let active =
+        image.brokers.values().filter(|broker| broker.id != replicas.node_id() && broker.is_active());
     active.map(|broker| broker.id).collect()
 }
 
 /// Completes when no other broker is active.
-async fn is_last(held: &ReplicaManager) {
-    let mut changes = held.image_changes();
-    while !active_peers(held).is_empty() && changes.changed().await.is_ok() {}
+async fn is_last(replicas: &ReplicaManager) {
+    let mut changes = replicas.image_changes();
+    while !active_peers(replicas).is_empty() && changes.changed().await.is_ok() {}
 }
 
 /// Completes when every other broker has dropped this one from its Metadata responses or is unreachable.
-async fn unlisted(held: &Arc<ReplicaManager>) {
+async fn unlisted(replicas: &Arc<ReplicaManager>) {
     let mut checks = JoinSet::new();
-    for peer in active_peers(held) {
-        let held = held.clone();
+    for peer in active_peers(replicas) {
+        let replicas = replicas.clone();
         checks.spawn(async move {
-            let Ok(connection) = connect(&held, peer, "broker", "shutdown").await else { return };
+            let Ok(connection) = connect(&replicas, peer, "broker", "shutdown").await else { return };
             let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
             while let Ok(response) = connection.call(&request).await
-                && response.brokers.iter().any(|broker| broker.node_id == held.node_id())
-                && active_peers(&held).contains(&peer)
+                && response.brokers.iter().any(|broker| broker.node_id == replicas.node_id())
+                && active_peers(&replicas).contains(&peer)
             {
-                sleep(AGAIN).await;
+                sleep(FAST_HEARTBEAT_INTERVAL).await;
             }
         });
     }
@@ -176,23 +181,23 @@ async fn unlisted(held: &Arc<ReplicaManager>) {
 }
 
 /// Probes the other voters during shutdown.
-struct Others {
+struct OtherVoters {
     quorum: Handle,
     listener: String,
     own: i32,
 }
 
-impl Others {
+impl OtherVoters {
     /// Completes when the voters that are still running no longer form a majority.
-    async fn are_gone(self) {
+    async fn majority_lost(self) {
         let mut alone = 0;
-        while alone < ALONE_LOOKS {
+        while alone < NO_MAJORITY_PROBES {
             let status = self.quorum.status();
             let (addresses, majority) = self.addresses(&status);
             let refusing = refusing(addresses).await;
             let reachable = status.voters.len().saturating_sub(refusing);
             alone = if reachable < majority { alone + 1 } else { 0 };
-            sleep(LOOK).await;
+            sleep(PROBE_INTERVAL).await;
         }
     }
 
@@ -206,7 +211,7 @@ impl Others {
 
 /// Counts the addresses that refuse a connection.
 async fn refusing(addresses: Vec<HostPort>) -> usize {
-    let until = Instant::now() + PROBE;
+    let until = Instant::now() + PROBE_TIMEOUT;
     let mut probes = JoinSet::new();
     for at in addresses {
         probes.spawn(async move {
@@ -222,7 +227,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_who_refuses_is_gone() {
+    async fn voter_counts_as_down_only_if_it_refuses_connections() {
         let there = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let gone = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = |socket: &tokio::net::TcpListener| {

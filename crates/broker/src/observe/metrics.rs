@@ -12,33 +12,33 @@ use std::sync::Arc;
 use ottla_metadata::Image;
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Count, Family, Tell, TopicTraffic, counter, gauge, yes};
-use crate::partition::{LedFigures, Partition, PartitionFigures};
+use crate::metrics::{Count, Family, Tell, TopicTraffic, bool_gauge, counter, gauge};
+use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
 
 /// The limit for per-partition metrics. A node with more partitions reports only totals, and a gauge that
 /// shows it.
-pub(super) const MOST_PARTITIONS: usize = 10_000;
+pub(super) const MAX_PARTITIONS: usize = 10_000;
 
 impl Services {
     /// Reports every metric of this node. The samples of a family are consecutive.
-    pub(crate) fn measure(&self, tell: &mut Tell<'_>) {
+    pub(crate) fn measure(&self, sink: &mut Tell<'_>) {
         let image = self.metadata.image();
-        self.tell_node(tell);
-        self.quotas.tell(tell);
+        self.report_node(sink);
+        self.quotas.tell(sink);
         if self.config.file().roles.broker {
-            self.telemetry.tell(wall_ms(), tell);
-            self.tell_broker(tell);
-            self.tell_shares(&image, tell);
+            self.telemetry.tell(wall_ms(), sink);
+            self.report_broker(sink);
+            self.report_shares(&image, sink);
         }
         if self.config.file().roles.controller {
-            self.tell_controller(&image, tell);
+            self.report_controller(&image, sink);
         }
-        self.tell_quorum(&image, tell);
-        self.tell_cluster(&image, tell);
+        self.report_quorum(&image, sink);
+        self.report_cluster(&image, sink);
     }
 
-    fn tell_node(&self, tell: &mut Tell<'_>) {
+    fn report_node(&self, sink: &mut Tell<'_>) {
         const PHASE: Family = gauge(
             "kafka_server_kafkaserver_brokerstate",
             "State of the node: 1 starting, 2 recovering, 3 running, 6 and 7 stopping.",
@@ -50,17 +50,17 @@ impl Services {
         );
         const OFFLINE: Family =
             gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed.");
-        tell(&PHASE, &[], f64::from(self.life.phase() as u8));
+        sink(&PHASE, &[], f64::from(self.life.phase() as u8));
         for (api, count) in self.requests.seen() {
-            tell(&REQUESTS, &[("request", api)], count as f64);
+            sink(&REQUESTS, &[("request", api)], count as f64);
         }
         let mut open: BTreeMap<Arc<str>, usize> =
             self.life.bound().iter().map(|(name, _)| (name.as_str().into(), 0)).collect();
         open.extend(self.admission.open());
         for (listener, count) in open {
-            tell(&CONNECTIONS, &[("listener", &listener)], count as f64);
+            sink(&CONNECTIONS, &[("listener", &listener)], count as f64);
         }
-        tell(&OFFLINE, &[], self.offline_dirs().count() as f64);
+        sink(&OFFLINE, &[], self.offline_dirs().count() as f64);
         const FREE: Family = gauge("ottla_log_directory_free_bytes", "Free bytes of a log directory's disk.");
         const SIZE: Family = gauge("ottla_log_directory_size_bytes", "Bytes of a log directory's disk.");
         let spaces: Vec<(String, (u64, u64))> = self
@@ -70,10 +70,10 @@ impl Services {
             .filter_map(|dir| Some((dir.path().display().to_string(), dir.space()?)))
             .collect();
         for (path, (_, free)) in &spaces {
-            tell(&FREE, &[("directory", path)], *free as f64);
+            sink(&FREE, &[("directory", path)], *free as f64);
         }
         for (path, (size, _)) in &spaces {
-            tell(&SIZE, &[("directory", path)], *size as f64);
+            sink(&SIZE, &[("directory", path)], *size as f64);
         }
         const LEVEL: Family = gauge(
             "ottla_log_directory_full_level",
@@ -83,22 +83,22 @@ impl Services {
             "ottla_log_directory_full_in_seconds",
             "Estimated seconds until produce requests are rejected, at the recent write rate. Absent if the disk is not filling.",
         );
-        let disks = self.volumes.standing();
+        let disks = self.volumes.status();
         let each = || {
             disks.iter().flat_map(|disk| disk.dirs.iter().map(move |dir| (dir.display().to_string(), disk)))
         };
         for (path, disk) in each() {
-            tell(&LEVEL, &[("directory", &path)], f64::from(disk.level as u8));
+            sink(&LEVEL, &[("directory", &path)], f64::from(disk.level as u8));
         }
         for (path, disk) in each() {
             if let Some(seconds) = disk.full_in_seconds {
-                tell(&LEFT, &[("directory", &path)], seconds as f64);
+                sink(&LEFT, &[("directory", &path)], seconds as f64);
             }
         }
     }
 
-    fn tell_broker(&self, tell: &mut Tell<'_>) {
-        let mut held: Vec<(Arc<Partition>, PartitionFigures)> = self
+    fn report_broker(&self, sink: &mut Tell<'_>) {
+        let mut held: Vec<(Arc<Partition>, PartitionMetrics)> = self
             .replicas
             .partitions()
             .all()
@@ -106,9 +106,9 @@ impl Services {
             .filter_map(|partition| partition.figures().map(|figures| (partition, figures)))
             .collect();
         held.sort_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
-        tell_traffic(&held, tell);
-        tell_replicas(&held, tell);
-        self.cleaners.tell(&self.replicas, tell);
+        report_traffic(&held, sink);
+        report_replicas(&held, sink);
+        self.cleaners.tell(&self.replicas, sink);
         const SHRINKS: Family = counter(
             "kafka_server_replicamanager_isrshrinks_total",
             "ISR shrinks of partitions that this node leads.",
@@ -118,23 +118,23 @@ impl Services {
             "ISR expansions of partitions that this node leads.",
         );
         let (shrinks, expands) = self.replicas.isr_changes();
-        tell(&SHRINKS, &[], shrinks as f64);
-        tell(&EXPANDS, &[], expands as f64);
+        sink(&SHRINKS, &[], shrinks as f64);
+        sink(&EXPANDS, &[], expands as f64);
         const LEFT_OUT: Family = gauge(
             "ottla_metrics_partitions_without_figures",
             "Partitions whose per-partition metrics are omitted because the node has too many.",
         );
-        let all = held.len() > MOST_PARTITIONS;
-        tell(&LEFT_OUT, &[], if all { held.len() as f64 } else { 0.0 });
+        let all = held.len() > MAX_PARTITIONS;
+        sink(&LEFT_OUT, &[], if all { held.len() as f64 } else { 0.0 });
         if !all {
-            tell_logs(&held, tell);
-            tell_led(&held, tell);
+            report_logs(&held, sink);
+            report_leaders(&held, sink);
         }
     }
 
     /// Reports the controller metrics. As in Kafka, every controller reports them, and
     /// `activecontrollercount` sums to one.
-    fn tell_controller(&self, image: &Image, tell: &mut Tell<'_>) {
+    fn report_controller(&self, image: &Image, sink: &mut Tell<'_>) {
         let is_active = self.controller.get().is_some_and(|host| host.is_active());
         let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
         let (mut offline, mut imbalanced) = (0_usize, 0_usize);
@@ -158,16 +158,16 @@ impl Services {
             "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
             "Partitions whose leader is not the preferred replica.",
         );
-        tell(&ACTIVE, &[], yes(is_active));
-        tell(&BROKERS, &[], (image.brokers.len() - fenced) as f64);
-        tell(&FENCED, &[], fenced as f64);
-        tell(&TOPICS, &[], image.topics.len() as f64);
-        tell(&PARTITIONS, &[], image.topics.partition_count() as f64);
-        tell(&OFFLINE, &[], offline as f64);
-        tell(&IMBALANCED, &[], imbalanced as f64);
+        sink(&ACTIVE, &[], bool_gauge(is_active));
+        sink(&BROKERS, &[], (image.brokers.len() - fenced) as f64);
+        sink(&FENCED, &[], fenced as f64);
+        sink(&TOPICS, &[], image.topics.len() as f64);
+        sink(&PARTITIONS, &[], image.topics.partition_count() as f64);
+        sink(&OFFLINE, &[], offline as f64);
+        sink(&IMBALANCED, &[], imbalanced as f64);
     }
 
-    fn tell_quorum(&self, image: &Image, tell: &mut Tell<'_>) {
+    fn report_quorum(&self, image: &Image, sink: &mut Tell<'_>) {
         const STATE: Family = gauge(
             "kafka_server_raftmetrics_current_state",
             "1 for the state that this node has in the metadata quorum.",
@@ -189,20 +189,20 @@ impl Services {
         );
         let Some(host) = self.controller.get() else { return };
         let status = host.quorum().status();
-        tell(&STATE, &[("state", &status.role.to_lowercase())], 1.0);
-        tell(&LEADER, &[], f64::from(status.leader.unwrap_or(-1)));
-        tell(&EPOCH, &[], f64::from(status.epoch));
-        tell(&WATERMARK, &[], status.high_watermark as f64);
-        tell(&END, &[], status.log_end as f64);
-        tell(&VOTERS, &[], status.voters.len() as f64);
-        tell(&APPLIED, &[], image.provenance.offset as f64);
+        sink(&STATE, &[("state", &status.role.to_lowercase())], 1.0);
+        sink(&LEADER, &[], f64::from(status.leader.unwrap_or(-1)));
+        sink(&EPOCH, &[], f64::from(status.epoch));
+        sink(&WATERMARK, &[], status.high_watermark as f64);
+        sink(&END, &[], status.log_end as f64);
+        sink(&VOTERS, &[], status.voters.len() as f64);
+        sink(&APPLIED, &[], image.provenance.offset as f64);
     }
 }
 
-type Held = [(Arc<Partition>, PartitionFigures)];
+type LocalPartitions = [(Arc<Partition>, PartitionMetrics)];
 
 /// Reports the per-topic traffic counters (Kafka's `BrokerTopicMetrics`).
-fn tell_traffic(held: &Held, tell: &mut Tell<'_>) {
+fn report_traffic(held: &LocalPartitions, sink: &mut Tell<'_>) {
     type Read = fn(&TopicTraffic) -> &Count;
     const FAMILIES: &[(Family, Read)] = &[
         (
@@ -268,13 +268,13 @@ fn tell_traffic(held: &Held, tell: &mut Tell<'_>) {
         .collect();
     for (family, read) in FAMILIES {
         for partition in &topics {
-            tell(family, &[("topic", partition.topic())], read(partition.traffic()).get() as f64);
+            sink(family, &[("topic", partition.topic())], read(partition.traffic()).get() as f64);
         }
     }
 }
 
 /// Reports the partition counts of Kafka's `ReplicaManager`.
-fn tell_replicas(held: &Held, tell: &mut Tell<'_>) {
+fn report_replicas(held: &LocalPartitions, sink: &mut Tell<'_>) {
     const LEADERS: Family =
         gauge("kafka_server_replicamanager_leadercount", "Partitions that this node leads.");
     const PARTITIONS: Family =
@@ -292,16 +292,16 @@ fn tell_replicas(held: &Held, tell: &mut Tell<'_>) {
         "Partitions that this node leads whose ISR size equals min.insync.replicas.",
     );
     let led = || held.iter().filter_map(|(_, figures)| figures.leads);
-    tell(&LEADERS, &[], led().count() as f64);
-    tell(&PARTITIONS, &[], held.len() as f64);
-    tell(&UNDER, &[], led().filter(|leads| leads.is_under_replicated).count() as f64);
-    tell(&UNDER_MIN, &[], led().filter(|leads| leads.is_under_min_isr).count() as f64);
-    tell(&AT_MIN, &[], led().filter(|leads| leads.is_at_min_isr).count() as f64);
+    sink(&LEADERS, &[], led().count() as f64);
+    sink(&PARTITIONS, &[], held.len() as f64);
+    sink(&UNDER, &[], led().filter(|leads| leads.is_under_replicated).count() as f64);
+    sink(&UNDER_MIN, &[], led().filter(|leads| leads.is_under_min_isr).count() as f64);
+    sink(&AT_MIN, &[], led().filter(|leads| leads.is_at_min_isr).count() as f64);
 }
 
 /// Reports the log metrics of every local replica.
-fn tell_logs(held: &Held, tell: &mut Tell<'_>) {
-    type Read = fn(&PartitionFigures) -> f64;
+fn report_logs(held: &LocalPartitions, sink: &mut Tell<'_>) {
+    type Read = fn(&PartitionMetrics) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_log_log_size", "Bytes of a partition's log."), |f| f.size_bytes as f64),
         (gauge("kafka_log_log_logstartoffset", "First offset of a partition's log."), |f| f.log_start as f64),
@@ -311,14 +311,14 @@ fn tell_logs(held: &Held, tell: &mut Tell<'_>) {
     for (family, read) in FAMILIES {
         for (partition, figures) in held {
             let index = partition.index().to_string();
-            tell(family, &[("topic", partition.topic()), ("partition", &index)], read(figures));
+            sink(family, &[("topic", partition.topic()), ("partition", &index)], read(figures));
         }
     }
 }
 
 /// Reports the replication metrics of every partition that this node leads.
-fn tell_led(held: &Held, tell: &mut Tell<'_>) {
-    type Read = fn(&PartitionFigures, &LedFigures) -> f64;
+fn report_leaders(held: &LocalPartitions, sink: &mut Tell<'_>) {
+    type Read = fn(&PartitionMetrics, &LeaderMetrics) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_cluster_partition_replicascount", "Replicas of a partition."), |_, led| {
             led.replicas as f64
@@ -329,13 +329,13 @@ fn tell_led(held: &Held, tell: &mut Tell<'_>) {
         ),
         (
             gauge("1 if the partition is under-replicated.", "1 where a replica is missing or behind."),
-            |_, led| yes(led.is_under_replicated),
+            |_, led| bool_gauge(led.is_under_replicated),
         ),
         (gauge("kafka_cluster_partition_underminisr", "1 if the ISR is below min ISR."), |_, led| {
-            yes(led.is_under_min_isr)
+            bool_gauge(led.is_under_min_isr)
         }),
         (gauge("kafka_cluster_partition_atminisr", "1 if the ISR is at min ISR."), |_, led| {
-            yes(led.is_at_min_isr)
+            bool_gauge(led.is_at_min_isr)
         }),
         (gauge("kafka_topic_partition_current_offset", "High watermark of a partition."), |figures, _| {
             figures.high_watermark as f64
@@ -349,7 +349,7 @@ fn tell_led(held: &Held, tell: &mut Tell<'_>) {
             let Some(led) = &figures.leads else { continue };
             let index = partition.index().to_string();
             let value = read(figures, led);
-            tell(family, &[("topic", partition.topic()), ("partition", &index)], value);
+            sink(family, &[("topic", partition.topic()), ("partition", &index)], value);
         }
     }
 }

@@ -10,8 +10,8 @@ use ottla_protocol::messages::{
 };
 use ottla_protocol::{APIS, ApiKey, ErrorCode};
 
-use crate::figures::figures;
-use crate::support::{Client, PATIENCE, Server, batch, code, decode, frame, framed};
+use crate::metrics::metrics;
+use crate::support::{Client, Server, TEST_TIMEOUT, batch, code, decode, frame, framed};
 
 /// Starts a node with SASL on the listener `LOGIN`, and TLS plus SASL on `BOTH`.
 fn server(more: &str) -> Server {
@@ -50,7 +50,7 @@ fn versions() -> ApiVersionsRequest {
 }
 
 #[test]
-fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
+fn a_slow_handshake_hits_the_idle_timeout() {
     let server = server("connections.max.idle.ms=600");
     // The start of a TLS handshake and of a SASL request, each announcing 500 bytes.
     for (listener, first) in
@@ -66,7 +66,7 @@ fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
         };
         // At this pace the frame is still incomplete when the hang guard expires.
         while is_open(&mut slow.stream) {
-            assert!(began.elapsed() < PATIENCE, "{listener} waits for the next drop");
+            assert!(began.elapsed() < TEST_TIMEOUT, "{listener} waits for the next drop");
             std::thread::sleep(Duration::from_millis(150));
         }
         assert!(began.elapsed() > Duration::from_millis(300), "{listener}: {:?}", began.elapsed());
@@ -75,7 +75,7 @@ fn who_comes_in_drop_by_drop_has_no_more_time_than_others() {
 }
 
 #[test]
-fn a_head_full_of_tags_is_passed_over_or_refused() {
+fn tagged_header_fields_are_skipped_or_rejected() {
     let server = server("");
     // ApiVersions v3, correlation id 7, no client id, followed by unknown tagged fields.
     let ask = |count: &[u8], tags: &[u8]| {
@@ -87,8 +87,8 @@ fn a_head_full_of_tags_is_passed_over_or_refused() {
     };
     let tag = |tag: u32| [0x80 | (tag & 0x7f) as u8, 0x80 | (tag >> 7 & 0x7f) as u8, (tag >> 14) as u8, 0];
     let tags: Vec<u8> = (0..65_536).flat_map(tag).collect();
-    let answer = ask(&[0x80, 0x80, 0x04], &tags).receive_bytes();
-    assert_eq!(decode::<ApiVersionsRequest>(&answer, 3).0, 7);
+    let response = ask(&[0x80, 0x80, 0x04], &tags).receive_bytes();
+    assert_eq!(decode::<ApiVersionsRequest>(&response, 3).0, 7);
     assert!(ask(&[0x80, 0xda, 0xc4, 0x09], &[]).is_closed(), "20 million of which there are two");
     server.assert_serves();
 }
@@ -103,14 +103,14 @@ fn as_ann(client: &mut Client, password: &str) -> SaslAuthenticateRequest {
 fn logged_in(server: &Server) -> (Client, i64) {
     let mut ann = Client::connect(server.at("LOGIN"));
     let login = as_ann(&mut ann, "a");
-    let answer = ann.ask(2, &login);
-    assert_eq!(answer.error_code, 0);
-    (ann, answer.session_lifetime_ms)
+    let response = ann.ask(2, &login);
+    assert_eq!(response.error_code, 0);
+    (ann, response.session_lifetime_ms)
 }
 
 fn failures(server: &Server) -> f64 {
     let name = "kafka_server_socket_server_metrics_failed_authentication_total{listener=\"LOGIN\"}";
-    figures(server).get(name).copied().unwrap_or(0.0)
+    metrics(server).get(name).copied().unwrap_or(0.0)
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_wrong_password_is_counted_though_nobody_waits_for_the_answer() {
     drop(hasty);
     let began = Instant::now();
     while failures(&server) == 0.0 {
-        assert!(began.elapsed() < PATIENCE, "it has left no trace");
+        assert!(began.elapsed() < TEST_TIMEOUT, "it has left no trace");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -140,7 +140,7 @@ fn a_wrong_password_is_counted_once_in_a_first_login_and_in_a_later_one() {
 }
 
 #[test]
-fn a_login_that_is_over_ends_the_connection_unless_it_is_done_again() {
+fn an_expired_session_closes_the_connection_unless_reauthenticated() {
     let server = server("connections.max.reauth.ms=1000");
     let ((mut late, lifetime_ms), (mut careful, _)) = (logged_in(&server), logged_in(&server));
     assert_eq!(lifetime_ms, 1_000);
@@ -155,8 +155,8 @@ fn a_login_that_is_over_ends_the_connection_unless_it_is_done_again() {
 }
 
 #[test]
-fn people_are_asked_where_clients_are_though_no_password_lets_them_in() {
-    assert!(!Server::start().node.asks_people());
+fn the_console_requires_authentication_on_any_secured_listener() {
+    assert!(!Server::start().node.requires_authentication());
     let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     for (protocol, more) in [
         ("SSL", "ssl.client.auth=required"),
@@ -173,7 +173,10 @@ fn people_are_asked_where_clients_are_though_no_password_lets_them_in() {
              ssl.keystore.location={stores}/java.p12\nssl.keystore.password=store-secret\n\
              ssl.truststore.type=PEM\nssl.truststore.location={stores}/ca.pem\n{more}"
         ));
-        assert!(server.node.asks_people() && server.node.doors("ann").is_empty(), "{protocol}");
+        assert!(
+            server.node.requires_authentication() && server.node.sasl_listeners("ann").is_empty(),
+            "{protocol}"
+        );
     }
 }
 
@@ -212,12 +215,12 @@ fn a_wrong_token_is_counted_once_whether_its_client_stays_for_the_end_or_not() {
 }
 
 #[test]
-fn people_are_not_let_in_by_tokens_that_everybody_can_make() {
-    assert!(server(UNSIGNED).node.doors_for_tokens().is_empty());
+fn the_console_rejects_unsecured_tokens() {
+    assert!(server(UNSIGNED).node.token_listeners().is_empty());
 }
 
 #[test]
-fn what_no_acl_names_is_everybodys_only_where_the_node_is_told_so() {
+fn resources_without_acls_are_open_only_if_configured() {
     let denied = code(ErrorCode::TopicAuthorizationFailed);
     for (setting, unnamed) in [("", denied), ("allow.everyone.if.no.acl.found=true", 0)] {
         let server = server(&format!(
@@ -240,7 +243,7 @@ fn what_no_acl_names_is_everybodys_only_where_the_node_is_told_so() {
         assert_eq!(server.client().ask(2, &CreateAclsRequest { creations }).results[0].error_code, 0);
         let (mut ann, began) = (logged_in(&server).0, Instant::now());
         while ann.produce("bobs", 0, batch(&["a"])).error_code != denied {
-            assert!(began.elapsed() < PATIENCE, "{setting}: an entry for somebody else shuts her out");
+            assert!(began.elapsed() < TEST_TIMEOUT, "{setting}: an entry for somebody else shuts her out");
         }
         assert_eq!(ann.produce("free", 0, batch(&["a"])).error_code, unnamed, "{setting}");
     }

@@ -14,11 +14,11 @@ use crate::security::{ListenerSecurity, Rules};
 use crate::services::Services;
 
 /// The most listeners that are tried for one authentication.
-const MOST: usize = 4;
+const MAX_LISTENERS: usize = 4;
 
 /// A listener and SASL mechanism with which a console user's password or token can be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Door {
+pub struct SaslListener {
     /// The advertised `host:port`.
     pub address: String,
     /// Whether it is a controller listener.
@@ -32,7 +32,7 @@ pub struct Door {
 impl Services {
     /// Returns the client listeners that use TLS or SASL; on a controller-only node, such controller
     /// listeners.
-    fn guarded(&self) -> impl Iterator<Item = &Arc<ListenerSecurity>> {
+    fn secured_listeners(&self) -> impl Iterator<Item = &Arc<ListenerSecurity>> {
         let config = self.config.file();
         let is_ours = |name: &str| config.listeners.is_controller(name) != config.roles.broker;
         self.secured.iter().filter(move |listener| is_ours(&listener.listener.name))
@@ -41,8 +41,8 @@ impl Services {
     /// Returns the first plaintext client listener, or else controller listener, and whether it is the
     /// latter. Returns `None` if any client listener is secured, so that the console cannot bypass
     /// authentication. Otherwise the authorizer, if any, limits what the anonymous user sees.
-    pub(crate) fn way_in(&self) -> Option<(SocketAddr, bool)> {
-        if self.asks_people() {
+    pub(crate) fn local_endpoint(&self) -> Option<(SocketAddr, bool)> {
+        if self.requires_authentication() {
             return None;
         }
         let listeners = &self.config.file().listeners;
@@ -57,18 +57,18 @@ impl Services {
 
     /// Returns whether console users must authenticate. If no listener accepts passwords or tokens, they
     /// cannot, and see only the public pages.
-    pub(crate) fn asks_people(&self) -> bool {
-        self.guarded().next().is_some()
+    pub(crate) fn requires_authentication(&self) -> bool {
+        self.secured_listeners().next().is_some()
     }
 
     /// Returns the listeners that know `user`, or else the first that accepts passwords.
-    pub(crate) fn doors(&self, user: &str) -> Vec<Door> {
+    pub(crate) fn sasl_listeners(&self, user: &str) -> Vec<SaslListener> {
         let image = self.metadata.image();
         let (mut known, mut other) = (Vec::new(), None);
-        for listener in self.guarded() {
+        for listener in self.secured_listeners() {
             let rules = listener.now.load();
             let Some(sasl) = &rules.sasl else { continue };
-            let door = |mechanism: Mechanism| self.door(listener, &rules, mechanism);
+            let sasl_listener = |mechanism: Mechanism| self.sasl_listener(listener, &rules, mechanism);
             for (mechanism, _) in &sasl.mechanisms {
                 let is_known = match mechanism {
                     Mechanism::Plain => sasl.passwords.contains_key(user),
@@ -76,34 +76,39 @@ impl Services {
                     Mechanism::OAuthBearer => continue,
                 };
                 if is_known {
-                    known.push(door(*mechanism));
+                    known.push(sasl_listener(*mechanism));
                 } else if other.is_none() {
-                    other = Some(door(*mechanism));
+                    other = Some(sasl_listener(*mechanism));
                 }
             }
         }
-        known.truncate(MOST);
+        known.truncate(MAX_LISTENERS);
         if known.is_empty() { other.into_iter().collect() } else { known }
     }
 
     /// Returns the listeners that accept signed OAUTHBEARER tokens.
-    pub(crate) fn doors_for_tokens(&self) -> Vec<Door> {
-        let doors = self.guarded().filter_map(|listener| {
+    pub(crate) fn token_listeners(&self) -> Vec<SaslListener> {
+        let sasl_listeners = self.secured_listeners().filter_map(|listener| {
             let rules = listener.now.load();
-            signed(&rules).map(|_| self.door(listener, &rules, Mechanism::OAuthBearer))
+            signed(&rules).map(|_| self.sasl_listener(listener, &rules, Mechanism::OAuthBearer))
         });
-        doors.take(MOST).collect()
+        sasl_listeners.take(MAX_LISTENERS).collect()
     }
 
     /// Verifies a signed token and returns its user.
-    pub(crate) fn holder_of(&self, token: &str) -> Option<String> {
+    pub(crate) fn verify_token(&self, token: &str) -> Option<String> {
         let holder = |rules: &Rules| Some(signed(rules)?.verify(token, wall_ms()).ok()?.user);
-        self.guarded().find_map(|listener| holder(&listener.now.load()))
+        self.secured_listeners().find_map(|listener| holder(&listener.now.load()))
     }
 
-    fn door(&self, listener: &ListenerSecurity, rules: &Rules, mechanism: Mechanism) -> Door {
-        Door {
-            address: self.told_address(&listener.listener.name),
+    fn sasl_listener(
+        &self,
+        listener: &ListenerSecurity,
+        rules: &Rules,
+        mechanism: Mechanism,
+    ) -> SaslListener {
+        SaslListener {
+            address: self.advertised_address(&listener.listener.name),
             is_controller: !self.config.file().roles.broker,
             mechanism: mechanism.name(),
             settings: rules.client.clone(),
@@ -111,14 +116,15 @@ impl Services {
     }
 
     /// Returns a listener's advertised address, which is the one that its certificate names.
-    fn told_address(&self, name: &str) -> String {
+    fn advertised_address(&self, name: &str) -> String {
         let image = self.metadata.image();
-        if let Some(told) = image.broker(self.config.node_id()).and_then(|broker| broker.endpoint(name)) {
-            let host = &told.host;
+        if let Some(advertised) = image.broker(self.config.node_id()).and_then(|broker| broker.endpoint(name))
+        {
+            let host = &advertised.host;
             return if host.contains(':') {
-                format!("[{host}]:{}", told.port)
+                format!("[{host}]:{}", advertised.port)
             } else {
-                format!("{host}:{}", told.port)
+                format!("{host}:{}", advertised.port)
             };
         }
         let bound = self.life.bound().iter().find(|(known, _)| known == name);
@@ -137,7 +143,7 @@ impl Services {
     }
 
     /// Returns the console's TLS configuration, from the first listener that has a certificate.
-    pub(crate) fn tls_for_people(&self) -> Option<Arc<ServerConfig>> {
+    pub(crate) fn console_tls_config(&self) -> Option<Arc<ServerConfig>> {
         self.secured.iter().find_map(|listener| listener.now.load().for_people.clone())
     }
 }
@@ -165,9 +171,9 @@ mod tests {
 
     #[test]
     fn an_address_of_all_interfaces_is_reached_at_the_loopback() {
-        let told = |at: &str| reachable(at.parse().unwrap()).to_string();
-        assert_eq!(told("0.0.0.0:9092"), "127.0.0.1:9092");
-        assert_eq!(told("[::]:9092"), "[::1]:9092");
-        assert_eq!(told("10.0.0.7:9092"), "10.0.0.7:9092");
+        let advertised = |at: &str| reachable(at.parse().unwrap()).to_string();
+        assert_eq!(advertised("0.0.0.0:9092"), "127.0.0.1:9092");
+        assert_eq!(advertised("[::]:9092"), "[::1]:9092");
+        assert_eq!(advertised("10.0.0.7:9092"), "10.0.0.7:9092");
     }
 }

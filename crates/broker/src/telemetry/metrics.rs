@@ -1,7 +1,7 @@
 //! Exposes the latest client metrics on `/metrics`. A subscription can request any metric, so its original
 //! name is a label.
 
-use super::client_metrics_manager::Pushed;
+use super::client_metrics_manager::PushingClient;
 use super::last_values::Series;
 use super::{ClientTelemetry, Counts};
 use crate::metrics::{Family, Tell, counter, gauge};
@@ -15,8 +15,8 @@ fn shortened(value: &str) -> &str {
 
 impl ClientTelemetry {
     /// Reports the push counters, the clients and their latest values.
-    pub(crate) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
-        self.counts.tell(tell);
+    pub(crate) fn tell(&self, now_ms: i64, sink: &mut Tell<'_>) {
+        self.counts.tell(sink);
         let clients = self.manager.lock().seen();
         if clients.is_empty() {
             return;
@@ -32,15 +32,15 @@ impl ClientTelemetry {
             let id = client.id_text();
             let mut attributes = client.client.attributes(&id);
             attributes.iter_mut().for_each(|(_, value)| *value = shortened(value));
-            tell(&CLIENTS, &attributes, 1.0);
+            sink(&CLIENTS, &attributes, 1.0);
         }
         for client in &clients {
             let age_ms = (now_ms - client.values.lock().pushed_ms()).max(0);
-            tell(&AGE, &[("client_instance_id", &client.id_text())], age_ms as f64 / 1e3);
+            sink(&AGE, &[("client_instance_id", &client.id_text())], age_ms as f64 / 1e3);
         }
         for client in &clients {
             let left_out = client.values.lock().left_out();
-            tell(&LEFT_OUT, &[("client_instance_id", &client.id_text())], left_out as f64);
+            sink(&LEFT_OUT, &[("client_instance_id", &client.id_text())], left_out as f64);
         }
         const TOTALS: Family = counter(
             "ottla_client_metric_total",
@@ -48,19 +48,24 @@ impl ClientTelemetry {
         );
         const GAUGES: Family = gauge("ottla_client_metric", "Gauges that clients push, by metric name.");
         for client in &clients {
-            for figure in client.values.lock().totals() {
-                tell_figure(client, &TOTALS, figure, tell);
+            for sample in client.values.lock().totals() {
+                report_series(client, &TOTALS, sample, sink);
             }
         }
         for client in &clients {
-            for figure in client.values.lock().gauges() {
-                tell_figure(client, &GAUGES, figure, tell);
+            for sample in client.values.lock().gauges() {
+                report_series(client, &GAUGES, sample, sink);
             }
         }
     }
 }
 
-fn tell_figure(client: &Pushed, family: &Family, (series, value): (&Series, &f64), tell: &mut Tell<'_>) {
+fn report_series(
+    client: &PushingClient,
+    family: &Family,
+    (series, value): (&Series, &f64),
+    sink: &mut Tell<'_>,
+) {
     let id = client.id_text();
     let mut labels = vec![
         ("client_id", shortened(client.client.client_id.as_deref().unwrap_or_default())),
@@ -68,11 +73,11 @@ fn tell_figure(client: &Pushed, family: &Family, (series, value): (&Series, &f64
         ("metric", series.metric.as_str()),
     ];
     labels.extend(series.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-    tell(family, &labels, *value);
+    sink(family, &labels, *value);
 }
 
 impl Counts {
-    fn tell(&self, tell: &mut Tell<'_>) {
+    fn tell(&self, sink: &mut Tell<'_>) {
         const PUSHES: Family = counter("ottla_client_pushes_total", "Client metric pushes, by outcome.");
         const FORWARDED: Family = counter(
             "ottla_client_pushes_forwarded_total",
@@ -84,10 +89,10 @@ impl Counts {
             ("unknown_subscription", &self.unknown_subscription),
             ("refused", &self.refused),
         ] {
-            tell(&PUSHES, &[("outcome", outcome)], count.get() as f64);
+            sink(&PUSHES, &[("outcome", outcome)], count.get() as f64);
         }
         for (outcome, count) in [("taken", &self.forwarded), ("lost", &self.lost)] {
-            tell(&FORWARDED, &[("outcome", outcome)], count.get() as f64);
+            sink(&FORWARDED, &[("outcome", outcome)], count.get() as f64);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::producers::{numbered, producer_id};
 use crate::support::{Server, batch, code};
 
 /// Returns every sample, keyed by `name{a="b",...}`. Asserts that none is duplicated.
-pub(crate) fn figures(server: &Server) -> BTreeMap<String, f64> {
+pub(crate) fn metrics(server: &Server) -> BTreeMap<String, f64> {
     let mut all = BTreeMap::new();
     let mut families: Vec<&str> = Vec::new();
     server.node.measure(&mut |family, labels, value| {
@@ -29,7 +29,7 @@ pub(crate) fn figures(server: &Server) -> BTreeMap<String, f64> {
 }
 
 #[test]
-fn what_goes_in_and_out_is_counted_by_topic() {
+fn traffic_is_counted_by_topic() {
     let server = Server::start();
     server.topic("t", 2, &[]);
     server.topic("quiet", 1, &[]);
@@ -48,11 +48,11 @@ fn what_goes_in_and_out_is_counted_by_topic() {
     let mut damaged = second.clone();
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(client.produce("t", 0, damaged).error_code, code(ErrorCode::CorruptMessage));
-    let answer = client.ask(12, &FetchRequest { ..fetch(&[part("t", 0, 0)]) });
-    let read = answer.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().len();
+    let response = client.ask(12, &FetchRequest { ..fetch(&[part("t", 0, 0)]) });
+    let read = response.responses[0].partitions[0].records.as_ref().unwrap().as_bytes().unwrap().len();
     assert!(read > 0 && read < written);
 
-    let all = figures(&server);
+    let all = metrics(&server);
     let of = |name: &str, topic: &str| {
         all[&format!("kafka_server_brokertopicmetrics_{name}_total{{topic=\"{topic}\"}}")]
     };
@@ -67,13 +67,13 @@ fn what_goes_in_and_out_is_counted_by_topic() {
 }
 
 #[test]
-fn what_a_node_holds_and_leads_is_told_by_partition_and_in_sums() {
+fn replica_metrics_are_reported_per_partition_and_in_total() {
     let server = Server::start();
     server.topic("t", 2, &[]);
     server.topic("strict", 1, &[("min.insync.replicas", "2")]);
     let mut client = server.client();
     client.append("t", 1, batch(&["a", "b"]));
-    let all = figures(&server);
+    let all = metrics(&server);
     let sum = |name: &str| all[&format!("kafka_server_replicamanager_{name}")];
     assert_eq!(
         (sum("leadercount"), sum("partitioncount"), sum("underreplicatedpartitions")),
@@ -131,7 +131,7 @@ fn a_log_directory_that_failed_is_offline_from_the_start() {
     let elsewhere = tempfile::tempdir().unwrap();
     let path = elsewhere.path().join("failed");
     let server = Server::with_failed_dir(&path);
-    let all = figures(&server);
+    let all = metrics(&server);
     assert_eq!(all["kafka_log_logmanager_offlinelogdirectorycount"], 1.0);
     let spaces: Vec<_> = all.keys().filter(|name| name.starts_with("ottla_log_directory_size")).collect();
     assert_eq!(spaces.len(), 1, "only of what is there");
@@ -142,7 +142,7 @@ fn a_log_directory_that_failed_is_offline_from_the_start() {
     assert!(seen.notices.contains(&said) && seen.obstacles.is_empty(), "{seen:?}");
     assert_eq!((seen.leader, &seen.voters[..], seen.phase as u8), (Some(1), &[1][..], 3));
     let whole = Server::start();
-    assert_eq!(figures(&whole)["kafka_log_logmanager_offlinelogdirectorycount"], 0.0);
-    let (address, is_controller) = whole.node.way_in().unwrap();
+    assert_eq!(metrics(&whole)["kafka_log_logmanager_offlinelogdirectorycount"], 0.0);
+    let (address, is_controller) = whole.node.local_endpoint().unwrap();
     assert_eq!((address, is_controller), (whole.at("PLAINTEXT"), false));
 }

@@ -20,14 +20,14 @@ use ottla_protocol::messages::{
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use super::registration::REGISTER_AGAIN;
-use super::unreported::Unreported;
+use super::registration::REGISTRATION_BACKOFF;
+use super::unreported::UnreportedDirFailures;
 use super::{ControllerHost, OWN_TIMEOUT, Unavailable, assignments};
 use crate::metadata::topic_names::OFFSETS;
 use crate::start_error::StartError;
 
 /// The heartbeat interval while waiting for a state transition.
-pub(super) const AGAIN: Duration = Duration::from_millis(10);
+pub(super) const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest pause between heartbeats while this broker waits to be unfenced.
 const URGENT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a starting broker waits for the response to a heartbeat before it sends another.
@@ -39,11 +39,11 @@ const RECOVERY_REMINDER: Duration = Duration::from_secs(30);
 /// How long a broker that has moved its leaderships away stays listed, at most: Apache Kafka's default heartbeat interval.
 pub(super) const LINGER: Duration = Duration::from_secs(2);
 /// The retry backoff for controller registration.
-const CONTROLLER_AGAIN: Duration = Duration::from_secs(30);
+const CONTROLLER_REGISTRATION_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Waits until the condition on the metadata image holds. Returns false if the node stops.
-async fn shown(changes: &mut watch::Receiver<i64>, is_so: impl Fn() -> bool) -> bool {
-    changes.wait_for(|_| is_so()).await.is_ok()
+async fn shown(changes: &mut watch::Receiver<i64>, condition: impl Fn() -> bool) -> bool {
+    changes.wait_for(|_| condition()).await.is_ok()
 }
 
 impl ControllerHost {
@@ -74,7 +74,7 @@ impl ControllerHost {
             let known = || metadata.image().controllers.get(&request.controller_id).cloned();
             let is_own = || known().is_some_and(|it| it.incarnation_id == request.incarnation_id);
             loop {
-                let runs = match channel.ask(request.clone(), CONTROLLER_AGAIN).await {
+                let runs = match channel.ask(request.clone(), CONTROLLER_REGISTRATION_BACKOFF).await {
                     // Before metadata.version 3.7 controllers do not register.
                     Ok(response) if response.error_code == ErrorCode::UnsupportedVersion.code() => {
                         let may = || metadata.image().metadata_version().has_controller_registration();
@@ -83,7 +83,7 @@ impl ControllerHost {
                     Ok(response) if response.error_code != 0 => {
                         let why = response.error_message.unwrap_or_default();
                         error!("failed to register this controller: {why}");
-                        tokio::time::sleep(CONTROLLER_AGAIN).await;
+                        tokio::time::sleep(CONTROLLER_REGISTRATION_BACKOFF).await;
                         true
                     }
                     Ok(_) => {
@@ -107,13 +107,13 @@ impl ControllerHost {
     ///
     /// `initial.broker.registration.timeout.ms` limits only the registration. Log recovery has no time limit.
     pub(crate) fn join_cluster(&self) -> Result<(), StartError> {
-        let held = &self.replicas;
-        let id = held.node_id();
+        let manager = &self.replicas;
+        let id = manager.node_id();
         let epoch = self.register_in_time()?;
         // The image shows the registration only after the logs of all earlier partitions are open.
         let registered = |image: &Image| image.broker(id).is_some_and(|broker| broker.epoch >= epoch);
         while !self.image_shows(RECOVERY_REMINDER, registered)? {
-            let open = held.partitions().all().len();
+            let open = manager.partitions().all().len();
             info!(
                 "[BrokerLifecycleManager id={id}] still loading metadata and recovering logs; {open} partitions are open"
             );
@@ -125,10 +125,12 @@ impl ControllerHost {
         );
         self.report_recovered();
         self.report_directories();
-        if let Some(line) = too_few_copies(&held.image(), held.config().groups.offsets_replication_factor) {
+        if let Some(line) =
+            offsets_replication_warning(&manager.image(), manager.config().groups.offsets_replication_factor)
+        {
             warn!("{line}");
         }
-        if let Some(line) = empty(&held.image(), id) {
+        if let Some(line) = no_partitions_hint(&manager.image(), id) {
             info!("{line}");
         }
         Ok(())
@@ -136,12 +138,12 @@ impl ControllerHost {
 
     /// Registers within `initial.broker.registration.timeout.ms`, and returns the broker epoch.
     fn register_in_time(&self) -> Result<i64, StartError> {
-        let held = &self.replicas;
+        let manager = &self.replicas;
         let timeout =
-            Duration::from_millis(held.static_config().broker.registration_timeout_ms.max(1) as u64);
+            Duration::from_millis(manager.static_config().broker.registration_timeout_ms.max(1) as u64);
         let epoch = self.register(Instant::now() + timeout)?;
-        held.life().registered(epoch);
-        info!("[BrokerLifecycleManager id={}] registered with broker epoch {epoch}", held.node_id());
+        manager.life().registered(epoch);
+        info!("[BrokerLifecycleManager id={}] registered with broker epoch {epoch}", manager.node_id());
         Ok(epoch)
     }
 
@@ -158,7 +160,7 @@ impl ControllerHost {
                 .channel
                 .ask_blocking(self.heartbeat_request(false), START_HEARTBEAT_TIMEOUT)
             {
-                Ok(response) => match refusal(&response) {
+                Ok(response) => match heartbeat_error(&response) {
                     Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
                         self.register_in_time()?;
                         None
@@ -183,7 +185,7 @@ impl ControllerHost {
             {
                 warn!("[BrokerLifecycleManager id={id}] {error}; trying again");
             }
-            std::thread::sleep(if error.is_some() { REGISTER_AGAIN } else { AGAIN });
+            std::thread::sleep(if error.is_some() { REGISTRATION_BACKOFF } else { FAST_HEARTBEAT_INTERVAL });
             last_error = error;
         }
     }
@@ -217,16 +219,16 @@ impl ControllerHost {
 
     /// Sends a heartbeat every `broker.heartbeat.interval.ms`, and immediately after a controller change,
     /// until the node stops.
-    pub(crate) async fn live(&self) {
-        let held = &self.replicas;
+    pub(crate) async fn run_heartbeats(&self) {
+        let manager = &self.replicas;
         let mut leading = self.channel.leading();
-        let mut images = held.image_changes();
+        let mut images = manager.image_changes();
         let mut fenced = false;
-        let mut trouble = String::new();
-        let mut unreported = Unreported::default();
-        let patience = held.static_config().broker.log_dir_failure_timeout_ms.max(1);
+        let mut last_error = String::new();
+        let mut unreported = UnreportedDirFailures::default();
+        let dir_failure_timeout_ms = manager.static_config().broker.log_dir_failure_timeout_ms.max(1);
         loop {
-            let interval = Duration::from_millis(held.config().broker.heartbeat_interval_ms.max(1) as u64);
+            let interval = Duration::from_millis(manager.config().broker.heartbeat_interval_ms.max(1) as u64);
             let due = tokio::time::Instant::now() + interval;
             let after = |pause: Duration| due - interval + interval.min(pause);
             loop {
@@ -235,7 +237,7 @@ impl ControllerHost {
                 // but must not complete before clients have found the new leaders.
                 let next = match fenced {
                     true => after(URGENT_PAUSE),
-                    false if somebody_leaves(&held.image(), held.node_id()) => after(LINGER),
+                    false if peer_is_shutting_down(&manager.image(), manager.node_id()) => after(LINGER),
                     false => due,
                 };
                 tokio::select! {
@@ -245,17 +247,17 @@ impl ControllerHost {
                 }
             }
             leading.borrow_and_update();
-            if held.is_stopping() {
+            if manager.is_stopping() {
                 return;
             }
             let request = self.heartbeat_request(false);
             let offline = request.offline_log_dirs.clone();
             unreported.offline(&offline, Instant::now());
             let now = match self.channel.ask(request, interval).await {
-                Ok(response) => match refusal(&response) {
+                Ok(response) => match heartbeat_error(&response) {
                     None => {
-                        unreported.told(&offline);
-                        self.tell_fenced(&mut fenced, response.is_fenced);
+                        unreported.reported(&offline);
+                        self.log_fencing(&mut fenced, response.is_fenced);
                         String::new()
                     }
                     Some(ErrorCode::StaleBrokerEpoch) => self.register_again(interval).await,
@@ -264,30 +266,30 @@ impl ControllerHost {
                 Err(Unavailable::Stopped) => return,
                 Err(error) => format!("failed to send a heartbeat to the controller: {error}"),
             };
-            if now != trouble {
+            if now != last_error {
                 match now.is_empty() {
                     true => {
                         info!(
                             "[BrokerLifecycleManager id={}] heartbeats are succeeding again",
-                            held.node_id()
+                            manager.node_id()
                         )
                     }
-                    false => warn!("[BrokerLifecycleManager id={}] {now}", held.node_id()),
+                    false => warn!("[BrokerLifecycleManager id={}] {now}", manager.node_id()),
                 }
-                trouble = now;
+                last_error = now;
             }
-            if let Some(dir) =
-                unreported.overdue(Instant::now(), Duration::from_millis(patience.unsigned_abs()))
+            if let Some(dir) = unreported
+                .overdue(Instant::now(), Duration::from_millis(dir_failure_timeout_ms.unsigned_abs()))
             {
-                return held.fail(&format!(
-                    "the controller could not be told for {patience} ms (log.dir.failure.timeout.ms) that log directory {} has failed",
+                return manager.fail(&format!(
+                    "the controller could not be told for {dir_failure_timeout_ms} ms (log.dir.failure.timeout.ms) that log directory {} has failed",
                     ottla_records::uuid_text::encode(&dir)
                 ));
             }
         }
     }
 
-    fn tell_fenced(&self, before: &mut bool, now: bool) {
+    fn log_fencing(&self, before: &mut bool, now: bool) {
         if *before != now {
             let state = if now { "fenced" } else { "unfenced" };
             info!("[BrokerLifecycleManager id={}] the broker has been {state}", self.replicas.node_id());
@@ -297,21 +299,21 @@ impl ControllerHost {
 
     /// Reports the log directories of the replicas that were opened before this broker registered.
     fn report_directories(&self) {
-        let held = &self.replicas;
-        let all = held.partitions().all();
+        let manager = &self.replicas;
+        let all = manager.partitions().all();
         let replicas = all.iter().map(|partition| (partition.topic_id(), partition.index()));
-        if let Some(request) = assignments::missing(held, &held.image(), replicas) {
-            assignments::hand_over(&self.channel, request);
+        if let Some(request) = assignments::missing(manager, &manager.image(), replicas) {
+            assignments::send_in_background(&self.channel, request);
         }
     }
 
     /// Sets the leader recovery state to `RECOVERED` for the partitions that this broker leads after an
     /// unclean election. The local log is authoritative, so there is nothing else to recover.
     fn report_recovered(&self) {
-        let held = &self.replicas;
-        let (own, broker_epoch) = (held.node_id(), held.life().broker_epoch());
+        let manager = &self.replicas;
+        let (own, broker_epoch) = (manager.node_id(), manager.life().broker_epoch());
         let mut topics: Vec<TopicData> = Vec::new();
-        for (topic, index, partition) in held.image().partitions() {
+        for (topic, index, partition) in manager.image().partitions() {
             if partition.leader != own || partition.recovery == LeaderRecovery::Recovered {
                 continue;
             }
@@ -349,17 +351,17 @@ impl ControllerHost {
     }
 
     pub(super) fn heartbeat_request(&self, want_shut_down: bool) -> BrokerHeartbeatRequest {
-        let held = &self.replicas;
-        let offline = held.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.id());
+        let manager = &self.replicas;
+        let offline = manager.dirs().iter().filter(|dir| !dir.is_online()).map(|dir| dir.id());
         // Report a full disk as cordoned, so that it gets no new replicas and avoidable leaders. A disk that
         // is only low is not reported: if it is the node's only one, as on a laptop, topic creation would
         // fail although writes succeed.
         let cordoned =
-            held.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
+            manager.dirs().iter().filter(|dir| dir.is_cordoned() || dir.is_full()).map(|dir| dir.id());
         BrokerHeartbeatRequest {
-            broker_id: held.node_id(),
-            broker_epoch: held.life().broker_epoch(),
-            current_metadata_offset: held.image().provenance.offset,
+            broker_id: manager.node_id(),
+            broker_epoch: manager.life().broker_epoch(),
+            current_metadata_offset: manager.image().provenance.offset,
             want_fence: false,
             want_shut_down,
             offline_log_dirs: offline.collect(),
@@ -369,11 +371,11 @@ impl ControllerHost {
 }
 
 /// Returns whether another broker is waiting to complete its controlled shutdown.
-fn somebody_leaves(image: &Image, own: i32) -> bool {
+fn peer_is_shutting_down(image: &Image, own: i32) -> bool {
     image.brokers.values().any(|broker| broker.id != own && broker.in_controlled_shutdown && !broker.fenced)
 }
 
-pub(super) fn refusal(response: &BrokerHeartbeatResponse) -> Option<ErrorCode> {
+pub(super) fn heartbeat_error(response: &BrokerHeartbeatResponse) -> Option<ErrorCode> {
     match response.error_code {
         0 => None,
         code => Some(ErrorCode::from_i16(code).unwrap_or(ErrorCode::UnknownServerError)),
@@ -382,7 +384,7 @@ pub(super) fn refusal(response: &BrokerHeartbeatResponse) -> Option<ErrorCode> {
 
 /// Returns a warning if the offsets topic has fewer replicas than configured. Adding brokers does not raise
 /// its replication factor.
-fn too_few_copies(image: &Image, wanted: i16) -> Option<String> {
+fn offsets_replication_warning(image: &Image, wanted: i16) -> Option<String> {
     let has = image.partition(OFFSETS, 0)?.replicas.len();
     (has < usize::try_from(wanted).unwrap_or(0)).then(|| {
         format!(
@@ -394,7 +396,7 @@ fn too_few_copies(image: &Image, wanted: i16) -> Option<String> {
 
 /// Returns a hint for a broker that has no replicas while others do. As in Kafka, partitions do not move
 /// automatically.
-fn empty(image: &Image, own: i32) -> Option<String> {
+fn no_partitions_hint(image: &Image, own: i32) -> Option<String> {
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values()).peekable();
     partitions.peek()?;
     let none = partitions.all(|partition| !partition.replicas.contains(&own));

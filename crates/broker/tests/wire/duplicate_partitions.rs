@@ -57,8 +57,8 @@ fn offsets_that_are_asked_for_twice_are_refused_once() {
     twice.topics[0].partitions.extend([of(1, -1), of(0, -2)]);
     twice.topics.extend(moment("u", 0, -1).topics);
     twice.topics.extend(moment("t", 0, 5).topics);
-    let answer = client.ask(2, &twice);
-    let told: Vec<_> = answer
+    let response = client.ask(2, &twice);
+    let told: Vec<_> = response
         .topics
         .iter()
         .flat_map(|t| {
@@ -82,8 +82,8 @@ fn of_records_for_one_partition_the_last_are_taken() {
     assert_eq!(told, [("t", 0, 0, 0), ("t", 1, 0, 0), ("u", 0, 0, 0)]);
     // The same holds for sessionless fetches.
     let wanted = [part("t", 0, 9), part("t", 1, 0), part("u", 0, 0), part("t", 0, 0)];
-    let answer = client.ask(12, &fetch(&wanted));
-    let read = answer.responses.iter().flat_map(|t| t.partitions.iter().map(read));
+    let response = client.ask(12, &fetch(&wanted));
+    let read = response.responses.iter().flat_map(|t| t.partitions.iter().map(read));
     assert_eq!(read.collect::<Vec<_>>(), [["c"], ["e"], ["d"]]);
 }
 
@@ -102,9 +102,10 @@ fn records_are_deleted_up_to_the_offset_that_is_named_last() {
             .collect(),
     };
     let topics = vec![topic(&[(0, 3), (1, 0)]), topic(&[(0, 2)])];
-    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
-    assert_eq!(answer.topics.len(), 1);
-    let told = answer.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code, p.low_watermark));
+    let response = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    assert_eq!(response.topics.len(), 1);
+    let told =
+        response.topics[0].partitions.iter().map(|p| (p.partition_index, p.error_code, p.low_watermark));
     assert_eq!(told.collect::<Vec<_>>(), [(0, 0, 2), (1, 0, 0)]);
 }
 
@@ -117,9 +118,9 @@ fn a_replica_that_is_moved_twice_is_answered_once() {
         topics: vec![AlterReplicaLogDirTopic { name: "t".into(), partitions: partitions.into() }],
     };
     let dirs = vec![dir("/nowhere", &[0, 1, 0]), dir("/elsewhere", &[0])];
-    let answer = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
-    assert_eq!(answer.results.len(), 1);
-    let told = answer.results[0].partitions.iter().map(|p| (p.partition_index, p.error_code));
+    let response = server.client().ask(2, &AlterReplicaLogDirsRequest { dirs });
+    assert_eq!(response.results.len(), 1);
+    let told = response.results[0].partitions.iter().map(|p| (p.partition_index, p.error_code));
     let error = code(ErrorCode::LogDirNotFound);
     assert_eq!(told.collect::<Vec<_>>(), [(0, error), (1, error)]);
 }

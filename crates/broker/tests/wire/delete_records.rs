@@ -9,14 +9,14 @@ use ottla_records::Compression;
 
 use crate::fetch::{fetch, part, read};
 use crate::offsets::moment;
-use crate::support::{Client, PATIENCE, Server, batch, batch_at, code, large};
+use crate::support::{Client, Server, TEST_TIMEOUT, batch, batch_at, code, large};
 
 /// Deletes the records before `offset`. Returns the error code and the low watermark.
 fn delete(client: &mut Client, topic: &str, partition_index: i32, offset: i64) -> (i16, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let answer = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
-    let told = &answer.topics[0].partitions[0];
+    let response = client.ask(2, &DeleteRecordsRequest { topics, timeout_ms: 60_000 });
+    let told = &response.topics[0].partitions[0];
     (told.error_code, told.low_watermark)
 }
 
@@ -70,7 +70,7 @@ fn retention_takes_old_segments() {
     }
     let begun = Instant::now();
     while earliest(&mut client, "old") != 1 || earliest(&mut client, "big") < 2 {
-        assert!(begun.elapsed() < PATIENCE, "{}", earliest(&mut client, "big"));
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{}", earliest(&mut client, "big"));
         std::thread::sleep(Duration::from_millis(20));
     }
     assert_eq!(earliest(&mut client, "big"), 2, "no more than is over the limit");
