@@ -43,7 +43,8 @@ impl Services {
             "kafka_server_kafkaserver_brokerstate",
             "State of the node: 1 starting, 2 recovering, 3 running, 6 and 7 stopping.",
         );
-        const REQUESTS: Family = counter("Requests received, by API.", "Requests that came, by API.");
+        const REQUESTS: Family =
+            counter("kafka_network_requestmetrics_requests_total", "Requests received, by API.");
         const CONNECTIONS: Family = gauge(
             "kafka_server_socket_server_metrics_connection_count",
             "Connections that are open, by listener.",
@@ -146,14 +147,16 @@ impl Services {
             "kafka_controller_kafkacontroller_activecontrollercount",
             "1 on the active controller, else 0.",
         );
-        const BROKERS: Family = gauge("Unfenced brokers.", "Brokers that serve.");
+        const BROKERS: Family =
+            gauge("kafka_controller_kafkacontroller_activebrokercount", "Unfenced brokers.");
         const FENCED: Family =
             gauge("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.");
         const TOPICS: Family =
             gauge("kafka_controller_kafkacontroller_globaltopiccount", "Topics of the cluster.");
         const PARTITIONS: Family =
             gauge("kafka_controller_kafkacontroller_globalpartitioncount", "Partitions of the cluster.");
-        const OFFLINE: Family = gauge("Partitions without a leader.", "Partitions that nobody leads.");
+        const OFFLINE: Family =
+            gauge("kafka_controller_kafkacontroller_offlinepartitionscount", "Partitions without a leader.");
         const IMBALANCED: Family = gauge(
             "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
             "Partitions whose leader is not the preferred replica.",
@@ -328,7 +331,7 @@ fn report_leaders(held: &LocalPartitions, sink: &mut Tell<'_>) {
             |_, led| led.in_sync as f64,
         ),
         (
-            gauge("1 if the partition is under-replicated.", "1 where a replica is missing or behind."),
+            gauge("kafka_cluster_partition_underreplicated", "1 if the partition is under-replicated."),
             |_, led| bool_gauge(led.is_under_replicated),
         ),
         (gauge("kafka_cluster_partition_underminisr", "1 if the ISR is below min ISR."), |_, led| {
