@@ -67,7 +67,7 @@ pub enum StartError {
     MetadataDirectory(FailedDir),
     /// A metadata log was found outside `metadata.log.dir`.
     #[error(
-        "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}).\n    next: set metadata.log.dir to the directory that the metadata log lies in",
+        "Found unexpected metadata location in data directory `{}` (the configured metadata directory is {}).\n    next: set metadata.log.dir to the directory that contains the metadata log",
         path.display(), configured.display()
     )]
     MetadataElsewhere {
@@ -145,7 +145,7 @@ pub enum StartError {
     #[error("the metadata quorum cannot start: {0}")]
     Quorum(String),
     /// The controller rejected this broker's registration.
-    #[error("the controller refuses this broker: {0}")]
+    #[error("the controller rejected this broker: {0}")]
     Registration(String),
     /// `controller.quorum.voters` differs from the voter set in this controller's quorum state file.
     #[error("{}", other_voters(configured, stored, path, remedies))]

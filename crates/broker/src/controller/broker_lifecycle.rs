@@ -282,7 +282,7 @@ impl ControllerHost {
                 .overdue(Instant::now(), Duration::from_millis(dir_failure_timeout_ms.unsigned_abs()))
             {
                 return manager.fail(&format!(
-                    "the controller could not be told for {dir_failure_timeout_ms} ms (log.dir.failure.timeout.ms) that log directory {} has failed",
+                    "failed to report to the controller within {dir_failure_timeout_ms} ms (log.dir.failure.timeout.ms) that log directory {} has failed",
                     ottla_records::uuid_text::encode(&dir)
                 ));
             }

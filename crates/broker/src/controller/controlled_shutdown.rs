@@ -34,7 +34,7 @@ use crate::partition::ReplicaManager;
 
 /// The time limit of a controlled shutdown. The broker stops after it regardless.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The last part of that time, in which the broker asks to be fenced although other brokers have not seen the new leaders.
+/// The final part of that limit, in which the broker requests fencing even if other brokers have not seen the new leaders.
 const FORCE_FENCE_WINDOW: Duration = Duration::from_secs(1);
 /// How long the other brokers get to drop a fenced broker from their Metadata responses.
 const UNLIST_TIMEOUT: Duration = Duration::from_secs(1);

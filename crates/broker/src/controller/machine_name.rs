@@ -16,7 +16,7 @@ pub(super) fn machine_name() -> &'static str {
             return name;
         }
         warn!(
-            "the name of this machine, {name}, has no address: clients are told localhost; set advertised.listeners"
+            "failed to resolve the host name {name}: advertising localhost to clients; set advertised.listeners"
         );
         "localhost".to_owned()
     })

@@ -86,7 +86,7 @@ impl ControllerHost {
         let (driver, quorum) =
             Driver::start(DriverConfig::new(replica), listener, move |_| wire).map_err(|error| {
                 StartError::Quorum(format!(
-                    "{}: {error}\n    nothing was changed; next: put back a copy of this directory, or, if its topics are not needed, format the node anew",
+                    "{}: {error}\n    nothing was changed; next: restore this directory from a backup, or, if its topics are not needed, reformat the node",
                     metadata_log.display()
                 ))
             })?;
@@ -99,7 +99,7 @@ impl ControllerHost {
         if alone && quorum.status().voters.is_empty() {
             stop_quorum(driver);
             return Err(StartError::Quorum(
-                "this directory was formatted without voters, and no other controller can be asked for them\n    next: format it with --standalone, or set controller.quorum.bootstrap.servers".into(),
+                "this directory was formatted without voters, and no other controller is configured to provide them\n    next: format it with --standalone, or set controller.quorum.bootstrap.servers".into(),
             ));
         }
         let sender = match sender.start(quorum.clone(), life.pause().hold()) {
@@ -254,7 +254,7 @@ fn check_metadata_log(dirs: &Dirs, offer: Offer) -> Result<(), StartError> {
     .map_err(|error| match error {
         SurveyError::Refused { .. } => newer_release_error(error, path),
         error => StartError::Quorum(format!(
-            "{error}\n    nothing was changed; next: put back a copy of this directory, or, if its topics are not needed, format the node anew"
+            "{error}\n    nothing was changed; next: restore this directory from a backup, or, if its topics are not needed, reformat the node"
         )),
     })
 }

@@ -168,7 +168,7 @@ impl Lifecycle {
 
     /// Logs a fatal error and wakes [`Lifecycle::failed`]. The node's owner must then stop it.
     pub(crate) fn fail(&self, why: &str) {
-        error!("this node cannot go on: {why}");
+        error!("fatal error, this node cannot continue: {why}");
         self.failure.get_or_init(|| why.to_owned());
         self.failed.notify_one();
     }

@@ -34,7 +34,7 @@ impl fmt::Display for LinePermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.left_out {
             0 => Ok(()),
-            left_out => write!(f, " ({left_out} lines like this were left out)"),
+            left_out => write!(f, " ({left_out} similar lines were suppressed)"),
         }
     }
 }
@@ -103,7 +103,7 @@ mod tests {
         let written = (0..10_000).filter(|n| budget.spend(5_000 + n / 10).is_some()).count();
         assert_eq!(written, 10);
         let leave = budget.spend(6_000).unwrap();
-        assert_eq!(leave.to_string(), " (9990 lines like this were left out)");
+        assert_eq!(leave.to_string(), " (9990 similar lines were suppressed)");
         assert_eq!(budget.spend(6_001), None);
         assert_eq!(budget.spend(1_000), None, "a clock that goes back gives nothing away");
         assert_eq!(budget.spend(2_000).unwrap().left_out, 2);

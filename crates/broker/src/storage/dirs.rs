@@ -91,8 +91,8 @@ impl Dir {
     /// Returns the error message for producers when the disk is full.
     pub(crate) fn no_room(&self) -> String {
         format!(
-            "no room on the disk of {}: records are taken again by themselves once topics are deleted, retention is \
-             lowered or the disk is larger",
+            "no room on the disk of {}: writes resume automatically once topics are deleted, retention is \
+             lowered or the disk is enlarged",
             self.path().display()
         )
     }

@@ -237,8 +237,8 @@ impl VolumeStatus {
             Level::Plenty => soon.map(|_| format!("the disk of {dirs}: {left}{when}")),
             Level::Low => Some(format!("the disk of {dirs} is nearly full: {left}{when}")),
             Level::Refuse | Level::Hold => Some(format!(
-                "the disk of {dirs} is full: {left}; clients' records wait. Delete topics, lower retention.ms, or make \
-                 it larger: all goes on by itself"
+                "the disk of {dirs} is full: {left}; produce requests are rejected. Delete topics, lower retention.ms, or enlarge \
+                 the disk; writes then resume automatically"
             )),
         }
     }
@@ -284,21 +284,23 @@ fn log_level_change(volume: &Volume, before: Level, measured: Measured, bounds: 
     let (dirs, left) = (names(&dirs), format!("{} of {} free", bytes(measured.free), bytes(measured.total)));
     match volume.gauge.level() {
         Level::Plenty => info!("the disk of {dirs} has room again: {left}"),
-        Level::Low if before > Level::Low => info!("the disk of {dirs} takes records again: {left}"),
+        Level::Low if before > Level::Low => {
+            info!("the disk of {dirs} accepts produce requests again: {left}")
+        }
         Level::Low => warn!(
-            "the disk of {dirs} is nearly full: {left}; below {} clients' records have to wait",
+            "the disk of {dirs} is nearly full: {left}; below {} produce requests will be rejected",
             bytes(bounds.refuse)
         ),
         Level::Refuse if before > Level::Refuse => {
-            info!("the disk of {dirs} takes records of other replicas again: {left}");
+            info!("the disk of {dirs} accepts replicated records again: {left}");
         }
         Level::Refuse => error!(
-            "the disk of {dirs} is full: {left}, shortly before \"No space left on device\"; clients' records are refused \
-             (KAFKA_STORAGE_ERROR, they try again) until there is room: delete topics, lower retention.ms, or make it larger"
+            "the disk of {dirs} is full: {left}, shortly before \"No space left on device\"; produce requests fail \
+             with the retriable KAFKA_STORAGE_ERROR until space is freed: delete topics, lower retention.ms, or enlarge the disk"
         ),
         Level::Hold => error!(
-            "the disk of {dirs} is full: {left}, \"No space left on device\"; no records are taken, replicas here wait, \
-             until there is room: delete topics, lower retention.ms, or make it larger"
+            "the disk of {dirs} is full: {left}, \"No space left on device\"; produce requests fail and replication is paused \
+             until space is freed: delete topics, lower retention.ms, or enlarge the disk"
         ),
     }
 }

@@ -16,7 +16,7 @@ fn a_notice_names_the_disk_how_full_it_is_and_the_time_left() {
         "the disk of /a, /b: 1.5 GB of 100 GB free, at the present rate full in 5 h"
     );
     assert_eq!(notice(Level::Low, None).unwrap(), "the disk of /a, /b is nearly full: 1.5 GB of 100 GB free");
-    assert!(notice(Level::Refuse, Some(0)).unwrap().contains("clients' records wait. Delete topics"));
+    assert!(notice(Level::Refuse, Some(0)).unwrap().contains("produce requests are rejected. Delete topics"));
 }
 
 #[test]
