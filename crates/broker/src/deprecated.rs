@@ -75,3 +75,7 @@ impl StartError {
         self.message(config)
     }
 }
+
+/// The former name of [`MetricSink`](crate::MetricSink).
+#[deprecated(note = "renamed to `MetricSink`")]
+pub type Tell<'a> = crate::MetricSink<'a>;

@@ -31,9 +31,9 @@ mod storage;
 mod telemetry;
 
 #[allow(deprecated)]
-pub use deprecated::{Door, FigureKind};
+pub use deprecated::{Door, FigureKind, Tell};
 pub use lifecycle::Phase;
-pub use metrics::{Family, MetricType, Tell};
+pub use metrics::{Family, MetricSink, MetricType};
 pub use node::Node;
 pub use observe::{Observation, SaslListener};
 pub use start_error::{FailedDir, StartError};

@@ -26,7 +26,7 @@ use crate::lifecycle::{Lifecycle, Phase};
 use crate::log_manager::cleaner::LogCleaner;
 use crate::metadata::cache::MetadataCache;
 use crate::quota::ClientQuotas;
-use crate::quota::connections::{self, Admission};
+use crate::quota::connections::{self, ConnectionQuotas};
 use crate::security::ListenerSecurity;
 use crate::share;
 use crate::telemetry::ClientTelemetry;
@@ -46,7 +46,7 @@ pub(crate) struct BrokerMetadataPublisher {
     pub(crate) coordinators: Coordinators,
     pub(crate) fetchers: Arc<ReplicaFetcherManager>,
     pub(crate) cleaners: Arc<LogCleaner>,
-    pub(crate) admission: Arc<Admission>,
+    pub(crate) admission: Arc<ConnectionQuotas>,
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) telemetry: Arc<ClientTelemetry>,
     pub(crate) secured: Vec<Arc<ListenerSecurity>>,
@@ -79,7 +79,7 @@ impl BrokerMetadataPublisher {
         self.apply_roles(&image, roles.partitions);
         self.reconfigure(&delta, &image);
         if !delta.changes().quotas.is_empty() {
-            self.quotas.take(&image);
+            self.quotas.apply_image(&image);
         } else if !delta.changes().brokers.is_empty() || !delta.changes().controllers.is_empty() {
             self.quotas.addresses.find_nodes(&image);
         }

@@ -23,9 +23,9 @@ use crate::lifecycle::{Lifecycle, Phase};
 use crate::log_manager::housekeeping;
 #[cfg(test)]
 use crate::metadata_publisher::BrokerMetadataPublisher;
-use crate::metrics::Tell;
+use crate::metrics::MetricSink;
 use crate::network;
-use crate::network::listen::{self, Accepting, Acceptor};
+use crate::network::listen::{self, Acceptor, BoundListener};
 use crate::observe::{Observation, SaslListener};
 use crate::request::thread::Limits;
 use crate::services::Services;
@@ -123,7 +123,7 @@ impl Node {
 
     fn start_with(
         config: NodeConfig,
-        sockets: listen::Given,
+        sockets: listen::PreBoundSockets,
         interrupt: Arc<AtomicBool>,
         on_created: impl FnOnce(&Arc<Node>),
     ) -> Result<Arc<Node>, StartError> {
@@ -174,7 +174,7 @@ impl Node {
     /// Opens the listeners, waits for a quorum and joins the cluster. The listeners come first because
     /// controllers need them to elect a leader. Until the broker has joined, clients get an error that names
     /// what it is waiting for.
-    fn serve(&self, sockets: Vec<Accepting>) -> Result<(), StartError> {
+    fn serve(&self, sockets: Vec<BoundListener>) -> Result<(), StartError> {
         let (services, controller) = (&self.services, self.services.controller());
         let publisher = parts::publisher(services);
         let changes = publisher.clone();
@@ -200,7 +200,7 @@ impl Node {
     }
 
     /// Starts the network threads, the acceptor and the main thread.
-    fn start_threads(&self, sockets: Vec<Accepting>) -> Result<(), StartError> {
+    fn start_threads(&self, sockets: Vec<BoundListener>) -> Result<(), StartError> {
         let services = &self.services;
         let config = services.config.current();
         let limits = Limits::of(&config);
@@ -347,7 +347,7 @@ impl Node {
     /// Simulates a network partition from all clients and nodes, or heals it, for tests. The node keeps
     /// running, but its connections close and no new ones are made.
     pub fn cut_off(&self, is_cut: bool) {
-        self.services.config.ways().gate.open(!is_cut);
+        self.services.config.outbound().gate.open(!is_cut);
     }
 
     /// Stops the main thread, the acceptor and the network threads.
@@ -452,9 +452,9 @@ impl Node {
         self.services.observe()
     }
 
-    /// Calls `tell` with every metric sample of this node. The samples of a family are consecutive.
-    pub fn measure(&self, tell: &mut Tell<'_>) {
-        self.services.measure(tell);
+    /// Calls `sink` with every metric sample of this node. The samples of a family are consecutive.
+    pub fn measure(&self, sink: &mut MetricSink<'_>) {
+        self.services.measure(sink);
     }
 
     /// Passes the metrics that clients push (KIP-714) to `take`, as encoded OpenTelemetry `MetricsData` whose

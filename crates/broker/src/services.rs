@@ -19,7 +19,7 @@ use crate::movers::LogDirMover;
 use crate::partition::ReplicaManager;
 use crate::partition::{Partition, Relocation};
 use crate::quota::ClientQuotas;
-use crate::quota::connections::Admission;
+use crate::quota::connections::ConnectionQuotas;
 use crate::security::ListenerSecurity;
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
@@ -51,7 +51,7 @@ pub(crate) struct Services {
     pub(crate) cleaners: Arc<LogCleaner>,
     /// The disk space monitor of the log directories.
     pub(crate) volumes: Arc<DiskMonitor>,
-    pub(crate) admission: Arc<Admission>,
+    pub(crate) admission: Arc<ConnectionQuotas>,
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Client metrics (KIP-714).
     pub(crate) telemetry: Arc<ClientTelemetry>,

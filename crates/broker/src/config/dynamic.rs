@@ -41,7 +41,7 @@ impl DynamicConfig {
     }
 
     /// Returns the security settings for connections to other nodes.
-    pub(crate) fn ways(&self) -> &OutboundSecurity {
+    pub(crate) fn outbound(&self) -> &OutboundSecurity {
         &self.ways
     }
 

@@ -23,7 +23,7 @@ type Listeners = [Arc<ListenerSecurity>];
 pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners) -> bool {
     let now = config.current();
     let failures = secured.iter().filter(|listener| !listener.renew(&now)).count();
-    config.ways().renew(&now) && failures == 0
+    config.outbound().renew(&now) && failures == 0
 }
 
 fn written(config: &NodeConfig, secured: &Listeners) -> Vec<Written> {

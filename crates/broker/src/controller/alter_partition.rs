@@ -55,7 +55,7 @@ pub(crate) async fn run(replicas: Arc<ReplicaManager>, controller: Arc<Controlle
                 }
             }
             if let AlterPartitionAnswer::Committed { isr, .. } = &answer
-                && let Some(led) = partition.figures().and_then(|figures| figures.leads)
+                && let Some(led) = partition.metrics().and_then(|figures| figures.leads)
             {
                 replicas.note_isr(led.in_sync, isr.len());
             }

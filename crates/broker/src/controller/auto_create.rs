@@ -11,7 +11,7 @@ use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use ottla_protocol::wire::Message;
 use tracing::{info, warn};
 
-use super::{Client, ControllerHost, Turn, Unavailable};
+use super::{Client, ControllerContext, ControllerHost, Unavailable};
 use crate::metadata::topic_names;
 use crate::partition::ReplicaManager;
 
@@ -36,7 +36,7 @@ impl ControllerHost {
             return created;
         }
         let names: Vec<String> = wanted.iter().map(|topic| topic.name.clone()).collect();
-        let own = Client::own(self.replicas.dynamic_config().ways().own.clone());
+        let own = Client::own(self.replicas.dynamic_config().outbound().own.clone());
         let answer = self.create_topics_for(&own, wanted).await;
         let mut outcomes: HashMap<String, Option<ErrorCode>> = HashMap::new();
         match answer {
@@ -82,7 +82,7 @@ impl ControllerHost {
         let timeout = self.creation_timeout();
         let timeout_ms = timeout.as_millis() as i32;
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only: false };
-        let decide = |request: &CreateTopicsRequest, turn: &mut Turn<'_>| {
+        let decide = |request: &CreateTopicsRequest, turn: &mut ControllerContext<'_>| {
             let mut context =
                 CreateContext { access: &|_, _| true, forwarded: true, random: &mut *turn.random };
             turn.controller.view().create_topics(request, &mut context)

@@ -154,7 +154,7 @@ pub(super) async fn connect(
         connect_timeout: CONNECT_TIMEOUT,
         ..Options::default()
     };
-    let security = &replicas.dynamic_config().ways().to_brokers;
+    let security = &replicas.dynamic_config().outbound().to_brokers;
     Connection::secured(&endpoint.host, endpoint.port, &options, security).await.map_err(Some)
 }
 
@@ -169,7 +169,7 @@ impl ControllerHost {
 
     /// Marks the session of this broker epoch as suspect in the local controller.
     fn doubt_broker(&self, id: i32, epoch: i64) {
-        let doubt = move |turn: &mut super::Turn<'_>| {
+        let doubt = move |turn: &mut super::ControllerContext<'_>| {
             turn.controller.doubt(id, epoch);
             Decision::read(())
         };

@@ -22,9 +22,9 @@ use tracing::{debug, info};
 use super::controller_thread::{Event, Job};
 use super::lead::{Leadership, LeadershipWatch};
 use super::reachability::VoterReachability;
-use super::request::{Asked, Origin};
+use super::request::{ControllerRequest, Origin};
 use super::transport::PeerStates;
-use super::{Committed, Turn, Unavailable};
+use super::{Committed, ControllerContext, Unavailable};
 use crate::metadata::cache::MetadataCache;
 
 /// The bounds of the retry backoff (`retry.backoff.ms` and `retry.backoff.max.ms` in Kafka).
@@ -119,7 +119,7 @@ impl Channel {
 
     /// Sends `request` to the active controller, retrying until `timeout`. The future can be polled without a
     /// tokio runtime.
-    pub(crate) fn ask<R: Asked>(
+    pub(crate) fn ask<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
@@ -129,7 +129,7 @@ impl Channel {
     }
 
     /// The blocking version of [`Channel::ask`].
-    pub(crate) fn ask_blocking<R: Asked>(
+    pub(crate) fn ask_blocking<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
@@ -137,7 +137,7 @@ impl Channel {
         self.send(request, timeout).blocking_recv().unwrap_or(Err(Unavailable::Stopped))
     }
 
-    fn send<R: Asked>(
+    fn send<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,
@@ -210,7 +210,7 @@ impl Channel {
         Some(Unavailable::NoController(absence.no_controller_error(failing_since.into_std()).into()))
     }
 
-    async fn send_with_retries<R: Asked>(
+    async fn send_with_retries<R: ControllerRequest>(
         &self,
         request: Arc<R>,
         timeout: Duration,
@@ -232,7 +232,7 @@ impl Channel {
         }
     }
 
-    async fn attempt<R: Asked>(
+    async fn attempt<R: ControllerRequest>(
         &self,
         request: &Arc<R>,
         attempts: &mut Attempts,
@@ -251,7 +251,7 @@ impl Channel {
     /// Runs `decide` on the local controller and waits for its records to commit.
     pub(super) async fn decide<T: Send + 'static>(
         &self,
-        decide: impl FnOnce(&mut Turn<'_>) -> ottla_metadata::Decision<T> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> ottla_metadata::Decision<T> + Send + 'static,
     ) -> Committed<T> {
         let (sender, receiver) = oneshot::channel();
         let done = move |result: Committed<T>| _ = sender.send(result);

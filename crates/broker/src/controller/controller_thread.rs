@@ -9,7 +9,7 @@ use ottla_metadata::Decision;
 use ottla_quorum::{Handle, ProposeError};
 
 use super::lead::LeadershipWatch;
-use super::{Committed, Turn, Unavailable};
+use super::{Committed, ControllerContext, Unavailable};
 
 /// A closure to run on the controller thread.
 pub(super) type Job = Box<dyn FnOnce(&mut ControllerThread) + Send>;
@@ -90,7 +90,7 @@ impl ControllerThread {
     /// Runs `decide`, appends its records and calls `done` once they are committed.
     pub(super) fn decide<R: Send + 'static>(
         &mut self,
-        decide: impl FnOnce(&mut Turn<'_>) -> Decision<R>,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R>,
         done: impl FnOnce(Committed<R>) + Send + 'static,
     ) {
         let now_ms = self.now_ms();
@@ -98,8 +98,14 @@ impl ControllerThread {
             return done(Err(Unavailable::NotController));
         };
         let ottla_controller::Turn { controller, random, next_offset, now_ms, epoch } = turn;
-        let decision =
-            decide(&mut Turn { controller, random, next_offset, now_ms, epoch, quorum: &self.quorum });
+        let decision = decide(&mut ControllerContext {
+            controller,
+            random,
+            next_offset,
+            now_ms,
+            epoch,
+            quorum: &self.quorum,
+        });
         self.controller.append(decision.map(|reply| -> Done {
             Box::new(move |outcome| done(outcome.map(|offset| (reply, offset)).map_err(Unavailable::from)))
         }));

@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::channel::{Attempts, Channel};
 use super::envelope::Client;
-use super::{ControllerHost, Turn, Unavailable};
+use super::{ControllerContext, ControllerHost, Unavailable};
 
 impl Channel {
     /// Retries until an active controller handles the request. Calls `here` while the local controller is
@@ -23,7 +23,7 @@ impl Channel {
     /// # Errors
     /// Any error that a retry cannot fix; [`Unavailable::NoController`] after a long outage;
     /// [`Unavailable::TimedOut`].
-    pub(crate) async fn settle<T>(
+    pub(crate) async fn with_active_controller<T>(
         &self,
         timeout: Duration,
         mut here: impl AsyncFnMut(Duration) -> Result<T, Unavailable>,
@@ -101,7 +101,7 @@ impl ControllerHost {
         (request, version): (R, i16),
         client: &Client,
         timeout: Duration,
-        decide: impl Fn(&R, &mut Turn<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
     ) -> Result<R::Response, Unavailable> {
         let request = Arc::new(request);
         let here = async |left: Duration| {
@@ -112,7 +112,7 @@ impl ControllerHost {
         let there = async |attempts: &mut Attempts| {
             self.channel.forward_made(attempts, &*request, version, client).await
         };
-        self.channel.settle(timeout, here, there).await
+        self.channel.with_active_controller(timeout, here, there).await
     }
 }
 

@@ -62,7 +62,7 @@ pub(crate) use assignments::assign_directory;
 pub(crate) use channel::Channel;
 pub(crate) use envelope::Client;
 pub(crate) use internal_topics::InternalTopics;
-pub(crate) use request::{Asked, Origin};
+pub(crate) use request::{ControllerRequest, Origin};
 pub(crate) use start::QuorumStartup;
 pub(crate) use waiting::led_by;
 
@@ -81,7 +81,7 @@ const MIN_TIMEOUT_MS: i32 = 1_000;
 const OWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The context in which the controller handles one request.
-pub(crate) struct Turn<'a> {
+pub(crate) struct ControllerContext<'a> {
     pub(crate) controller: &'a mut ottla_metadata::Controller,
     /// The source of randomness for ids and replica placement.
     pub(crate) random: &'a mut Seeded,
@@ -178,7 +178,7 @@ impl ControllerHost {
     /// dropped if the controller has stopped.
     fn submit<R: Send + 'static>(
         &self,
-        decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
         done: impl FnOnce(Committed<R>) + Send + 'static,
     ) {
         let job: Job = Box::new(move |thread| thread.decide(decide, done));
@@ -191,7 +191,7 @@ impl ControllerHost {
     pub(crate) async fn ask<R: Send + 'static>(
         &self,
         timeout_ms: i32,
-        decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<R, Unavailable> {
         let (reply, offset) = self.committed(timeout_ms, decide).await?;
         let mut changes = self.replicas.image_changes();
@@ -208,7 +208,7 @@ impl ControllerHost {
     pub(crate) async fn committed<R: Send + 'static>(
         &self,
         timeout_ms: i32,
-        decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
     ) -> Committed<R> {
         let (sender, receiver) = oneshot::channel();
         // The requester may be gone.
@@ -224,7 +224,7 @@ impl ControllerHost {
     ///
     /// # Errors
     /// [`Unavailable`] if no active controller responds in time.
-    pub(crate) fn send_to_controller<R: Asked>(
+    pub(crate) fn send_to_controller<R: ControllerRequest>(
         &self,
         request: R,
         timeout: Duration,

@@ -35,7 +35,7 @@ struct Blocks {
 
 impl ProducerIdManager {
     /// Takes an id from the cached blocks, if any is left.
-    pub(crate) fn at_hand(&self) -> Option<i64> {
+    pub(crate) fn take_cached(&self) -> Option<i64> {
         let mut blocks = self.blocks.lock();
         if blocks.left.is_empty() {
             blocks.left = std::mem::take(&mut blocks.next);
@@ -48,7 +48,7 @@ impl ProducerIdManager {
     /// # Errors
     /// As [`ProducerIdManager::next`].
     pub(crate) async fn give(&self, controller: &ControllerHost) -> Result<i64, ErrorCode> {
-        match self.at_hand() {
+        match self.take_cached() {
             Some(id) => Ok(id),
             None => self.next(controller).await,
         }
@@ -87,11 +87,11 @@ impl ProducerIdManager {
     pub(crate) async fn next(&self, controller: &ControllerHost) -> Result<i64, ErrorCode> {
         // Only one caller requests a block.
         let _turn = self.refill.lock().await;
-        if let Some(id) = self.at_hand() {
+        if let Some(id) = self.take_cached() {
             return Ok(id);
         }
         self.fill(allocate(controller).await?);
-        self.at_hand().ok_or(ErrorCode::CoordinatorLoadInProgress)
+        self.take_cached().ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 }
 
@@ -127,10 +127,10 @@ mod tests {
     #[test]
     fn a_block_is_handed_out_once() {
         let ids = ProducerIdManager::default();
-        assert_eq!(ids.at_hand(), None);
+        assert_eq!(ids.take_cached(), None);
         ids.fill(1000..1003);
         ids.fill(5000..5001);
-        let got = [(); 5].map(|()| ids.at_hand());
+        let got = [(); 5].map(|()| ids.take_cached());
         assert_eq!(got, [Some(1000), Some(1001), Some(1002), Some(5000), None]);
     }
 
@@ -139,8 +139,8 @@ mod tests {
         let ids = ProducerIdManager::default();
         assert!(ids.runs_low(), "the first block is asked for before anybody wants an id");
         ids.fill(0..LOW + 2);
-        assert!(ids.at_hand().is_some() && !ids.runs_low());
-        assert!(ids.at_hand().is_some() && ids.runs_low());
+        assert!(ids.take_cached().is_some() && !ids.runs_low());
+        assert!(ids.take_cached().is_some() && ids.runs_low());
         ids.fill(7000..8000);
         assert!(!ids.runs_low(), "it is there already");
     }

@@ -13,7 +13,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::wire::{Message, Request};
 use tracing::info;
 
-use super::{Turn, Unavailable};
+use super::{ControllerContext, Unavailable};
 
 /// The origin of a controller request.
 #[derive(Debug, Clone, Copy)]
@@ -25,12 +25,12 @@ pub(crate) struct Origin {
 }
 
 /// A request that the active controller handles.
-pub(crate) trait Asked: Request<Response: Send> + Send + Sync + 'static {
+pub(crate) trait ControllerRequest: Request<Response: Send> + Send + Sync + 'static {
     /// The newest version whose fields this node fills in.
     const VERSION: i16;
 
     /// Handles the request, returning the metadata records to append and the response.
-    fn decide(&self, turn: &mut Turn<'_>, origin: Origin) -> Decision<Self::Response>;
+    fn decide(&self, turn: &mut ControllerContext<'_>, origin: Origin) -> Decision<Self::Response>;
 
     /// Builds the error response for when the controller is unavailable.
     fn failed(why: Unavailable) -> Self::Response;
@@ -39,10 +39,14 @@ pub(crate) trait Asked: Request<Response: Send> + Send + Sync + 'static {
     fn code(response: &Self::Response) -> i16;
 }
 
-impl Asked for BrokerRegistrationRequest {
+impl ControllerRequest for BrokerRegistrationRequest {
     const VERSION: i16 = 4;
 
-    fn decide(&self, turn: &mut Turn<'_>, origin: Origin) -> Decision<BrokerRegistrationResponse> {
+    fn decide(
+        &self,
+        turn: &mut ControllerContext<'_>,
+        origin: Origin,
+    ) -> Decision<BrokerRegistrationResponse> {
         let context = RegistrationContext {
             request_version: origin.version,
             next_offset: turn.next_offset,
@@ -70,10 +74,10 @@ impl Asked for BrokerRegistrationRequest {
     }
 }
 
-impl Asked for BrokerHeartbeatRequest {
+impl ControllerRequest for BrokerHeartbeatRequest {
     const VERSION: i16 = BrokerHeartbeatRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<BrokerHeartbeatResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<BrokerHeartbeatResponse> {
         turn.controller.broker_heartbeat(self, turn.next_offset, turn.now_ms)
     }
 
@@ -86,10 +90,14 @@ impl Asked for BrokerHeartbeatRequest {
     }
 }
 
-impl Asked for ControllerRegistrationRequest {
+impl ControllerRequest for ControllerRegistrationRequest {
     const VERSION: i16 = ControllerRegistrationRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<ControllerRegistrationResponse> {
+    fn decide(
+        &self,
+        turn: &mut ControllerContext<'_>,
+        _: Origin,
+    ) -> Decision<ControllerRegistrationResponse> {
         turn.controller.view().register_controller(self)
     }
 
@@ -106,10 +114,10 @@ impl Asked for ControllerRegistrationRequest {
     }
 }
 
-impl Asked for AllocateProducerIdsRequest {
+impl ControllerRequest for AllocateProducerIdsRequest {
     const VERSION: i16 = AllocateProducerIdsRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<AllocateProducerIdsResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<AllocateProducerIdsResponse> {
         turn.controller.view().allocate_producer_ids(self)
     }
 
@@ -122,10 +130,10 @@ impl Asked for AllocateProducerIdsRequest {
     }
 }
 
-impl Asked for AlterPartitionRequest {
+impl ControllerRequest for AlterPartitionRequest {
     const VERSION: i16 = AlterPartitionRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, origin: Origin) -> Decision<AlterPartitionResponse> {
         turn.controller.view().alter_partition(self, origin.version)
     }
 
@@ -138,10 +146,10 @@ impl Asked for AlterPartitionRequest {
     }
 }
 
-impl Asked for AssignReplicasToDirsRequest {
+impl ControllerRequest for AssignReplicasToDirsRequest {
     const VERSION: i16 = AssignReplicasToDirsRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<AssignReplicasToDirsResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<AssignReplicasToDirsResponse> {
         turn.controller.view().assign_replicas_to_dirs(self)
     }
 
@@ -154,10 +162,10 @@ impl Asked for AssignReplicasToDirsRequest {
     }
 }
 
-impl Asked for ElectLeadersRequest {
+impl ControllerRequest for ElectLeadersRequest {
     const VERSION: i16 = ElectLeadersRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<ElectLeadersResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<ElectLeadersResponse> {
         turn.controller.elect_leaders(self)
     }
 
@@ -170,10 +178,10 @@ impl Asked for ElectLeadersRequest {
     }
 }
 
-impl Asked for UnregisterBrokerRequest {
+impl ControllerRequest for UnregisterBrokerRequest {
     const VERSION: i16 = UnregisterBrokerRequest::MAX_VERSION;
 
-    fn decide(&self, turn: &mut Turn<'_>, _: Origin) -> Decision<UnregisterBrokerResponse> {
+    fn decide(&self, turn: &mut ControllerContext<'_>, _: Origin) -> Decision<UnregisterBrokerResponse> {
         turn.controller.view().unregister_broker(self)
     }
 

@@ -74,7 +74,7 @@ impl ControllerHost {
         plan: QuorumStartup,
     ) -> Result<ControllerHost, StartError> {
         let (config, life) = (replicas.static_config(), replicas.life());
-        let to_controllers = replicas.dynamic_config().ways().to_controllers.clone();
+        let to_controllers = replicas.dynamic_config().outbound().to_controllers.clone();
         let QuorumStartup { replica, bootstrap, controllers, metadata_log } = plan;
         let alone = replica.raft.static_voters.is_empty() && replica.raft.bootstrap.is_empty();
         let (events, controller_inbox) = unbounded();

@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::controller_thread::{ControllerThread, Event, Job};
 use super::lead::LeadershipWatch;
 use super::start::listener;
-use super::{Committed, Turn, Unavailable};
+use super::{Committed, ControllerContext, Unavailable};
 use crate::config::rules::Rules;
 
 const CLUSTER: &str = "test-cluster";
@@ -81,7 +81,7 @@ impl Host {
 
     fn ask<R: Send + 'static>(
         &self,
-        decide: impl FnOnce(&mut Turn<'_>) -> ottla_metadata::Decision<R> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> ottla_metadata::Decision<R> + Send + 'static,
     ) -> Receiver<Committed<R>> {
         let (sender, receiver) = unbounded();
         let job: Job = Box::new(move |thread| thread.decide(decide, move |answer| _ = sender.send(answer)));

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::partition_writer::{CoordinatorLog, PartitionWriter};
-use crate::metrics::line_budget::{LineBudget, tame};
+use crate::metrics::line_budget::{LineBudget, sanitize};
 
 /// A shard's outputs: the log line limiter, the high watermark watcher's queue and the background task queue.
 pub(super) type ShardOutputs<S> = (
@@ -64,7 +64,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
             }
             Said::Notice(notice) => {
                 if let Some(leave) = lines.spend(now.running_ms) {
-                    info!("[{}] {}{leave}", S::NAME, tame(&notice.to_string()));
+                    info!("[{}] {}{leave}", S::NAME, sanitize(&notice.to_string()));
                 }
             }
             // The receiver is gone only during shutdown, just before the shard is unloaded.

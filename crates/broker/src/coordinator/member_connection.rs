@@ -32,7 +32,13 @@ struct Member {
 
 impl MemberConnection {
     /// Records a request from member `id` of `group`, which is stored in `partition` of `__consumer_offsets`.
-    pub(crate) fn hears(&self, groups: &Arc<GroupCoordinator>, partition: i32, group: &str, id: &str) {
+    pub(crate) fn record_member(
+        &self,
+        groups: &Arc<GroupCoordinator>,
+        partition: i32,
+        group: &str,
+        id: &str,
+    ) {
         if id.is_empty() {
             return;
         }
@@ -60,7 +66,7 @@ impl MemberConnection {
 
     /// Notifies the coordinators that the client closed the connection. Not for when the broker closes it:
     /// the client may be alive then.
-    pub(crate) fn was_left(&self) {
+    pub(crate) fn on_client_closed(&self) {
         let Some(SeenMembers { groups, members }) = self.seen.take() else { return };
         for Member { partition, group, id, seen_ms, interval_ms } in members {
             groups.tell(partition, |shard, now| {

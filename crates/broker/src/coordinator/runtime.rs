@@ -189,13 +189,13 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     }
 
     /// Returns whether `line` differs from the previous one, so that a client's retries are logged only once.
-    pub(crate) fn is_news(&self, line: &str) -> bool {
+    pub(crate) fn is_new_message(&self, line: &str) -> bool {
         let mut last_logged = self.last_logged.lock();
-        let is_news = *last_logged != line;
-        if is_news {
+        let is_new_message = *last_logged != line;
+        if is_new_message {
             line.clone_into(&mut last_logged);
         }
-        is_news
+        is_new_message
     }
 
     /// Returns the partitions that have a shard on this node.

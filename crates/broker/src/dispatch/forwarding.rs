@@ -90,7 +90,7 @@ fn by_active_controller(mut owned: OwnedCall, handler: Handler) -> Outcome {
                     .await
                     .map(|response| framed(&response))
             };
-            channel.settle(FORWARD_TIMEOUT, local, remote).await
+            channel.with_active_controller(FORWARD_TIMEOUT, local, remote).await
         };
         match settled {
             Ok(response) => response,

@@ -151,7 +151,7 @@ async fn connect(replicas: &ReplicaManager, leader: i32, failures: u32) -> Resul
     let name = &config.listeners.inter_broker_name;
     let endpoint = broker.endpoint(name).ok_or_else(|| format!("the leader has no listener {name}"))?;
     let options = connections::leader(&config, failures);
-    let security = &replicas.dynamic_config().ways().to_brokers;
+    let security = &replicas.dynamic_config().outbound().to_brokers;
     let connected = Connection::secured(&endpoint.host, endpoint.port, &options, security).await;
     connected.map_err(|error| error.to_string())
 }

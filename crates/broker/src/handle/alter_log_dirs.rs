@@ -87,7 +87,7 @@ fn relocate(services: &Arc<Services>, path: &str, topic: &str, index: i32) -> Re
             return Err(ErrorCode::KafkaStorageError);
         }
         // The replica may be about to be assigned to this broker, so remember the preferred directory.
-        services.replicas.wish(topic, index, to);
+        services.replicas.set_preferred_dir(topic, index, to);
         return Err(ErrorCode::ReplicaNotAvailable);
     };
     if services.replicas.has_offline_dir() || !services.replicas.dirs()[partition.dir()].is_online() {

@@ -36,7 +36,7 @@ pub(crate) fn handle(call: &Call<'_>, is_served: IsServed) -> Result<Outcome, Cl
     }
     if version >= 3 {
         let (name, version) = (request.client_software_name, request.client_software_version);
-        call.context.telemetry.software_is(name, version);
+        call.context.telemetry.set_software(name, version);
     }
     call.reply(&build_response(call, version, is_served))
 }

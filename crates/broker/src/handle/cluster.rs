@@ -12,7 +12,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::{ErrorCode, Listener};
 
 use super::own_controller::OwnController;
-use crate::controller::{Turn, Unavailable};
+use crate::controller::{ControllerContext, Unavailable};
 use crate::handle::metadata::advertised_controller;
 use crate::handle::operations;
 use crate::reply::{CloseReason, Outcome};
@@ -167,7 +167,7 @@ pub(crate) fn update_features(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 /// Computes the records of a feature update. `kraft.version` is stored in Raft control records, so Raft
 /// upgrades it first. If that fails, nothing is appended.
 fn decide_features(
-    turn: &mut Turn<'_>,
+    turn: &mut ControllerContext<'_>,
     request: &UpdateFeaturesRequest,
     request_version: i16,
 ) -> Decision<UpdateFeaturesResponse> {

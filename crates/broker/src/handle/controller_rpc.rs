@@ -3,7 +3,7 @@
 
 use ottla_protocol::messages::BrokerHeartbeatRequest;
 
-use crate::controller::{Asked, Origin};
+use crate::controller::{ControllerRequest, Origin};
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 
@@ -11,7 +11,7 @@ use crate::request::Call;
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Runs the request on this node's controller and responds with the result or the error.
-pub(crate) fn handle<R: Asked>(call: &Call<'_>) -> Result<Outcome, CloseReason> {
+pub(crate) fn handle<R: ControllerRequest>(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     decide::<R>(call, call.owned()?)
 }
 
@@ -23,11 +23,11 @@ pub(crate) fn broker_heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> 
     decide(call, request)
 }
 
-fn decide<R: Asked>(call: &Call<'_>, request: R) -> Result<Outcome, CloseReason> {
+fn decide<R: ControllerRequest>(call: &Call<'_>, request: R) -> Result<Outcome, CloseReason> {
     let origin = Origin { version: call.version(), own_process: false };
     let (services, to) = (call.services().clone(), call.reply_to());
     Ok(Outcome::Delayed(Box::pin(async move {
-        let decide = move |turn: &mut crate::controller::Turn<'_>| request.decide(turn, origin);
+        let decide = move |turn: &mut crate::controller::ControllerContext<'_>| request.decide(turn, origin);
         let result = services.controller().committed(TIMEOUT_MS, decide).await;
         to.with(&result.map_or_else(R::failed, |(reply, _)| reply))
     })))

@@ -18,7 +18,7 @@ use ottla_protocol::wire::Request;
 use ottla_protocol::{ErrorCode, Listener};
 
 use super::own_controller::Decider;
-use crate::controller::Turn;
+use crate::controller::ControllerContext;
 use crate::reply::{CloseReason, Outcome};
 use crate::request::Call;
 use crate::security::tokens::DelegationTokens;
@@ -41,7 +41,7 @@ fn tokens(call: &Call<'_>) -> Result<Arc<DelegationTokens>, (i16, i64)> {
 fn run_on_controller<R: Request<Response: Send> + Send + Sync + 'static>(
     call: &Call<'_>,
     request: R,
-    decide: impl Fn(&R, &mut Turn<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+    decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
     failed: fn(i16) -> R::Response,
 ) -> Result<Outcome, CloseReason> {
     let (decider, to) = (Decider::of(call), call.reply_to());
@@ -79,7 +79,7 @@ pub(crate) fn create_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let now_ms = call.now_ms();
-    let decide = move |request: &CreateDelegationTokenRequest, turn: &mut Turn<'_>| {
+    let decide = move |request: &CreateDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
         let (requester, times) = ((principal.r#type.as_str(), principal.name.as_str()), tokens.times(now_ms));
         let view = turn.controller.view();
         let decision = view.create_delegation_token(request, requester, tokens.fresh(), times);
@@ -108,7 +108,7 @@ pub(crate) fn renew_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
-    let decide = move |request: &RenewDelegationTokenRequest, turn: &mut Turn<'_>| {
+    let decide = move |request: &RenewDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
         let id = tokens.id_of(turn.controller.image(), &request.hmac);
         let (view, times) = (turn.controller.view(), tokens.times(now_ms));
         view.renew_delegation_token(id.as_deref(), &principal, request.renew_period_ms, times)
@@ -130,7 +130,7 @@ pub(crate) fn expire_token(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         }
     };
     let (principal, now_ms) = (call.context.principal_text(), call.now_ms());
-    let decide = move |request: &ExpireDelegationTokenRequest, turn: &mut Turn<'_>| {
+    let decide = move |request: &ExpireDelegationTokenRequest, turn: &mut ControllerContext<'_>| {
         let id = tokens.id_of(turn.controller.image(), &request.hmac);
         let (view, times) = (turn.controller.view(), tokens.times(now_ms));
         view.expire_delegation_token(id.as_deref(), &principal, request.expiry_time_period_ms, times)

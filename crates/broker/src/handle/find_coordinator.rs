@@ -85,12 +85,12 @@ impl CoordinatorType {
 
     /// Logs a warning unless it repeats the previous one, because clients retry every 100 ms.
     fn warn_once(self, services: &Services, line: &str) {
-        let is_news = match self.topic {
-            topic_names::TRANSACTIONS => services.transactions.is_news(line),
-            topic_names::SHARE => services.share_coordinator.is_news(line),
-            _ => services.groups.is_news(line),
+        let is_new_message = match self.topic {
+            topic_names::TRANSACTIONS => services.transactions.is_new_message(line),
+            topic_names::SHARE => services.share_coordinator.is_new_message(line),
+            _ => services.groups.is_new_message(line),
         };
-        if is_news {
+        if is_new_message {
             warn!("{line}");
         }
     }

@@ -29,7 +29,7 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     }
     // Without a transactional id, the producer always gets a new id, whatever it had before.
     let services = call.services();
-    if let Some(id) = services.producer_ids.at_hand() {
+    if let Some(id) = services.producer_ids.take_cached() {
         if services.producer_ids.runs_low() {
             let services = services.clone();
             tokio::task::spawn_local(

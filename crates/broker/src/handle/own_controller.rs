@@ -7,7 +7,7 @@ use ottla_metadata::Decision;
 use ottla_protocol::Listener;
 use ottla_protocol::wire::Request;
 
-use crate::controller::{Client, ControllerHost, Turn, Unavailable};
+use crate::controller::{Client, ControllerContext, ControllerHost, Unavailable};
 use crate::reply::CloseReason;
 use crate::request::Call;
 
@@ -34,7 +34,7 @@ impl OwnController {
     pub(super) async fn submit<R: Send + 'static>(
         &self,
         timeout_ms: i32,
-        decide: impl FnOnce(&mut Turn<'_>) -> Decision<R> + Send + 'static,
+        decide: impl FnOnce(&mut ControllerContext<'_>) -> Decision<R> + Send + 'static,
     ) -> Result<Result<R, Unavailable>, CloseReason> {
         if let Some(why) = &self.controller_error {
             return Ok(Err(why.clone()));
@@ -71,7 +71,7 @@ impl Decider {
         &self,
         request: R,
         timeout: Duration,
-        decide: impl Fn(&R, &mut Turn<'_>) -> Decision<R::Response> + Clone + Send + 'static,
+        decide: impl Fn(&R, &mut ControllerContext<'_>) -> Decision<R::Response> + Clone + Send + 'static,
     ) -> Result<Result<R::Response, Unavailable>, CloseReason> {
         let host = &self.own.host;
         match &self.client {

@@ -33,36 +33,36 @@ fn submit<M: Message>(
 
 pub(crate) fn vote(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::vote(call.owned()?) {
-        Some(request) => submit(call, Request::Vote(request), wire::voted),
-        None => call.reply(&wire::voted(Some(wire::INVALID), call.version())),
+        Some(request) => submit(call, Request::Vote(request), wire::to_vote_response),
+        None => call.reply(&wire::to_vote_response(Some(wire::INVALID), call.version())),
     }
 }
 
 pub(crate) fn begin_epoch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::begin_epoch(call.owned()?) {
-        Some(request) => submit(call, Request::BeginQuorumEpoch(request), wire::began),
-        None => call.reply(&wire::began(Some(wire::INVALID), call.version())),
+        Some(request) => submit(call, Request::BeginQuorumEpoch(request), wire::to_begin_epoch_response),
+        None => call.reply(&wire::to_begin_epoch_response(Some(wire::INVALID), call.version())),
     }
 }
 
 pub(crate) fn end_epoch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::end_epoch(call.owned()?, call.version()) {
-        Some(request) => submit(call, Request::EndQuorumEpoch(request), wire::ended),
-        None => call.reply(&wire::ended(Some(wire::INVALID), call.version())),
+        Some(request) => submit(call, Request::EndQuorumEpoch(request), wire::to_end_epoch_response),
+        None => call.reply(&wire::to_end_epoch_response(Some(wire::INVALID), call.version())),
     }
 }
 
 pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     let version = call.version();
     match wire::fetch(call.owned()?, version) {
-        Some(request) => submit(call, Request::Fetch(request), wire::fetched),
-        None => call.reply(&wire::fetched(Some(wire::INVALID), version)),
+        Some(request) => submit(call, Request::Fetch(request), wire::to_fetch_response),
+        None => call.reply(&wire::to_fetch_response(Some(wire::INVALID), version)),
     }
 }
 
 pub(crate) fn fetch_snapshot(call: &Call<'_>) -> Result<Outcome, CloseReason> {
     match wire::fetch_snapshot(call.owned()?) {
-        Ok(request) => submit(call, Request::FetchSnapshot(request), wire::fetched_snapshot),
+        Ok(request) => submit(call, Request::FetchSnapshot(request), wire::to_fetch_snapshot_response),
         Err(refused) => call.reply(&refused),
     }
 }

@@ -30,7 +30,7 @@ pub(crate) const fn counter(name: &'static str, help: &'static str) -> Family {
 
 /// A callback that receives one sample: its family, labels and value. The samples of a family are
 /// consecutive.
-pub type Tell<'a> = dyn FnMut(&Family, &[(&str, &str)], f64) + 'a;
+pub type MetricSink<'a> = dyn FnMut(&Family, &[(&str, &str)], f64) + 'a;
 
 /// Converts a boolean to a gauge value of 1 or 0.
 pub(crate) fn bool_gauge(value: bool) -> f64 {

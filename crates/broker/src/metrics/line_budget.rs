@@ -40,16 +40,16 @@ impl fmt::Display for LinePermit {
 }
 
 /// Sanitizes client-controlled text for a log line: truncates it and replaces control characters.
-pub(crate) fn tame(text: &str) -> String {
-    let mut tame: String = text
+pub(crate) fn sanitize(text: &str) -> String {
+    let mut sanitize: String = text
         .chars()
         .take(LONGEST)
         .map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c })
         .collect();
     if text.chars().nth(LONGEST).is_some() {
-        tame.push_str("...");
+        sanitize.push_str("...");
     }
-    tame
+    sanitize
 }
 
 impl LineBudget {
@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn names_of_clients_stay_on_one_short_line() {
-        assert_eq!(tame("group g\n[fake] line\x1b[2J"), "group g\u{fffd}[fake] line\u{fffd}[2J");
-        assert_eq!(tame(&"\u{d6d5}".repeat(100_000)).chars().count(), LONGEST + 3);
+        assert_eq!(sanitize("group g\n[fake] line\x1b[2J"), "group g\u{fffd}[fake] line\u{fffd}[2J");
+        assert_eq!(sanitize(&"\u{d6d5}".repeat(100_000)).chars().count(), LONGEST + 3);
     }
 
     #[test]

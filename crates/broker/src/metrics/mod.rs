@@ -5,5 +5,5 @@ mod family;
 pub(crate) mod line_budget;
 
 pub(crate) use count::{Count, Requests, TopicTraffic, TopicTrafficRegistry};
-pub use family::{Family, MetricType, Tell};
+pub use family::{Family, MetricSink, MetricType};
 pub(crate) use family::{bool_gauge, counter, gauge};

@@ -95,7 +95,7 @@ impl Connection {
     pub(crate) async fn serve(mut self, open: Rc<ConnectionHandle>) {
         let end = self.run(&open).await;
         if self.is_eof || matches!(end, Err(ConnectionError::Io(_))) {
-            self.context.members.was_left();
+            self.context.members.on_client_closed();
         }
         match end {
             Ok(()) => debug!(client = %self.context.address, "client closed the connection"),

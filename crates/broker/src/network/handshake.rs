@@ -24,7 +24,7 @@ use crate::reply::Outcome;
 use crate::request::session::{Login, Session, log_auth_failure, sasl_step};
 use crate::request::thread::NetThread;
 use crate::request::{Call, RequestContext};
-use crate::security::{ListenerSecurity, Rules, Sasl};
+use crate::security::{ListenerSecurity, Sasl, SecurityConfig};
 
 /// The first byte of every TLS connection: a handshake record.
 const HANDSHAKE: u8 = 0x16;
@@ -59,7 +59,7 @@ pub(crate) async fn establish(
     context: RequestContext,
 ) -> Option<(Transport, RequestContext, Vec<u8>)> {
     let peer = Rc::new(context);
-    let rules = security.now.load_full();
+    let rules = security.current.load_full();
     let mut ahead = Vec::new();
     match negotiate(thread, (stream, &mut ahead), &rules, &peer).await {
         Ok((stream, principal, login)) => {
@@ -79,7 +79,7 @@ pub(crate) async fn establish(
 async fn negotiate(
     thread: &Rc<NetThread>,
     (mut stream, ahead): (TcpStream, &mut Vec<u8>),
-    rules: &Rules,
+    rules: &SecurityConfig,
     peer: &Rc<RequestContext>,
 ) -> Result<(Transport, Principal, Option<Login>), HandshakeError> {
     let Some(tls) = &rules.tls else {

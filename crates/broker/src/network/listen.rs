@@ -21,7 +21,7 @@ use crate::lifecycle::descriptors::DescriptorLimit;
 use crate::metrics::line_budget::LineBudget;
 use crate::network::Accepted;
 use crate::quota::ClientQuotas;
-use crate::quota::connections::Admission;
+use crate::quota::connections::ConnectionQuotas;
 use crate::security::ListenerSecurity;
 use crate::services::Services;
 use crate::start_error::StartError;
@@ -38,7 +38,10 @@ fn backlog(config: &NodeConfig) -> i32 {
 
 /// Binds every listener except those with a pre-bound socket in `given`. Runs first, so that a bind failure
 /// is reported before anything else starts.
-pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Accepting>, StartError> {
+pub(crate) fn bind_all(
+    config: &NodeConfig,
+    mut given: PreBoundSockets,
+) -> Result<Vec<BoundListener>, StartError> {
     let mut sockets = Vec::new();
     for wanted in &config.listeners.bound {
         let is_controller = config.listeners.is_controller(&wanted.name);
@@ -49,7 +52,7 @@ pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Acce
             if let Err(source) = socket.set_nonblocking(true) {
                 return Err(unusable(name, &socket, source));
             }
-            sockets.push(Accepting { listener_name: name.into(), listener, security, socket });
+            sockets.push(BoundListener { listener_name: name.into(), listener, security, socket });
             continue;
         }
         let mut last = None;
@@ -59,7 +62,7 @@ pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Acce
                     last = None;
                     let listener_name = wanted.name.as_str().into();
                     let security = security.clone();
-                    sockets.push(Accepting { listener_name, listener, security, socket });
+                    sockets.push(BoundListener { listener_name, listener, security, socket });
                     break;
                 }
                 // Fall back to IPv4 on a machine without IPv6. A port that is in use fails immediately.
@@ -86,7 +89,7 @@ pub(crate) fn bind_all(config: &NodeConfig, mut given: Given) -> Result<Vec<Acce
 }
 
 /// Pre-bound listening sockets, each with its listener name.
-pub(crate) type Given = Vec<(String, std::net::TcpListener)>;
+pub(crate) type PreBoundSockets = Vec<(String, std::net::TcpListener)>;
 
 fn unusable(listener: String, socket: &std::net::TcpListener, source: io::Error) -> StartError {
     let address = socket.local_addr().unwrap_or_else(|_| (Ipv4Addr::UNSPECIFIED, 0).into());
@@ -125,7 +128,7 @@ fn bind(address: SocketAddr, backlog: i32) -> io::Result<std::net::TcpListener> 
 }
 
 /// A bound listener socket.
-pub(crate) struct Accepting {
+pub(crate) struct BoundListener {
     pub(crate) listener_name: Arc<str>,
     pub(crate) listener: Listener,
     /// The TLS and SASL configuration; `None` for PLAINTEXT.
@@ -134,7 +137,7 @@ pub(crate) struct Accepting {
 }
 
 /// The thread that accepts connections for all listeners (Kafka's `Acceptor`). It does nothing else, so
-/// connections wait in the backlog only as long as [`Admission`] requires.
+/// connections wait in the backlog only as long as [`ConnectionQuotas`] requires.
 pub(crate) struct Acceptor {
     stop: oneshot::Sender<()>,
     join: std::thread::JoinHandle<()>,
@@ -143,7 +146,7 @@ pub(crate) struct Acceptor {
 impl Acceptor {
     /// Starts the thread. It assigns connections to the network threads round-robin.
     pub(crate) fn start(
-        sockets: Vec<Accepting>,
+        sockets: Vec<BoundListener>,
         services: &Services,
         threads: &[UnboundedSender<Accepted>],
     ) -> io::Result<Acceptor> {
@@ -153,7 +156,7 @@ impl Acceptor {
             admission: services.admission.clone(),
             quotas: services.quotas.clone(),
             lines: services.lines.clone(),
-            gate: services.config.ways().gate.clone(),
+            gate: services.config.outbound().gate.clone(),
             threads: threads.to_vec(),
         };
         let hold = services.life.pause().hold();
@@ -186,7 +189,7 @@ impl Acceptor {
 /// The accept loop of a listener: applies the connection limits and hands connections to the network threads.
 #[derive(Clone)]
 struct AcceptLoop {
-    admission: Arc<Admission>,
+    admission: Arc<ConnectionQuotas>,
     quotas: Arc<ClientQuotas>,
     lines: Arc<LineBudget>,
     gate: Gate,
@@ -223,8 +226,8 @@ impl AcceptLoop {
     }
 
     /// Accepts until the network threads are gone.
-    async fn accept(self, from: Accepting) -> io::Result<()> {
-        let Accepting { listener_name, listener, security, socket } = from;
+    async fn accept(self, from: BoundListener) -> io::Result<()> {
+        let BoundListener { listener_name, listener, security, socket } = from;
         // Tokio's listener would register every accepted socket with this thread's reactor until it is handed
         // over.
         #[expect(

@@ -27,7 +27,7 @@ use crate::coordinator::MemberConnection;
 use crate::fetch::{self, FetchSessionCache};
 use crate::network::connection::Connection;
 use crate::quota::channel::Channel;
-use crate::quota::connections::{Admission, Permit};
+use crate::quota::connections::{ConnectionQuotas, Permit};
 use crate::request::RequestContext;
 use crate::request::thread::{Limits, NetThread};
 use crate::security::ListenerSecurity;
@@ -101,7 +101,7 @@ pub(crate) struct Handle {
 /// Starts network thread `index`. It ends when every sender of [`Handle::accepted`] is gone, closing its
 /// connections.
 pub(crate) fn start(index: usize, services: Arc<Services>, limits: Limits) -> io::Result<Handle> {
-    let (admission, gate) = (services.admission.clone(), services.config.ways().gate.clone());
+    let (admission, gate) = (services.admission.clone(), services.config.outbound().gate.clone());
     let hold = services.life.pause().hold();
     let (accepted, mut incoming) = mpsc::unbounded_channel::<Accepted>();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build()?;
@@ -213,7 +213,7 @@ async fn sweep_idle(connections: Weak<Connections>) {
 }
 
 /// Closes connections in excess of `max.connections`, least recently used first.
-async fn close_surplus(connections: Weak<Connections>, admission: Arc<Admission>) {
+async fn close_surplus(connections: Weak<Connections>, admission: Arc<ConnectionQuotas>) {
     loop {
         let surplus = admission.surplus();
         if let Some(connections) = connections.upgrade() {

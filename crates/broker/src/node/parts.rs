@@ -19,10 +19,10 @@ use crate::metadata::cache::MetadataCache;
 use crate::metadata_publisher::{BrokerMetadataPublisher, Coordinators, LocalLogs};
 use crate::metrics::Requests;
 use crate::metrics::line_budget::LineBudget;
-use crate::network::listen::Accepting;
+use crate::network::listen::BoundListener;
 use crate::partition::ReplicaManager;
 use crate::quota::ClientQuotas;
-use crate::quota::connections::{self, Admission};
+use crate::quota::connections::{self, ConnectionQuotas};
 use crate::security::authorizer::Authorization;
 use crate::security::tokens::DelegationTokens;
 use crate::services::Services;
@@ -43,7 +43,7 @@ pub(super) fn services(
     ways: OutboundSecurity,
     life: Lifecycle,
     dirs: &Dirs,
-    sockets: &[Accepting],
+    sockets: &[BoundListener],
 ) -> Result<Services, StartError> {
     let (life, metadata) = (Arc::new(life), Arc::<MetadataCache>::default());
     let disk = DiskPool::start(DISK_THREADS, &life).map_err(StartError::Thread)?;
@@ -75,7 +75,7 @@ pub(super) fn services(
         movers: Arc::default(),
         cleaners: Arc::default(),
         volumes: Arc::new(volumes),
-        admission: Admission::new(connections::Limits::of(file, file)),
+        admission: ConnectionQuotas::new(connections::Limits::of(file, file)),
         quotas: Arc::new(ClientQuotas::new(file)),
         authorization: Authorization::of(file)?,
         tokens: DelegationTokens::of(file),
@@ -139,7 +139,7 @@ pub(super) fn run_broker(services: &Arc<Services>) {
         lines: services.lines.clone(),
     };
     supervise::spawn(life, "dead-letter writer", queues.run(services.share.clone()));
-    let cleaning = share::delete_unneeded(share_coordinator.clone(), replicas.clone());
+    let cleaning = share::prune_state_topic(share_coordinator.clone(), replicas.clone());
     supervise::spawn(life, "share state cleaner", cleaning);
     supervise::spawn(life, "inter-broker channel", inter_broker.clone().run());
     supervise::spawn(life, "marker writer", markers.run());

@@ -7,13 +7,13 @@ use ottla_metadata::Image;
 use ottla_metadata::image::{Endpoint, Partition};
 
 use super::metrics::MAX_PARTITIONS;
-use crate::metrics::{Family, Tell, bool_gauge, gauge};
+use crate::metrics::{Family, MetricSink, bool_gauge, gauge};
 use crate::services::Services;
 
 impl Services {
     /// Reports the cluster's brokers, topics and partitions. Above [`MAX_PARTITIONS`], reports only the
     /// partitions that this node leads.
-    pub(super) fn report_cluster(&self, image: &Image, sink: &mut Tell<'_>) {
+    pub(super) fn report_cluster(&self, image: &Image, sink: &mut MetricSink<'_>) {
         const BROKERS: Family = gauge("kafka_brokers", "Number of Brokers in the Kafka Cluster.");
         const INFO: Family = gauge("kafka_broker_info", "Information about the Kafka Broker.");
         const PARTITIONS: Family = gauge("kafka_topic_partitions", "Number of partitions for this Topic");
@@ -37,7 +37,7 @@ impl Services {
     }
 }
 
-fn report_partitions(image: &Image, is_reported: impl Fn(&Partition) -> bool, sink: &mut Tell<'_>) {
+fn report_partitions(image: &Image, is_reported: impl Fn(&Partition) -> bool, sink: &mut MetricSink<'_>) {
     type Read = fn(&Partition) -> Option<f64>;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_topic_partition_leader", "Leader Broker ID of this Topic/Partition"), |partition| {

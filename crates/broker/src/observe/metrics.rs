@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_metadata::Image;
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Count, Family, Tell, TopicTraffic, bool_gauge, counter, gauge};
+use crate::metrics::{Count, Family, MetricSink, TopicTraffic, bool_gauge, counter, gauge};
 use crate::partition::{LeaderMetrics, Partition, PartitionMetrics};
 use crate::services::Services;
 
@@ -22,10 +22,10 @@ pub(super) const MAX_PARTITIONS: usize = 10_000;
 
 impl Services {
     /// Reports every metric of this node. The samples of a family are consecutive.
-    pub(crate) fn measure(&self, sink: &mut Tell<'_>) {
+    pub(crate) fn measure(&self, sink: &mut MetricSink<'_>) {
         let image = self.metadata.image();
         self.report_node(sink);
-        self.quotas.tell(sink);
+        self.quotas.report(sink);
         if self.config.file().roles.broker {
             self.telemetry.tell(wall_ms(), sink);
             self.report_broker(sink);
@@ -38,7 +38,7 @@ impl Services {
         self.report_cluster(&image, sink);
     }
 
-    fn report_node(&self, sink: &mut Tell<'_>) {
+    fn report_node(&self, sink: &mut MetricSink<'_>) {
         const PHASE: Family = gauge(
             "kafka_server_kafkaserver_brokerstate",
             "State of the node: 1 starting, 2 recovering, 3 running, 6 and 7 stopping.",
@@ -98,13 +98,13 @@ impl Services {
         }
     }
 
-    fn report_broker(&self, sink: &mut Tell<'_>) {
+    fn report_broker(&self, sink: &mut MetricSink<'_>) {
         let mut held: Vec<(Arc<Partition>, PartitionMetrics)> = self
             .replicas
             .partitions()
             .all()
             .into_iter()
-            .filter_map(|partition| partition.figures().map(|figures| (partition, figures)))
+            .filter_map(|partition| partition.metrics().map(|figures| (partition, figures)))
             .collect();
         held.sort_by(|(a, _), (b, _)| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
         report_traffic(&held, sink);
@@ -135,7 +135,7 @@ impl Services {
 
     /// Reports the controller metrics. As in Kafka, every controller reports them, and
     /// `activecontrollercount` sums to one.
-    fn report_controller(&self, image: &Image, sink: &mut Tell<'_>) {
+    fn report_controller(&self, image: &Image, sink: &mut MetricSink<'_>) {
         let is_active = self.controller.get().is_some_and(|host| host.is_active());
         let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
         let (mut offline, mut imbalanced) = (0_usize, 0_usize);
@@ -170,7 +170,7 @@ impl Services {
         sink(&IMBALANCED, &[], imbalanced as f64);
     }
 
-    fn report_quorum(&self, image: &Image, sink: &mut Tell<'_>) {
+    fn report_quorum(&self, image: &Image, sink: &mut MetricSink<'_>) {
         const STATE: Family = gauge(
             "kafka_server_raftmetrics_current_state",
             "1 for the state that this node has in the metadata quorum.",
@@ -205,7 +205,7 @@ impl Services {
 type LocalPartitions = [(Arc<Partition>, PartitionMetrics)];
 
 /// Reports the per-topic traffic counters (Kafka's `BrokerTopicMetrics`).
-fn report_traffic(held: &LocalPartitions, sink: &mut Tell<'_>) {
+fn report_traffic(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
     type Read = fn(&TopicTraffic) -> &Count;
     const FAMILIES: &[(Family, Read)] = &[
         (
@@ -277,7 +277,7 @@ fn report_traffic(held: &LocalPartitions, sink: &mut Tell<'_>) {
 }
 
 /// Reports the partition counts of Kafka's `ReplicaManager`.
-fn report_replicas(held: &LocalPartitions, sink: &mut Tell<'_>) {
+fn report_replicas(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
     const LEADERS: Family =
         gauge("kafka_server_replicamanager_leadercount", "Partitions that this node leads.");
     const PARTITIONS: Family =
@@ -303,7 +303,7 @@ fn report_replicas(held: &LocalPartitions, sink: &mut Tell<'_>) {
 }
 
 /// Reports the log metrics of every local replica.
-fn report_logs(held: &LocalPartitions, sink: &mut Tell<'_>) {
+fn report_logs(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
     type Read = fn(&PartitionMetrics) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_log_log_size", "Bytes of a partition's log."), |f| f.size_bytes as f64),
@@ -320,7 +320,7 @@ fn report_logs(held: &LocalPartitions, sink: &mut Tell<'_>) {
 }
 
 /// Reports the replication metrics of every partition that this node leads.
-fn report_leaders(held: &LocalPartitions, sink: &mut Tell<'_>) {
+fn report_leaders(held: &LocalPartitions, sink: &mut MetricSink<'_>) {
     type Read = fn(&PartitionMetrics, &LeaderMetrics) -> f64;
     const FAMILIES: &[(Family, Read)] = &[
         (gauge("kafka_cluster_partition_replicascount", "Replicas of a partition."), |_, led| {

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::ServerConfig;
 use crate::lifecycle::clock::wall_ms;
 use crate::security::issuer::Bearer;
 use crate::security::principal::java_address;
-use crate::security::{ListenerSecurity, Rules};
+use crate::security::{ListenerSecurity, SecurityConfig};
 use crate::services::Services;
 
 /// The most listeners that are tried for one authentication.
@@ -66,7 +66,7 @@ impl Services {
         let image = self.metadata.image();
         let (mut known, mut other) = (Vec::new(), None);
         for listener in self.secured_listeners() {
-            let rules = listener.now.load();
+            let rules = listener.current.load();
             let Some(sasl) = &rules.sasl else { continue };
             let sasl_listener = |mechanism: Mechanism| self.sasl_listener(listener, &rules, mechanism);
             for (mechanism, _) in &sasl.mechanisms {
@@ -89,7 +89,7 @@ impl Services {
     /// Returns the listeners that accept signed OAUTHBEARER tokens.
     pub(crate) fn token_listeners(&self) -> Vec<SaslListener> {
         let sasl_listeners = self.secured_listeners().filter_map(|listener| {
-            let rules = listener.now.load();
+            let rules = listener.current.load();
             signed(&rules).map(|_| self.sasl_listener(listener, &rules, Mechanism::OAuthBearer))
         });
         sasl_listeners.take(MAX_LISTENERS).collect()
@@ -97,14 +97,14 @@ impl Services {
 
     /// Verifies a signed token and returns its user.
     pub(crate) fn verify_token(&self, token: &str) -> Option<String> {
-        let holder = |rules: &Rules| Some(signed(rules)?.verify(token, wall_ms()).ok()?.user);
-        self.secured_listeners().find_map(|listener| holder(&listener.now.load()))
+        let holder = |rules: &SecurityConfig| Some(signed(rules)?.verify(token, wall_ms()).ok()?.user);
+        self.secured_listeners().find_map(|listener| holder(&listener.current.load()))
     }
 
     fn sasl_listener(
         &self,
         listener: &ListenerSecurity,
-        rules: &Rules,
+        rules: &SecurityConfig,
         mechanism: Mechanism,
     ) -> SaslListener {
         SaslListener {
@@ -144,13 +144,13 @@ impl Services {
 
     /// Returns the console's TLS configuration, from the first listener that has a certificate.
     pub(crate) fn console_tls_config(&self) -> Option<Arc<ServerConfig>> {
-        self.secured.iter().find_map(|listener| listener.now.load().for_people.clone())
+        self.secured.iter().find_map(|listener| listener.current.load().browser_tls.clone())
     }
 }
 
 /// Returns a listener's token verifier, unless it accepts unsecured tokens. Anyone can forge those, and the
 /// operations port may be more exposed than the listener.
-fn signed(rules: &Rules) -> Option<&Bearer> {
+fn signed(rules: &SecurityConfig) -> Option<&Bearer> {
     rules.sasl.as_ref()?.bearer.as_ref().filter(|bearer| matches!(bearer, Bearer::Signed(_)))
 }
 

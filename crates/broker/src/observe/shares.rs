@@ -5,11 +5,11 @@ use ottla_client::in_flight::Records;
 use ottla_metadata::Image;
 
 use super::metrics::MAX_PARTITIONS;
-use crate::metrics::{Family, Tell, gauge};
+use crate::metrics::{Family, MetricSink, gauge};
 use crate::services::Services;
-use crate::share::ShareFigures;
+use crate::share::SharePartitionStats;
 
-type Read = fn(&ShareFigures) -> f64;
+type Read = fn(&SharePartitionStats) -> f64;
 
 const FAMILIES: [(Family, Read); 4] = [
     (
@@ -42,14 +42,14 @@ const FAMILIES: [(Family, Read); 4] = [
     ),
 ];
 
-fn of_members(figures: &ShareFigures) -> Records {
+fn of_members(figures: &SharePartitionStats) -> Records {
     figures.held.iter().filter(|(member, _)| member.is_some()).map(|(_, records)| *records).sum()
 }
 
 impl Services {
     /// Reports the metrics of each share partition, or nothing if there are more than [`MAX_PARTITIONS`].
-    pub(super) fn report_shares(&self, image: &Image, sink: &mut Tell<'_>) {
-        let mut all = self.share.figures(None);
+    pub(super) fn report_shares(&self, image: &Image, sink: &mut MetricSink<'_>) {
+        let mut all = self.share.stats(None);
         if all.len() > MAX_PARTITIONS {
             return;
         }

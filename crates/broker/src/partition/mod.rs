@@ -180,7 +180,7 @@ impl Partition {
     }
 
     /// Returns the partition's metrics, or `None` once it is closed.
-    pub(crate) fn figures(&self) -> Option<PartitionMetrics> {
+    pub(crate) fn metrics(&self) -> Option<PartitionMetrics> {
         let state = self.state.lock();
         let log = state.replica.log()?;
         Some(PartitionMetrics {

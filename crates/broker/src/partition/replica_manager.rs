@@ -174,7 +174,7 @@ impl ReplicaManager {
     }
 
     /// Remembers the preferred log directory of a partition that is not on this node yet.
-    pub(crate) fn wish(&self, topic: &str, index: i32, dir: usize) {
+    pub(crate) fn set_preferred_dir(&self, topic: &str, index: i32, dir: usize) {
         let mut preferred_dirs = self.preferred_dirs.lock();
         if preferred_dirs.len() < MAX_PREFERRED_DIRS {
             preferred_dirs.insert((topic.to_owned(), index), dir);

@@ -51,7 +51,7 @@ impl AddressQuotas {
     }
 
     /// Loads the quotas from a metadata image. As in Kafka, host names are resolved at this point.
-    pub(super) fn take(&self, image: &Image) {
+    pub(super) fn apply_image(&self, image: &Image) {
         let (mut of, mut default) = (HashMap::new(), None);
         for (entity, values) in image.quotas.iter() {
             let (Some(name), Some(&limit)) = (entity.0.get("ip"), values.get(KEY)) else { continue };
@@ -142,7 +142,7 @@ mod tests {
         let mut image = Image::default();
         let entity = QuotaEntity([("ip".to_owned(), Some("10.0.0.1".to_owned()))].into());
         image.quotas.insert(entity, Arc::new([(KEY.to_owned(), 5.0)].into()));
-        quotas.take(&image);
+        quotas.apply_image(&image);
         let came = |ip: IpAddr| {
             (0..20_000).step_by(10).filter(|now| quotas.throttle_time(ip, *now).is_none()).count()
         };

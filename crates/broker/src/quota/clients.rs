@@ -170,8 +170,8 @@ impl ClientQuotas {
     }
 
     /// Loads the quotas from a metadata image and keeps the recorded usage.
-    pub(crate) fn take(&self, image: &Image) {
-        self.addresses.take(image);
+    pub(crate) fn apply_image(&self, image: &Image) {
+        self.addresses.apply_image(image);
         let limits = ClientLimits::of(image);
         let is_empty = limits.is_empty();
         self.limits.store(Arc::new(limits));
@@ -263,7 +263,7 @@ mod tests {
         let mut image = Image::default();
         let entity = entity.iter().map(|(kind, name)| ((*kind).to_owned(), name.map(str::to_owned)));
         image.quotas.insert(QuotaEntity(entity.collect()), Arc::new([(key.to_owned(), limit)].into()));
-        quotas.take(&image);
+        quotas.apply_image(&image);
         assert_ne!(quotas.generation(), 0);
         Arc::new(quotas)
     }
@@ -282,7 +282,7 @@ mod tests {
             assert_eq!(spend(&pairs, user, client, 10_000.0), Some(0.0));
         }
         assert_eq!(spend(&pairs, "eve", "a", 10_000.0), Some(10_000.0));
-        pairs.take(&Image::default());
+        pairs.apply_image(&Image::default());
         assert_eq!((pairs.generation(), spend(&pairs, "eve", "a", 1.0)), (0, None));
     }
 

@@ -110,7 +110,7 @@ fn count_of(value: i32) -> usize {
 
 /// Counts the open connections and enforces the limits.
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct ConnectionQuotas {
     state: Mutex<State>,
     /// Notified when a slot is freed or the limits change.
     freed: Notify,
@@ -156,7 +156,7 @@ impl RateLimiter {
 
 /// The slot of one open connection, released on drop.
 pub(crate) struct Permit {
-    of: Arc<Admission>,
+    of: Arc<ConnectionQuotas>,
     source: Source,
     listener: Arc<str>,
     closing: Cell<bool>,
@@ -219,8 +219,8 @@ impl State {
     }
 }
 
-impl Admission {
-    pub(crate) fn new(limits: Limits) -> Arc<Admission> {
+impl ConnectionQuotas {
+    pub(crate) fn new(limits: Limits) -> Arc<ConnectionQuotas> {
         let state = State {
             limits,
             all: 0,
@@ -230,7 +230,7 @@ impl Admission {
             pace: RateLimiter::default(),
             pace_of_listener: HashMap::new(),
         };
-        Arc::new(Admission {
+        Arc::new(ConnectionQuotas {
             state: Mutex::new(state),
             freed: Notify::new(),
             surplus: Notify::new(),
@@ -325,7 +325,7 @@ mod tests {
         }
     }
 
-    fn has_free_slot(admission: &Admission, listener: &str) -> bool {
+    fn has_free_slot(admission: &ConnectionQuotas, listener: &str) -> bool {
         admission.state.lock().has_free_slot(listener)
     }
 
@@ -356,8 +356,10 @@ mod tests {
     fn per_ip_slots_are_limited_and_released() {
         let one: IpAddr = "10.0.0.1".parse().unwrap();
         let two: IpAddr = "10.0.0.2".parse().unwrap();
-        let admission =
-            Admission::new(Limits { per_ip: PerIp { max: 2, of: HashMap::from([(two, 1)]) }, ..limits(9) });
+        let admission = ConnectionQuotas::new(Limits {
+            per_ip: PerIp { max: 2, of: HashMap::from([(two, 1)]) },
+            ..limits(9)
+        });
         let client: Arc<str> = "CLIENT".into();
         let (first, _second) =
             (admission.admit(&client, one).unwrap(), admission.admit(&client, one).unwrap());
@@ -372,7 +374,7 @@ mod tests {
     fn clients_cannot_use_up_broker_and_controller_slots() {
         let ip: IpAddr = "10.0.0.1".parse().unwrap();
         let [client, broker, controller] = ["CLIENT", "BROKER", "CONTROLLER"].map(Arc::<str>::from);
-        let admission = Admission::new(Limits {
+        let admission = ConnectionQuotas::new(Limits {
             protected: Some(broker.clone()),
             controller_listeners: HashSet::from([controller.clone()]),
             ..limits(9)
@@ -388,7 +390,7 @@ mod tests {
     #[test]
     fn listeners_share_slots_except_the_protected_one() {
         let (client, broker): (Arc<str>, Arc<str>) = ("CLIENT".into(), "BROKER".into());
-        let admission = Admission::new(Limits {
+        let admission = ConnectionQuotas::new(Limits {
             of_listener: HashMap::from([(broker.clone(), (2, i32::MAX))]),
             protected: Some(broker.clone()),
             ..limits(2)
@@ -410,7 +412,7 @@ mod tests {
     fn only_excess_unprotected_connections_are_closed() {
         let (client, broker): (Arc<str>, Arc<str>) = ("CLIENT".into(), "BROKER".into());
         let protected = Some(broker.clone());
-        let admission = Admission::new(Limits { protected: protected.clone(), ..limits(9) });
+        let admission = ConnectionQuotas::new(Limits { protected: protected.clone(), ..limits(9) });
         let address = |n: u8| IpAddr::from([10, 0, 0, n]);
         let own = admission.admit(&broker, address(9)).unwrap();
         let mut held: Vec<Permit> = (1..=4).map(|n| admission.admit(&client, address(n)).unwrap()).collect();
@@ -429,7 +431,7 @@ mod tests {
     #[tokio::test(flavor = "current_thread")]
     async fn full_node_accepts_when_a_slot_is_freed() {
         let client: Arc<str> = "CLIENT".into();
-        let admission = Admission::new(limits(1));
+        let admission = ConnectionQuotas::new(limits(1));
         let held = admission.admit(&client, IpAddr::from([10, 0, 0, 1])).unwrap();
         let waiting = tokio::spawn({
             let (admission, client) = (admission.clone(), client.clone());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::rate::{Mean, Rate, Windows};
-use crate::metrics::{Family, Tell, counter, gauge};
+use crate::metrics::{Family, MetricSink, counter, gauge};
 
 /// The connection metrics of all listeners.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl ListenerMetrics {
     }
 
     /// Reports the metrics, grouped by family.
-    pub(super) fn tell(&self, now_ms: i64, tell: &mut Tell<'_>) {
+    pub(super) fn report(&self, now_ms: i64, tell: &mut MetricSink<'_>) {
         type Read = fn(&mut ListenerStats, Windows, i64) -> f64;
         const FAMILIES: [(Family, Read); 5] = [
             (
@@ -129,7 +129,7 @@ mod tests {
             .into_iter()
             .for_each(|is_success| listener_metrics.authenticated(&login, is_success));
         let mut samples = BTreeMap::new();
-        listener_metrics.tell(10_000, &mut |family, labels, value| {
+        listener_metrics.report(10_000, &mut |family, labels, value| {
             let name = family.name.rsplit("metrics_").next().unwrap_or_default();
             samples.insert((name, labels[0].1.to_owned()), value);
         });

@@ -2,12 +2,12 @@
 
 use super::clients::{ClientQuotas, QuotaEntity};
 use super::limits::QuotaType;
-use crate::metrics::{Family, Tell, gauge};
+use crate::metrics::{Family, MetricSink, gauge};
 
 impl ClientQuotas {
     /// Reports the listeners' connection metrics and the usage of every client that has a quota.
-    pub(crate) fn tell(&self, tell: &mut Tell<'_>) {
-        self.listener_metrics.tell(self.now_ms(), tell);
+    pub(crate) fn report(&self, tell: &mut MetricSink<'_>) {
+        self.listener_metrics.report(self.now_ms(), tell);
         use QuotaType::{ControllerMutation, Fetch, Produce, Request};
         const FAMILIES: [(Family, &[QuotaType], usize); 5] = [
             (

@@ -197,7 +197,7 @@ impl<'a> Call<'a> {
         let services = self.services();
         if services.config.file().early_expulsion {
             let partition = services.group_partition(group);
-            self.context.members.hears(&services.groups, partition, group, member);
+            self.context.members.record_member(&services.groups, partition, group, member);
         }
     }
 

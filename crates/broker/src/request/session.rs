@@ -12,7 +12,7 @@ use ottla_security::sasl::{Identity, Mechanism, Token, Users};
 use tracing::info;
 use uuid::Uuid;
 
-use crate::metrics::line_budget::tame;
+use crate::metrics::line_budget::sanitize;
 use crate::reply::{CloseReason, Outcome, Reply};
 use crate::request::{Call, RequestContext};
 use crate::security::tokens::DelegationTokens;
@@ -91,7 +91,7 @@ impl Session {
         if !awaits_token {
             return self.reauthenticate(call).map(Some);
         }
-        let (kept, rules) = (call.to_owned_call(), self.listener.now.load_full());
+        let (kept, rules) = (call.to_owned_call(), self.listener.current.load_full());
         Ok(Some(Outcome::Exclusive(Box::pin(async move {
             let call = kept.call();
             if let Some(bearer) = rules.bearer() {
@@ -108,7 +108,7 @@ impl Session {
     /// Passes a request to the re-authentication that is in progress.
     fn reauthenticate(&self, call: &Call<'_>) -> Result<Outcome, CloseReason> {
         let (mut again, rules, now_ms) =
-            (self.again.borrow_mut(), self.listener.now.load_full(), call.now_ms());
+            (self.again.borrow_mut(), self.listener.current.load_full(), call.now_ms());
         let (Some(login), Some(sasl)) = (&mut *again, &rules.sasl) else { return Err(UNEXPECTED) };
         let reply = |bytes| Reply { bytes, inserts: Vec::new(), last: false };
         match sasl_step(login, call.frame(), (call.services(), now_ms), sasl, call.context) {
@@ -137,7 +137,7 @@ pub(crate) fn log_auth_failure((services, now_ms): (&Services, i64), peer: &Requ
     services.quotas.listener_metrics.authenticated(name, false);
     if let Some(suppressed) = services.lines.spend(now_ms) {
         let again = if peer.session.is_some() { "re-" } else { "" };
-        let (host, port, why) = (peer.address.ip().to_canonical(), peer.address.port(), tame(why));
+        let (host, port, why) = (peer.address.ip().to_canonical(), peer.address.port(), sanitize(why));
         info!(
             "[SocketServer listenerName={name}] Failed {again}authentication with /{host} (port {port}) ({why}){suppressed}"
         );

@@ -12,7 +12,7 @@ use ottla_security::authorizer::{Acls, Audit, Authorizer, STANDARD_AUTHORIZER};
 use tracing::{Level, debug, enabled, info, warn};
 
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::line_budget::{LineBudget, tame};
+use crate::metrics::line_budget::{LineBudget, sanitize};
 use crate::start_error::StartError;
 
 /// The name of Kafka's authorization audit logger.
@@ -66,7 +66,7 @@ impl Authorization {
         let everyone = settings.raw("allow.everyone.if.no.acl.found").unwrap_or_default();
         let lines = LineBudget::new(DENIAL_LOG_LIMIT.0, DENIAL_LOG_LIMIT.1);
         // Not rate-limited: an operator who enables debug logging wants every line.
-        let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", tame(&line.to_string())));
+        let allowed: Audit = Box::new(|line| debug!(target: LOGGER, "{}", sanitize(&line.to_string())));
         let authorizer = Authorizer {
             super_users,
             allows_without_entries: everyone.trim().eq_ignore_ascii_case("true"),
@@ -113,7 +113,7 @@ impl Authorization {
 /// because clients choose the names in it.
 fn audited(lines: &LineBudget, now_ms: i64, denial: fmt::Arguments<'_>) -> Option<String> {
     let suppressed = lines.spend(now_ms)?;
-    Some(format!("{}{suppressed}", tame(&denial.to_string())))
+    Some(format!("{}{suppressed}", sanitize(&denial.to_string())))
 }
 
 #[cfg(test)]

@@ -112,12 +112,12 @@ mod tests {
     #[test]
     fn a_broken_renewal_keeps_the_previous_store() {
         let listener = open(&node("leaf", "leaf", "IN")).unwrap();
-        let before = listener.now.load_full();
+        let before = listener.current.load_full();
         for broken in [node("rsa-ca", "rsa-leaf", "IN"), node("server-only", "server-only", "IN")] {
             assert!(listener.check(&broken).is_err() && !listener.renew(&broken));
-            assert!(Arc::ptr_eq(&before, &listener.now.load_full()));
+            assert!(Arc::ptr_eq(&before, &listener.current.load_full()));
         }
         assert!(listener.renew(&node("rsa-leaf", "rsa-leaf", "IN")));
-        assert!(!Arc::ptr_eq(&before, &listener.now.load_full()));
+        assert!(!Arc::ptr_eq(&before, &listener.current.load_full()));
     }
 }

@@ -31,11 +31,11 @@ use issuer::Bearer;
 /// rotation) without affecting established connections.
 pub(crate) struct ListenerSecurity {
     pub(crate) listener: Listener,
-    pub(crate) now: ArcSwap<Rules>,
+    pub(crate) current: ArcSwap<SecurityConfig>,
 }
 
 /// A snapshot of a listener's TLS and SASL configuration.
-pub(crate) struct Rules {
+pub(crate) struct SecurityConfig {
     pub(crate) tls: Option<tls::Server>,
     /// `ssl.principal.mapping.rules`: maps a certificate's distinguished name to a user name.
     pub(crate) mapping: PrincipalMapping,
@@ -43,7 +43,7 @@ pub(crate) struct Rules {
     /// The settings that an in-process client needs to connect, except for SASL credentials.
     pub(crate) client: Vec<(String, String)>,
     /// A TLS configuration for browsers, with the same certificate and no client authentication.
-    pub(crate) for_people: Option<Arc<ServerConfig>>,
+    pub(crate) browser_tls: Option<Arc<ServerConfig>>,
 }
 
 /// The SASL configuration of a listener.
@@ -119,7 +119,7 @@ pub(crate) fn renewed(
 }
 
 /// Returns the principal of this node's certificate on the listener, or `User:ANONYMOUS` if there is none.
-pub(crate) fn own_certificate(
+pub(crate) fn certificate_principal(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
 ) -> Result<Principal, StartError> {
@@ -177,7 +177,7 @@ impl ListenerSecurity {
         if listener.protocol == SecurityProtocol::Plaintext {
             return Ok(None);
         }
-        let rules = Rules::of(config, listener)?.started(None)?;
+        let rules = SecurityConfig::of(config, listener)?.started(None)?;
         ListenerConfig::of(config, listener).check_stores()?;
         if matches!(rules.sasl, Some(Sasl { bearer: Some(Bearer::Unsigned(_)), .. })) {
             warn!(
@@ -185,8 +185,8 @@ impl ListenerSecurity {
                 listener.name
             );
         }
-        let now = ArcSwap::from_pointee(rules);
-        Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), now })))
+        let current = ArcSwap::from_pointee(rules);
+        Ok(Some(Arc::new(ListenerSecurity { listener: listener.clone(), current })))
     }
 
     /// Validates `config` as a replacement for the listener's configuration, without applying it.
@@ -194,15 +194,16 @@ impl ListenerSecurity {
         self.replacement(config).map(drop)
     }
 
-    fn replacement(&self, config: &NodeConfig) -> Result<Rules, StartError> {
+    fn replacement(&self, config: &NodeConfig) -> Result<SecurityConfig, StartError> {
         ListenerConfig::of(config, &self.listener).check_replacement()?;
-        Rules::of(config, &self.listener)
+        SecurityConfig::of(config, &self.listener)
     }
 
     /// Reloads its key stores and other settings for new connections. Returns whether they were accepted.
     pub(crate) fn renew(&self, config: &NodeConfig) -> bool {
-        let renewed = self.replacement(config).and_then(|rules| rules.started(Some(&self.now.load_full())));
-        let stored = renewed.map(|rules| self.now.store(Arc::new(rules)));
+        let renewed =
+            self.replacement(config).and_then(|rules| rules.started(Some(&self.current.load_full())));
+        let stored = renewed.map(|rules| self.current.store(Arc::new(rules)));
         if let Err(error) = &stored {
             warn!("failed to reload the security configuration: {error}; using the same one as before");
         }
@@ -210,28 +211,28 @@ impl ListenerSecurity {
     }
 }
 
-impl Rules {
+impl SecurityConfig {
     /// The verifier of OAUTHBEARER tokens, if that mechanism is enabled.
     pub(crate) fn bearer(&self) -> Option<&Bearer> {
         self.sasl.as_ref()?.bearer.as_ref()
     }
 
     /// Starts refreshing the token issuer's keys. Those that `previous` has cached stay valid.
-    fn started(mut self, previous: Option<&Rules>) -> Result<Rules, StartError> {
+    fn started(mut self, previous: Option<&SecurityConfig>) -> Result<SecurityConfig, StartError> {
         if let Some(bearer) = self.sasl.as_mut().and_then(|sasl| sasl.bearer.as_mut()) {
-            bearer.start(previous.and_then(Rules::bearer)).map_err(StartError::Thread)?;
+            bearer.start(previous.and_then(SecurityConfig::bearer)).map_err(StartError::Thread)?;
         }
         Ok(self)
     }
 
-    fn of(config: &NodeConfig, listener: &Listener) -> Result<Rules, StartError> {
+    fn of(config: &NodeConfig, listener: &Listener) -> Result<SecurityConfig, StartError> {
         let keys = ListenerConfig::of(config, listener);
         let mapping = keys.mapping()?;
         let tls = if listener.protocol.uses_tls() { Some(keys.tls()?) } else { None };
         let sasl = if listener.protocol.uses_sasl() { Some(keys.sasl()?) } else { None };
-        let for_people = tls.as_ref().map(|_| tls::server(&|key| keys.text(key), ClientAuth::None));
-        let for_people = for_people.transpose().map_err(|error| keys.invalid(error.key, error.why))?;
-        Ok(Rules { tls, mapping, sasl, client: keys.client()?, for_people })
+        let browser_tls = tls.as_ref().map(|_| tls::server(&|key| keys.text(key), ClientAuth::None));
+        let browser_tls = browser_tls.transpose().map_err(|error| keys.invalid(error.key, error.why))?;
+        Ok(SecurityConfig { tls, mapping, sasl, client: keys.client()?, browser_tls })
     }
 }
 

@@ -5,7 +5,7 @@ use super::*;
 const PLAIN: &str = "listener.name.ext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
                      required user_bob=\"b\";\n";
 
-fn security(protocol: &str, lines: &str) -> Result<Option<Arc<Rules>>, String> {
+fn security(protocol: &str, lines: &str) -> Result<Option<Arc<SecurityConfig>>, String> {
     let stores = format!("{}/../security/tests/stores", env!("CARGO_MANIFEST_DIR"));
     let text = format!(
         "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:9093\nlog.dirs=/none\n\
@@ -16,7 +16,7 @@ fn security(protocol: &str, lines: &str) -> Result<Option<Arc<Rules>>, String> {
     let config = NodeConfig::load("test", text.as_bytes(), &[]).expect("a valid file").config;
     let listener = config.listeners.bound.iter().find(|listener| listener.name == "EXT").unwrap();
     let security = ListenerSecurity::of(&config, listener).map_err(|error| error.to_string())?;
-    Ok(security.map(|security| security.now.load_full()))
+    Ok(security.map(|security| security.current.load_full()))
 }
 
 #[test]

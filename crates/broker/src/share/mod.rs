@@ -23,8 +23,8 @@ pub(crate) use dead_letters::DeadLetterQueues;
 pub(crate) use delayed_share_fetch::{DelayedShareFetch, ShareFetchParams};
 pub(crate) use persister::Persister;
 pub(crate) use response::leader_of;
-pub(crate) use share_coordinator::{ShareCoordinator, delete_unneeded};
-pub(crate) use share_partition::ShareFigures;
+pub(crate) use share_coordinator::{ShareCoordinator, prune_state_topic};
+pub(crate) use share_partition::SharePartitionStats;
 pub(crate) use share_partition_manager::{PartitionAcks, SharePartitionManager};
 
 use ottla_metadata::Image;

@@ -38,7 +38,7 @@ impl ShareCoordinator {
 }
 
 /// Prunes redundant records from `__share_group_state` until the node stops.
-pub(crate) async fn delete_unneeded(coordinator: Arc<ShareCoordinator>, replicas: Arc<ReplicaManager>) {
+pub(crate) async fn prune_state_topic(coordinator: Arc<ShareCoordinator>, replicas: Arc<ReplicaManager>) {
     let Some(mut errands) = coordinator.errands() else { return };
     while let Some((index, Errand::Prune(offset))) = errands.recv().await {
         let Ok(partition) = replicas.by_name(topic_names::SHARE, index) else { continue };

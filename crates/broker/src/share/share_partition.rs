@@ -30,7 +30,7 @@ pub(super) struct AcquiredSlice {
 
 /// A snapshot of a group's progress in a partition.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ShareFigures {
+pub(crate) struct SharePartitionStats {
     /// The share-partition start offset: the first record that the group has not finished.
     pub(crate) start_offset: i64,
     /// The in-flight records per member. The key `None` holds those awaiting redelivery.
@@ -97,10 +97,11 @@ impl LedSharePartition {
 
     /// Returns the group's progress, or `None` until the state is loaded. `lock_ms` is the acquisition lock
     /// duration.
-    pub(super) fn figures(&self, now_ms: i64, lock_ms: i64) -> Option<ShareFigures> {
+    pub(super) fn stats(&self, now_ms: i64, lock_ms: i64) -> Option<SharePartitionStats> {
         let led = self.led.lock();
         let machine = led.machine()?;
-        let mut figures = ShareFigures { start_offset: machine.start_offset(), ..ShareFigures::default() };
+        let mut stats =
+            SharePartitionStats { start_offset: machine.start_offset(), ..SharePartitionStats::default() };
         for InFlight { first, last, delivery_count, holder } in machine.in_flight() {
             let (member, until_ms) = holder.unzip();
             let records = Records {
@@ -108,10 +109,10 @@ impl LedSharePartition {
                 oldest_ms: until_ms.map_or(0, |until_ms| (now_ms - (until_ms - lock_ms)).max(0)),
                 most_deliveries: delivery_count,
             };
-            let held = figures.held.entry(member).or_default();
+            let held = stats.held.entry(member).or_default();
             *held = [*held, records].into_iter().sum();
         }
-        Some(figures)
+        Some(stats)
     }
 
     /// Returns the error that stopped the share partition, if any.

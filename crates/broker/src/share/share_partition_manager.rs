@@ -22,7 +22,7 @@ use super::connection::ShareConnection;
 use super::group_config::{ShareGroupConfig, ShareGroupConfigs};
 use super::persister::Persister;
 use super::reset;
-use super::share_partition::{AckResult, DeadLetterEntry, LedSharePartition, ShareFigures};
+use super::share_partition::{AckResult, DeadLetterEntry, LedSharePartition, SharePartitionStats};
 use crate::partition::ReplicaManager;
 
 /// A state write in progress.
@@ -140,17 +140,17 @@ impl SharePartitionManager {
     }
 
     /// Returns the progress of one group, or of all groups, in the partitions that this node leads.
-    pub(crate) fn figures(&self, group_id: Option<&str>) -> Vec<(SharePartitionKey, ShareFigures)> {
+    pub(crate) fn stats(&self, group_id: Option<&str>) -> Vec<(SharePartitionKey, SharePartitionStats)> {
         let all = match group_id {
             Some(group_id) => self.of_group(group_id),
             None => self.led.read().values().cloned().collect(),
         };
         let now_ms = self.now_ms();
-        let figures = all.iter().filter_map(|share| {
+        let stats = all.iter().filter_map(|share| {
             let lock_ms = self.config(&share.key.group_id).settings.lock_ms;
-            Some((share.key.clone(), share.figures(now_ms, lock_ms)?))
+            Some((share.key.clone(), share.stats(now_ms, lock_ms)?))
         });
-        figures.collect()
+        stats.collect()
     }
 
     fn of_group(&self, group_id: &str) -> Vec<Arc<LedSharePartition>> {

@@ -28,7 +28,7 @@ struct ClientInstance {
 
 impl TelemetryConnection {
     /// Records the client software from ApiVersions.
-    pub(crate) fn software_is(&self, name: &str, version: &str) {
+    pub(crate) fn set_software(&self, name: &str, version: &str) {
         *self.software.borrow_mut() = Some((name.to_owned(), version.to_owned()));
     }
 

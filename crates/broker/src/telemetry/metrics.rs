@@ -4,7 +4,7 @@
 use super::client_metrics_manager::PushingClient;
 use super::last_values::Series;
 use super::{ClientTelemetry, Counts};
-use crate::metrics::{Family, Tell, counter, gauge};
+use crate::metrics::{Family, MetricSink, counter, gauge};
 
 /// The longest label value taken from a client's description. `client_id` is repeated in each of its series, and may have 32 KiB.
 const MAX_ATTRIBUTE_BYTES: usize = 256;
@@ -15,7 +15,7 @@ fn shortened(value: &str) -> &str {
 
 impl ClientTelemetry {
     /// Reports the push counters, the clients and their latest values.
-    pub(crate) fn tell(&self, now_ms: i64, sink: &mut Tell<'_>) {
+    pub(crate) fn tell(&self, now_ms: i64, sink: &mut MetricSink<'_>) {
         self.counts.tell(sink);
         let clients = self.manager.lock().seen();
         if clients.is_empty() {
@@ -64,7 +64,7 @@ fn report_series(
     client: &PushingClient,
     family: &Family,
     (series, value): (&Series, &f64),
-    sink: &mut Tell<'_>,
+    sink: &mut MetricSink<'_>,
 ) {
     let id = client.id_text();
     let mut labels = vec![
@@ -77,7 +77,7 @@ fn report_series(
 }
 
 impl Counts {
-    fn tell(&self, sink: &mut Tell<'_>) {
+    fn tell(&self, sink: &mut MetricSink<'_>) {
         const PUSHES: Family = counter("ottla_client_pushes_total", "Client metric pushes, by outcome.");
         const FORWARDED: Family = counter(
             "ottla_client_pushes_forwarded_total",

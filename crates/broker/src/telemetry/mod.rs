@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::metrics::Count;
-use crate::metrics::line_budget::{LineBudget, tame};
+use crate::metrics::line_budget::{LineBudget, sanitize};
 use client_metrics_manager::{ClientMetricsManager, PushingClient};
 use last_values::Budget;
 use otlp::Malformed;
@@ -155,7 +155,7 @@ impl ClientTelemetry {
         if let Err(why) = self.take(now_ms, &pushed, push) {
             self.counts.refused.add(1);
             if let Some(leave) = self.lines.spend(now_ms) {
-                let name = tame(pushed.client.client_id.as_deref().unwrap_or_default());
+                let name = sanitize(pushed.client.client_id.as_deref().unwrap_or_default());
                 info!(
                     "metrics of the client '{name}' at {} cannot be read: {why}{leave}",
                     pushed.client.address

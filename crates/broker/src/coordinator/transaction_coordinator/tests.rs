@@ -290,5 +290,10 @@ fn ids_lie_in_the_partitions_that_the_topic_has_whatever_is_configured() {
 #[test]
 fn repeated_lines_are_logged_once() {
     let host = TransactionCoordinator::new(Config::default());
-    assert!(host.is_news("a") && !host.is_news("a") && host.is_news("b") && host.is_news("a"));
+    assert!(
+        host.is_new_message("a")
+            && !host.is_new_message("a")
+            && host.is_new_message("b")
+            && host.is_new_message("a")
+    );
 }

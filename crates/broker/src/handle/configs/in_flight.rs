@@ -23,13 +23,13 @@ pub(super) fn config_entries(call: &Call<'_>, group: &str) -> Vec<DescribeConfig
     let (services, access) = (call.services(), call.access());
     let sees = |on: Resource<'_>| access.as_ref().is_none_or(|access| access.sees(Operation::Describe, on));
     let image = services.metadata.image();
-    let figures = if sees(Resource::Group(group)) { services.share.figures(Some(group)) } else { Vec::new() };
+    let stats = if sees(Resource::Group(group)) { services.share.stats(Some(group)) } else { Vec::new() };
     let mut values = vec![String::new()];
-    for (key, figures) in figures {
+    for (key, stats) in stats {
         let topic = image.topics.by_id(key.topic_id).filter(|topic| sees(Resource::Topic(&topic.name)));
         let Some(topic) = topic else { continue };
         let at = TopicPartition::new(topic.name.clone(), key.partition);
-        values.extend(figures.held.into_iter().map(|(member, records)| {
+        values.extend(stats.held.into_iter().map(|(member, records)| {
             Held { at: at.clone(), member: member.map(|member| member.to_string()), records }.to_string()
         }));
     }

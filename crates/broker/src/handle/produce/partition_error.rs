@@ -42,7 +42,7 @@ impl PartitionError {
         let mut log_start_offset = -1;
         if is_failure(&why) {
             partition.traffic().failed_produce_requests.add(1);
-            log_start_offset = partition.figures().map_or(-1, |figures| figures.log_start);
+            log_start_offset = partition.metrics().map_or(-1, |figures| figures.log_start);
         }
         PartitionError { why, log_start_offset }
     }

@@ -14,8 +14,8 @@ use ottla_protocol::messages::{
 use ottla_raft::message::{self, Leader};
 use ottla_raft::{Endpoints, Fault, HostPort, ReplicaKey, Response};
 
-pub(crate) use fetch::{fetch, fetched};
-pub(crate) use snapshot::{fetch_snapshot, fetched_snapshot};
+pub(crate) use fetch::{fetch, to_fetch_response};
+pub(crate) use snapshot::{fetch_snapshot, to_fetch_snapshot_response};
 
 use crate::metadata::topic_names::METADATA;
 
@@ -64,7 +64,7 @@ pub(crate) fn vote(request: VoteRequest) -> Option<message::VoteRequest> {
     })
 }
 
-pub(crate) fn voted(response: Option<Response>, version: i16) -> VoteResponse {
+pub(crate) fn to_vote_response(response: Option<Response>, version: i16) -> VoteResponse {
     let Some(Response::Vote(vote)) = response else {
         return VoteResponse { error_code: top_level(&response), ..Default::default() };
     };
@@ -102,7 +102,7 @@ pub(crate) fn begin_epoch(request: BeginQuorumEpochRequest) -> Option<message::B
     })
 }
 
-pub(crate) fn began(response: Option<Response>, version: i16) -> BeginQuorumEpochResponse {
+pub(crate) fn to_begin_epoch_response(response: Option<Response>, version: i16) -> BeginQuorumEpochResponse {
     let Some(Response::BeginQuorumEpoch(epoch)) = response else {
         return BeginQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };
@@ -145,7 +145,7 @@ pub(crate) fn end_epoch(request: EndQuorumEpochRequest, version: i16) -> Option<
     })
 }
 
-pub(crate) fn ended(response: Option<Response>, version: i16) -> EndQuorumEpochResponse {
+pub(crate) fn to_end_epoch_response(response: Option<Response>, version: i16) -> EndQuorumEpochResponse {
     let Some(Response::EndQuorumEpoch(epoch)) = response else {
         return EndQuorumEpochResponse { error_code: top_level(&response), ..Default::default() };
     };

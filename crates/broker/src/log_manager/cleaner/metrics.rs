@@ -2,11 +2,11 @@
 
 use super::LogCleaner;
 use crate::lifecycle::clock::wall_ms;
-use crate::metrics::{Family, Tell, gauge};
+use crate::metrics::{Family, MetricSink, gauge};
 use crate::partition::ReplicaManager;
 
 impl LogCleaner {
-    pub(crate) fn tell(&self, replicas: &ReplicaManager, sink: &mut Tell<'_>) {
+    pub(crate) fn tell(&self, replicas: &ReplicaManager, sink: &mut MetricSink<'_>) {
         const USED: Family = gauge(
             "kafka_log_logcleaner_max_buffer_utilization_percent",
             "Utilization of the dedupe buffer in the last compaction.",

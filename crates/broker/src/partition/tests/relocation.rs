@@ -164,7 +164,7 @@ fn moved_before_a_power_cut(offsets: [i64; 4], start: i64, seed: u64) -> (i64, i
     disk.power_on(seed);
     let dir = dirs::simulated(&disk);
     let opened = Partition::open(&dir, 0, &"t".into(), TOPIC, 0, config, 86_400_000, 0, &brokers(1));
-    let figures = opened.unwrap().figures().unwrap();
+    let figures = opened.unwrap().metrics().unwrap();
     (figures.log_start, figures.log_end)
 }
 

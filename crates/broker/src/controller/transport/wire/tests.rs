@@ -50,7 +50,7 @@ fn votes_go_round() {
             leader: leader_at(version >= 1),
             granted: true,
         });
-        let told = through(&handlers::voted(Some(answer.clone()), version), version);
+        let told = through(&handlers::to_vote_response(Some(answer.clone()), version), version);
         assert_eq!(voted(told), Some(answer), "version {version}");
     }
     let pre_vote = message::VoteRequest {
@@ -93,9 +93,15 @@ fn epochs_begin_and_end_on_both_sides() {
         assert_eq!(handlers::end_epoch(request, version).unwrap(), sent);
         let epoch = message::EpochResponse { error: Fault::FencedLeaderEpoch, leader: leader_at(whole) };
         let begun = Response::BeginQuorumEpoch(epoch.clone());
-        assert_eq!(began(through(&handlers::began(Some(begun.clone()), version), version)), Some(begun));
+        assert_eq!(
+            began(through(&handlers::to_begin_epoch_response(Some(begun.clone()), version), version)),
+            Some(begun)
+        );
         let over = Response::EndQuorumEpoch(epoch);
-        assert_eq!(ended(through(&handlers::ended(Some(over.clone()), version), version)), Some(over));
+        assert_eq!(
+            ended(through(&handlers::to_end_epoch_response(Some(over.clone()), version), version)),
+            Some(over)
+        );
     }
 }
 
@@ -132,7 +138,7 @@ fn fetches_go_round() {
             plain,
         ] {
             let answer = Response::Fetch(answer);
-            let told = through(&handlers::fetched(Some(answer.clone()), version), version);
+            let told = through(&handlers::to_fetch_response(Some(answer.clone()), version), version);
             assert_eq!(fetched(told), Some(answer), "version {version}");
         }
     }
@@ -159,7 +165,7 @@ fn snapshots_go_round() {
             position: 1000,
             bytes: Bytes::from(vec![9; 700]),
         });
-        let told = through(&handlers::fetched_snapshot(Some(answer.clone()), version), version);
+        let told = through(&handlers::to_fetch_snapshot_response(Some(answer.clone()), version), version);
         assert_eq!(fetched_snapshot(told), Some(answer));
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn fetch(request: FetchRequest, version: i16) -> Option<message::Fetc
     })
 }
 
-pub(crate) fn fetched(response: Option<Response>, version: i16) -> FetchResponse {
+pub(crate) fn to_fetch_response(response: Option<Response>, version: i16) -> FetchResponse {
     let Some(Response::Fetch(fetch)) = response else {
         return FetchResponse { error_code: top_level(&response), ..Default::default() };
     };

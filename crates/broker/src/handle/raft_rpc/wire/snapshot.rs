@@ -51,7 +51,7 @@ fn unknown_snapshots(request: FetchSnapshotRequest) -> FetchSnapshotResponse {
     FetchSnapshotResponse { topics: topics.collect(), ..Default::default() }
 }
 
-pub(crate) fn fetched_snapshot(response: Option<Response>, version: i16) -> FetchSnapshotResponse {
+pub(crate) fn to_fetch_snapshot_response(response: Option<Response>, version: i16) -> FetchSnapshotResponse {
     let Some(Response::FetchSnapshot(fetch)) = response else {
         return FetchSnapshotResponse { error_code: top_level(&response), ..Default::default() };
     };
