@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use ottla_protocol::error_code::ErrorCode;
-use ottla_records::coordinator::{AppendId, Found, LoadError, Moment, each_record, whole_batches};
+use ottla_records::coordinator::{AppendId, LoadError, LogItem, Moment, each_record, whole_batches};
 use ottla_records::ids::{NO_PRODUCER_ID, Offset};
 use ottla_records::{Decompressor, mutant};
 
@@ -124,10 +124,10 @@ impl<S: CoordinatorShard> ShardDriver<S> {
             let header = *batch.header();
             let producer_id = if header.is_transactional() { header.producer_id } else { NO_PRODUCER_ID };
             records += each_record(decompressor, batch, keyless_records, |found| match found {
-                Found::Record { offset, key, value } => {
+                LogItem::Record { offset, key, value } => {
                     shard.replay(LogRecord { offset, producer_id, key, value })
                 }
-                Found::EndTransaction { commit } => {
+                LogItem::EndTransaction { commit } => {
                     shard.replay_end_transaction_marker(header.producer_id, commit);
                     Ok(())
                 }

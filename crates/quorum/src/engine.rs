@@ -65,7 +65,7 @@ impl<L: Listener, T: Transport> Engine<L, T> {
             strangers: std::collections::BTreeSet::new(),
         }));
         // A snapshot can be retried later, so on a full disk it fails instead of blocking.
-        let disk = config.log_dir.impatient().disk().clone();
+        let disk = config.log_dir.failing_when_full().disk().clone();
         let partials = PartialFileNames::default();
         let handle = Handle { commands, status: status.clone(), directory, partials: partials.clone(), disk };
         let transport = transport(handle.clone());

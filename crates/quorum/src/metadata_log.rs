@@ -72,7 +72,7 @@ impl MetadataLog {
         log.flush(now)?;
         for directory in [dir.path(), log.path()] {
             dir.disk().sync_dir(directory).map_err(|source| {
-                dir.poison(|| source.to_string());
+                dir.mark_offline(|| source.to_string());
                 ottla_log::Error::Io { action: "sync", path: directory.to_owned(), source }
             })?;
         }
@@ -162,7 +162,7 @@ impl MetadataLog {
     /// Deletes the segments below the log start offset, and the files whose delete delay has passed.
     pub(crate) fn sweep(&mut self, now: TimestampMs) -> Result<(), QuorumError> {
         self.log.apply_retention(now)?;
-        self.log.dir().remove_doomed(now)?;
+        self.log.dir().remove_deleted_files(now)?;
         Ok(())
     }
 

@@ -54,8 +54,8 @@ pub fn produce(bytes: &[u8], decompressor: &mut Decompressor, cap: usize) -> boo
                 let fields =
                     LeaderFields { base_offset: 7, leader_epoch: 1, timestamp: Some(taken.timestamp) };
                 let stored = [&taken.batch.patched_header(&fields)[..], taken.batch.body()].concat();
-                let stored = crate::Batch::parse(&stored).expect("RECORDS-19: an accepted batch is whole");
-                stored.verify().expect("RECORDS-20: an accepted and patched batch is sound");
+                let stored = crate::Batch::parse(&stored).expect("RECORDS-24: an accepted batch is whole");
+                stored.verify().expect("RECORDS-25: an accepted and patched batch is sound");
             }
             Err(rejected) => drop(rejected.to_string()),
         }

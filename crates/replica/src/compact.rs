@@ -5,8 +5,8 @@
 //! be removed.
 
 use ottla_log::{
-    CheckpointKind, Compaction, CompactionCounts, CompactionRules, CompactionStep, Compactor, Dirtiness,
-    Error, FlushWork, Flushed, Log, Pace,
+    CheckpointKind, Compaction, CompactionCounts, CompactionRules, CompactionStep, CompactionThrottle,
+    Compactor, Dirtiness, Error, FlushWork, Flushed, Log,
 };
 
 use crate::Replica;
@@ -78,7 +78,7 @@ impl Cleaning {
         &mut self,
         owner: &mut impl ReplicaOwner,
         compactor: &mut Compactor,
-        pace: Pace<'_>,
+        pace: CompactionThrottle<'_>,
     ) -> Result<CleaningStep, Error> {
         let Some((compaction, from)) = &mut self.begun else { return self.begin(owner) };
         let step = match compaction.step(compactor, pace) {
@@ -102,7 +102,7 @@ impl Cleaning {
         let Some(replaced) = owner.lend(replace).flatten() else { return Ok(CleaningStep::Stopped) };
         // The source segments were truncated or deleted in the meantime. What remains of them is still dirty.
         let Some(replaced) = replaced? else { return Ok(CleaningStep::Stopped) };
-        replaced.settle()?;
+        replaced.close_files()?;
         Ok(CleaningStep::GoesOn)
     }
 
@@ -110,7 +110,7 @@ impl Cleaning {
     /// recovery accepts as such only below the checkpointed recovery point.
     fn begin(&mut self, owner: &mut impl ReplicaOwner) -> Result<CleaningStep, Error> {
         let now_ms = owner.wall_ms();
-        let work = owner.lend(|replica| replica.log_mut().map(Log::flush_work_of_completed)).flatten();
+        let work = owner.lend(|replica| replica.log_mut().map(Log::flush_work_for_rolled_segments)).flatten();
         let Some(work) = work else { return Ok(CleaningStep::Stopped) };
         if let Some(work) = work? {
             let flushed = owner.flush(work)?;
@@ -161,7 +161,7 @@ impl Replica {
         let Some(rules) = self.compaction_rules() else { return Ok(None) };
         let rules = CompactionRules { complete_at_bytes, ..rules };
         let Some(log) = &mut self.log else { return Ok(None) };
-        log.complete_for_compaction(&rules, now_ms)?;
+        log.roll_for_compaction(&rules, now_ms)?;
         let dirtiness = log.dirtiness(&rules, now_ms)?;
         // Only the data of one output segment is on disk twice. An old segment may exceed the current
         // `segment.bytes`.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_log::{CheckpointKind, Compactor, Error, Pace};
+use ottla_log::{CheckpointKind, CompactionThrottle, Compactor, Error};
 use ottla_protocol::ErrorCode;
 use ottla_replication::follower::OffsetQuery;
 use ottla_replication::leader::{AlterPartitionResult, Proposal};
@@ -43,7 +43,7 @@ impl Cleaning {
         &mut self,
         owner: &mut impl ReplicaOwner,
         compactor: &mut Compactor,
-        pace: Pace<'_>,
+        pace: CompactionThrottle<'_>,
     ) -> Result<CleaningStep, Error> {
         self.step(owner, compactor, pace)
     }

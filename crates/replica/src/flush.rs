@@ -72,7 +72,7 @@ impl Replica {
         if !is_due || (mutant::is("follower-roll-unflushed") && self.leader().is_none()) {
             return None;
         }
-        match self.log.as_mut()?.flush_work_of_completed() {
+        match self.log.as_mut()?.flush_work_for_rolled_segments() {
             Ok(work) => work.inspect(|_| self.segment_flush = SegmentFlush::Running),
             Err(error) => {
                 self.segments_flushed(Err(&error), host);

@@ -109,7 +109,7 @@ impl ProduceRules {
         ) {
             Err(DecompressError::TooLarge { .. }) => {
                 // Recompression stops at the limit, so the real size is unknown: report one byte more.
-                builder::recompress_passing(batch, codec, level, max)
+                builder::recompress_streaming(batch, codec, level, max)
                     .map(|bytes| bytes.ok_or(Rejected::TooLarge { size: max + 1, max }))
             }
             bytes => bytes.map(Ok),

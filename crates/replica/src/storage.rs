@@ -39,7 +39,7 @@ impl Replica {
     /// are unaffected.
     pub fn replace_log(&mut self, mut copy: Log) -> Option<Log> {
         let former = self.log.as_mut()?;
-        copy.succeed(former);
+        copy.take_over_from(former);
         self.effects.wakes = true;
         self.log.replace(copy)
     }

@@ -83,7 +83,7 @@ fn run(name: &str, args: &[OsString]) -> Option<ExitCode> {
 }
 
 fn unknown(command: &str) -> ExitCode {
-    if let Some(meant) = ottla_tools::meant(command) {
+    if let Some(meant) = ottla_tools::suggest_command(command) {
         eprintln!("unknown command '{command}'\n    did you mean: ottla {meant}?");
         return ExitCode::from(1);
     }

@@ -6,7 +6,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use ottla_broker::{FigureKind, Node, Phase};
 use ottla_config::NodeConfig;
 use ottla_config::node::OpsListener;
-use ottla_ops::{Bound, Door, Figure, Kind, NodeStatus, Observed, Open, Ops, State, WayIn};
+use ottla_ops::{
+    Bound, LocalEndpoint, MetricSample, MetricType, MonitoredNode, NodeStatus, Ops, PublicEndpoints,
+    SaslListener, State,
+};
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{info, warn};
 
@@ -19,7 +22,7 @@ struct NodeAdapter {
     before: NodeStatus,
     /// Whether any listener uses SASL or TLS according to the configuration. Only used until the node exists.
     asks: bool,
-    open: Open,
+    open: PublicEndpoints,
 }
 
 /// The operations port, bound but not serving yet.
@@ -75,7 +78,7 @@ impl Port {
         };
         let open_endpoints = config.settings().list("ottla.ops.open");
         let is_open = |endpoint: &str| open_endpoints.iter().any(|entry| entry == endpoint);
-        let open = Open { health: is_open("health"), metrics: is_open("metrics") };
+        let open = PublicEndpoints { health: is_open("health"), metrics: is_open("metrics") };
         let asks = config.listeners.bound.iter().any(|it| it.protocol.uses_sasl() || it.protocol.uses_tls());
         let view = NodeAdapter { node: OnceLock::new(), before: before(config), asks, open };
         Ok(Port { bound, names, view: Arc::new(view) })
@@ -132,9 +135,9 @@ fn before(config: &NodeConfig) -> NodeStatus {
     }
 }
 
-fn door(door: ottla_broker::Door) -> Door {
-    let ottla_broker::Door { address, is_controller, mechanism, settings } = door;
-    Door { address, is_controller, mechanism, settings }
+fn door(door: ottla_broker::SaslListener) -> SaslListener {
+    let ottla_broker::SaslListener { address, is_controller, mechanism, settings } = door;
+    SaslListener { address, is_controller, mechanism, settings }
 }
 
 impl NodeAdapter {
@@ -143,7 +146,7 @@ impl NodeAdapter {
     }
 }
 
-impl Observed for NodeAdapter {
+impl MonitoredNode for NodeAdapter {
     fn standing(&self) -> NodeStatus {
         let Some(node) = self.node() else { return self.before.clone() };
         let seen = node.observe();
@@ -167,41 +170,41 @@ impl Observed for NodeAdapter {
         }
     }
 
-    fn measure(&self, sink: &mut dyn FnMut(Figure<'_>)) {
+    fn measure(&self, sink: &mut dyn FnMut(MetricSample<'_>)) {
         process::measure(sink);
         let Some(node) = self.node() else { return };
         node.measure(&mut |family, labels, value| {
             let kind = match family.kind {
-                FigureKind::Counter => Kind::Counter,
-                FigureKind::Gauge => Kind::Gauge,
+                FigureKind::Counter => MetricType::Counter,
+                FigureKind::Gauge => MetricType::Gauge,
             };
-            sink(Figure { name: family.name, help: family.help, kind, labels, value });
+            sink(MetricSample { name: family.name, help: family.help, kind, labels, value });
         });
     }
 
-    fn way_in(&self) -> Option<WayIn> {
-        let (address, is_controller) = self.node()?.way_in()?;
-        Some(WayIn { address, is_controller })
+    fn way_in(&self) -> Option<LocalEndpoint> {
+        let (address, is_controller) = self.node()?.local_endpoint()?;
+        Some(LocalEndpoint { address, is_controller })
     }
 
     fn asks(&self) -> bool {
-        self.node().map_or(self.asks, |node| node.asks_people())
+        self.node().map_or(self.asks, |node| node.requires_authentication())
     }
 
-    fn open(&self) -> Open {
+    fn open(&self) -> PublicEndpoints {
         self.open
     }
 
-    fn doors(&self, user: &str) -> Vec<Door> {
-        self.node().iter().flat_map(|node| node.doors(user)).map(door).collect()
+    fn doors(&self, user: &str) -> Vec<SaslListener> {
+        self.node().iter().flat_map(|node| node.sasl_listeners(user)).map(door).collect()
     }
 
-    fn doors_for_tokens(&self) -> Vec<Door> {
-        self.node().iter().flat_map(|node| node.doors_for_tokens()).map(door).collect()
+    fn doors_for_tokens(&self) -> Vec<SaslListener> {
+        self.node().iter().flat_map(|node| node.token_listeners()).map(door).collect()
     }
 
     fn holder_of(&self, token: &str) -> Option<String> {
-        self.node()?.holder_of(token)
+        self.node()?.verify_token(token)
     }
 
     fn restricts_host(&self, user: Option<&str>, address: std::net::IpAddr) -> bool {
@@ -209,6 +212,6 @@ impl Observed for NodeAdapter {
     }
 
     fn tls(&self) -> Option<Arc<ServerConfig>> {
-        self.node()?.tls_for_people()
+        self.node()?.console_tls_config()
     }
 }

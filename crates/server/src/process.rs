@@ -1,34 +1,39 @@
 //! The standard Prometheus process metrics, and `ottla_build_info`.
 
-use ottla_ops::{Figure, Kind};
+use ottla_ops::{MetricSample, MetricType};
 
 /// Reports the process metrics. Those that the system does not provide are omitted.
-pub(crate) fn measure(sink: &mut dyn FnMut(Figure<'_>)) {
-    let mut report = |name, help, kind, value| sink(Figure { name, help, kind, labels: &[], value });
+pub(crate) fn measure(sink: &mut dyn FnMut(MetricSample<'_>)) {
+    let mut report = |name, help, kind, value| sink(MetricSample { name, help, kind, labels: &[], value });
     if let Some(seconds) = ottla_platform::cpu_seconds() {
         report(
             "process_cpu_seconds_total",
             "Total user and system CPU time in seconds.",
-            Kind::Counter,
+            MetricType::Counter,
             seconds,
         );
     }
     if let Some(start) = ottla_platform::start_time_seconds() {
         let help = "Start time of the process in seconds since the Unix epoch.";
-        report("process_start_time_seconds", help, Kind::Gauge, start);
+        report("process_start_time_seconds", help, MetricType::Gauge, start);
     }
     if let Some(bytes) = ottla_platform::resident_bytes() {
-        report("process_resident_memory_bytes", "Resident memory size in bytes.", Kind::Gauge, bytes as f64);
+        report(
+            "process_resident_memory_bytes",
+            "Resident memory size in bytes.",
+            MetricType::Gauge,
+            bytes as f64,
+        );
     }
     if let Some(open) = ottla_platform::open_descriptors() {
-        report("process_open_fds", "Number of open file descriptors.", Kind::Gauge, open as f64);
+        report("process_open_fds", "Number of open file descriptors.", MetricType::Gauge, open as f64);
     }
     if let Some(most) = ottla_platform::open_file_limit() {
-        report("process_max_fds", "Maximum number of open file descriptors.", Kind::Gauge, most as f64);
+        report("process_max_fds", "Maximum number of open file descriptors.", MetricType::Gauge, most as f64);
     }
     let labels: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION")), ("kafka_version", "4.3.1")];
     let (name, help) = ("ottla_build_info", "Always 1; the labels give the version.");
-    sink(Figure { name, help, kind: Kind::Gauge, labels, value: 1.0 });
+    sink(MetricSample { name, help, kind: MetricType::Gauge, labels, value: 1.0 });
 }
 
 #[cfg(test)]

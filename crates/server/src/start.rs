@@ -114,7 +114,8 @@ fn serve(arguments: &Arguments) -> Result<(), String> {
     if arguments.detached {
         daemon::detach();
     }
-    let loaded = ottla_tools::config_file::load(&arguments.file, &arguments.overrides)?;
+    let loaded = ottla_tools::config_file::load_config(&arguments.file, &arguments.overrides)
+        .map_err(|error| error.to_string())?;
     if !loaded.unserved.is_empty() {
         let all: Vec<String> = loaded.unserved.iter().map(ToString::to_string).collect();
         return Err(all.join("\n"));
@@ -223,7 +224,7 @@ pub(crate) fn start(
     }
     let node = started_node.map_err(|mut error| {
         error.name_other_cluster(|| ottla_tools::cluster::id_of(&controllers.join(",")));
-        let mut text = error.told_of(&config, file);
+        let mut text = error.message_with_file(&config, file);
         if let StartError::Bind { address, source, .. } = &error
             && source.kind() == std::io::ErrorKind::AddrInUse
         {
@@ -241,7 +242,7 @@ pub(crate) fn start(
             ));
         }
         if let StartError::NotFormatted { path } = &error
-            && let Err(why) = ottla_tools::storage::meant(&path.to_string_lossy())
+            && let Err(why) = ottla_tools::storage::check_directory_name(&path.to_string_lossy())
         {
             text = format!("No `meta.properties` found in {}\n    {why}", path.display());
         }

@@ -230,7 +230,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn fill_disk(&self, id: i32) -> Result<(), Error> {
-        self.node(id)?.take_disks_for_full(true);
+        self.node(id)?.simulate_full_disks(true);
         Ok(())
     }
 
@@ -239,7 +239,7 @@ impl Cluster {
     /// # Errors
     /// [`Error::NoNode`] and [`Error::NotRunning`].
     pub fn free_disk(&self, id: i32) -> Result<(), Error> {
-        self.node(id)?.take_disks_for_full(false);
+        self.node(id)?.simulate_full_disks(false);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::NodeConfig;
-use ottla_security::stores::Written;
+use ottla_security::stores::StoreFileVersions;
 use tracing::info;
 
 use super::connections;
@@ -26,7 +26,7 @@ pub(crate) fn renew(config: &DynamicConfig, secured: &Listeners) -> bool {
     config.outbound().renew(&now) && failures == 0
 }
 
-fn written(config: &NodeConfig, secured: &Listeners) -> Vec<Written> {
+fn written(config: &NodeConfig, secured: &Listeners) -> Vec<StoreFileVersions> {
     let own = secured.iter().map(|security| (security.listener.name.as_str(), security.listener.protocol));
     own.chain(connections::listeners(config))
         .filter_map(|listener| key_stores::written(config, listener))

@@ -79,8 +79,8 @@ impl ControllerThread {
                 self.controller.handle(&event, self.now_ms());
             }
             Event::Refused { epoch, why } => match why {
-                Some(error) => self.controller.refused(epoch, &error),
-                None => self.controller.refused(epoch, &"the quorum has stopped"),
+                Some(error) => self.controller.append_failed(epoch, &error),
+                None => self.controller.append_failed(epoch, &"the quorum has stopped"),
             },
             Event::Stop => unreachable!("the loop ends on it"),
         }
@@ -94,10 +94,10 @@ impl ControllerThread {
         done: impl FnOnce(Committed<R>) + Send + 'static,
     ) {
         let now_ms = self.now_ms();
-        let Some(turn) = self.controller.turn(now_ms) else {
+        let Some(turn) = self.controller.begin_decision(now_ms) else {
             return done(Err(Unavailable::NotController));
         };
-        let ottla_controller::Turn { controller, random, next_offset, now_ms, epoch } = turn;
+        let ottla_controller::DecisionContext { controller, random, next_offset, now_ms, epoch } = turn;
         let decision = decide(&mut ControllerContext {
             controller,
             random,

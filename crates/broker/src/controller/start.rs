@@ -91,7 +91,7 @@ impl ControllerHost {
                 ))
             })?;
         let goes_on = quorum.clone();
-        backlog.on_room(move || goes_on.go_on());
+        backlog.on_capacity(move || goes_on.resume_delivery());
         let stop_quorum = |driver: Driver| {
             let _ = quorum.shutdown(STOP_MS);
             let _ = driver.join();

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_coordinator::{CoordinatorShard, Journal, Keeper, Moment, Said, Token};
+use ottla_coordinator::{CoordinatorShard, Journal, Moment, Said, ShardDriver, Token};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
@@ -28,7 +28,7 @@ pub(super) struct CoordinatorContext<S: CoordinatorShard> {
 }
 
 pub(super) struct Inner<S: CoordinatorShard> {
-    pub(super) keeper: Keeper<S>,
+    pub(super) keeper: ShardDriver<S>,
     pub(super) waiting: HashMap<Token, oneshot::Sender<S::Response>>,
     pub(super) last_token: Token,
     /// Whether a task is watching the high watermark for this shard.
@@ -41,7 +41,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
     pub(super) fn new(
         index: i32,
         partition: Option<Arc<dyn CoordinatorLog>>,
-        keeper: Keeper<S>,
+        keeper: ShardDriver<S>,
         outputs: ShardOutputs<S>,
     ) -> Arc<CoordinatorContext<S>> {
         let inner =
@@ -55,7 +55,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
         let (lines, behind, errands) = &self.outputs;
         let mut writer = self.partition.clone().map(PartitionWriter);
         let journal = writer.as_mut().map(|writer| writer as &mut dyn Journal);
-        keeper.settle(journal, now, &mut |said| match said {
+        keeper.process_effects(journal, now, &mut |said| match said {
             Said::Reply { token, response } => {
                 if let Some(waiting) = waiting.remove(&token) {
                     // The client may have disconnected.
@@ -70,7 +70,7 @@ impl<S: CoordinatorShard> CoordinatorContext<S> {
             // The receiver is gone only during shutdown, just before the shard is unloaded.
             Said::Errand(errand) => drop(errands.send((self.index, errand))),
         });
-        if inner.keeper.waits() && !inner.is_watched {
+        if inner.keeper.awaits_high_watermark() && !inner.is_watched {
             inner.is_watched = true;
             let _ = behind.send(self.clone());
         }

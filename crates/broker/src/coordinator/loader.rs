@@ -34,7 +34,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
                 inner.keeper.loaded();
                 context.settle(&mut inner, now);
                 let holds = inner.keeper.shard().holds();
-                let (deadline, keyless) = (inner.keeper.next_deadline(), inner.keeper.keyless());
+                let (deadline, keyless) = (inner.keeper.next_deadline(), inner.keeper.keyless_records());
                 drop(inner);
                 if keyless > 0 {
                     warn!("[{}] skipped {keyless} records without a key in {}-{index}", S::NAME, S::TOPIC);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use ottla_coordinator::{CoordinatorShard, Keeper, Moment, Token};
+use ottla_coordinator::{CoordinatorShard, Moment, ShardDriver, Token};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -51,7 +51,7 @@ pub(crate) struct Loading<S: CoordinatorShard> {
 impl<S: CoordinatorShard> CoordinatorRuntime<S> {
     pub(crate) fn new(config: S::Config) -> CoordinatorRuntime<S> {
         let clock = Clock::start();
-        let mut unloaded = Keeper::new(config.clone(), -1);
+        let mut unloaded = ShardDriver::new(config.clone(), -1);
         unloaded.unload(clock.now());
         let lines = Arc::new(LineBudget::new(LINES.0, LINES.1));
         let (behind, to_follow) = mpsc::unbounded_channel();
@@ -93,11 +93,11 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let context = context.clone();
             drop(shards);
             let mut inner = context.inner.lock();
-            inner.keeper.lead_on(leader_epoch);
+            inner.keeper.set_leader_epoch(leader_epoch);
             context.settle(&mut inner, self.clock.now());
             return None;
         }
-        let keeper = Keeper::new(self.config.read().clone(), leader_epoch);
+        let keeper = ShardDriver::new(self.config.read().clone(), leader_epoch);
         let outputs = (self.lines.clone(), self.behind.clone(), self.errands.clone());
         let context = CoordinatorContext::new(index, Some(partition.clone()), keeper, outputs);
         let before = shards.insert(index, context.clone());

@@ -56,7 +56,7 @@ impl<S: CoordinatorShard> CoordinatorRuntime<S> {
             let (goes_on, deadline) = {
                 let mut inner = context.inner.lock();
                 context.settle(&mut inner, self.clock.now());
-                inner.is_watched = inner.keeper.waits();
+                inner.is_watched = inner.keeper.awaits_high_watermark();
                 (inner.is_watched, inner.keeper.next_deadline())
             };
             self.schedule(deadline);

@@ -10,7 +10,7 @@ use ottla_protocol::messages::write_txn_markers_response::{
 };
 use ottla_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use ottla_records::control::end_transaction_batch;
-use ottla_transactions::told_of_marker;
+use ottla_transactions::marker_error;
 use tokio::time::Instant;
 
 use super::{GroupCoordinator, GroupFuture};
@@ -36,7 +36,7 @@ impl Written {
             Written::Appended(None) => ErrorCode::None,
             Written::Appended(Some(wait)) => wait.done(deadline).await.err().unwrap_or(ErrorCode::None),
             Written::Offsets(answer) => match answer.classic().await {
-                Some(Response::EndTransaction(error)) => told_of_marker(error),
+                Some(Response::EndTransaction(error)) => marker_error(error),
                 _ => ErrorCode::NotLeaderOrFollower,
             },
         }

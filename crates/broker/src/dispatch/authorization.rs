@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ottla_metadata::Image;
 use ottla_protocol::messages::{BrokerRegistrationResponse, EnvelopeResponse};
 use ottla_protocol::{ApiKey, ErrorCode};
-use ottla_security::guard::{self, Asked, Complete, Topics, Verdict};
+use ottla_security::guard::{self, RequestContext, ResponseFilter, Topics, Verdict};
 use uuid::Uuid;
 
 use crate::reply::{CloseReason, InsertData, Outcome, Reply, ReplyTo};
@@ -52,7 +52,7 @@ pub(crate) fn run(
     let is_produce = call.api() == ApiKey::Produce;
     let permits = &call.context.permits;
     let acls = || authorization.acls(&services.metadata.image());
-    if is_produce && permits.borrow().cover(&acls(), call.version(), call.body) {
+    if is_produce && permits.borrow().allows(&acls(), call.version(), call.body) {
         return handler(call);
     }
     let Some(access) = call.access() else { return handler(call) };
@@ -68,7 +68,7 @@ pub(crate) fn run(
     }
     let are_made_on_demand = services.config.current().topics.auto_create;
     let topics: Arc<dyn Topics> = Arc::new(TopicLookup { image, are_made_on_demand });
-    let asked = Asked {
+    let asked = RequestContext {
         api: call.api(),
         version: call.version(),
         body: call.body,
@@ -124,7 +124,7 @@ fn is_delegation_token_api(api: ApiKey) -> bool {
     )
 }
 
-fn with_denials(outcome: Outcome, complete: Complete, to: ReplyTo) -> Outcome {
+fn with_denials(outcome: Outcome, complete: ResponseFilter, to: ReplyTo) -> Outcome {
     match outcome {
         Outcome::Reply(reply) => Outcome::Delayed(Box::pin(async move { add_denials(reply, complete, to) })),
         Outcome::Delayed(pending) => {
@@ -138,7 +138,7 @@ fn with_denials(outcome: Outcome, complete: Complete, to: ReplyTo) -> Outcome {
 }
 
 /// Adds the errors for the denied resources, which the handler never saw, to its response.
-fn add_denials(reply: Reply, complete: Complete, to: ReplyTo) -> Result<Reply, CloseReason> {
+fn add_denials(reply: Reply, complete: ResponseFilter, to: ReplyTo) -> Result<Reply, CloseReason> {
     let last = reply.last;
     let mut whole = Vec::new();
     let mut taken = 0;

@@ -35,9 +35,9 @@ pub(crate) fn heartbeat(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         request.member_id = uuid_text::encode(&uuid_text::random());
     }
     let visible = match call.access() {
-        Some(access) if !access.is_super() => {
-            VisibleTopics::only(move |topic| access.sees(Operation::Describe, Resource::Topic(topic)))
-        }
+        Some(access) if !access.is_super() => VisibleTopics::only(move |topic| {
+            access.authorize_silently(Operation::Describe, Resource::Topic(topic))
+        }),
         _ => VisibleTopics::default(),
     };
     let host = call.context.host();

@@ -31,7 +31,9 @@ pub(crate) fn handle(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         .max(1);
     let access = call.access();
     let is_visible = |name: &str| {
-        access.as_ref().is_none_or(|access| access.sees(Operation::Describe, Resource::Topic(name)))
+        access
+            .as_ref()
+            .is_none_or(|access| access.authorize_silently(Operation::Describe, Resource::Topic(name)))
     };
     call.reply(&build_response(
         &call.services().metadata.image(),

@@ -9,7 +9,7 @@ use ottla_protocol::messages::{
     share_fetch_response,
 };
 use ottla_security::authorizer::{Operation, Resource};
-use ottla_share::{Acknowledged, AcquireMode, SessionError, SessionOwner, Wanted};
+use ottla_share::{Acknowledged, AcquireLimits, AcquireMode, SessionError, SessionOwner};
 use uuid::Uuid;
 
 use crate::reply::{ByTopic, CloseReason, Outcome};
@@ -139,7 +139,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         // Reject unknown topics now: one could appear while the fetch waits and would escape authorization.
         let access_error = |topic_id| match image.topics.by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),
-            Some(topic) if access.may(Operation::Read, Resource::Topic(&topic.name)) => None,
+            Some(topic) if access.authorize(Operation::Read, Resource::Topic(&topic.name)) => None,
             Some(_) => Some(ErrorCode::TopicAuthorizationFailed),
         };
         partitions.retain(|it| {
@@ -166,7 +166,7 @@ pub(crate) fn fetch(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         max_wait_ms,
         min_bytes: (request.min_bytes.max(0) as usize).min(max_bytes),
         max_bytes,
-        wanted: Wanted {
+        wanted: AcquireLimits {
             // The first batch is returned regardless of its size, unless `max_bytes` is 0.
             max_records: if max_bytes == 0 { 0 } else { request.max_records.max(0).into() },
             batch_size: request.batch_size.max(1).into(),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_groups::share::{Begin, ShareRequest, ShareResponse};
+use ottla_groups::share::{PartitionsToInitialize, ShareRequest, ShareResponse};
 use ottla_groups::{Client, GroupResponse};
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::share_group_describe_response::DescribedGroup;
@@ -121,8 +121,12 @@ fn heartbeat_response(
 }
 
 /// Initializes partitions in the share coordinator and reports the results to the group.
-pub(super) async fn initialize(services: &Services, group: &str, begin: Begin) -> Vec<InitResult> {
-    let Begin { state_epoch, partitions } = begin;
+pub(super) async fn initialize(
+    services: &Services,
+    group: &str,
+    begin: PartitionsToInitialize,
+) -> Vec<InitResult> {
+    let PartitionsToInitialize { state_epoch, partitions } = begin;
     let requests = partitions.into_iter().map(|(topic, partition, start_offset)| {
         ((topic, partition), state::Request::Initialize { state_epoch, start_offset })
     });

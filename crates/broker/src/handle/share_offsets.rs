@@ -93,7 +93,7 @@ async fn describe_group(
     let places: Vec<(Uuid, i32)> = places.filter(is_known).collect();
     let requests = places.into_iter().map(|at| (at, state::Request::Summarize)).collect();
     let found = services.persister.send_all(&group_id, requests).await;
-    let found: BTreeMap<(Uuid, i32), state::Stored> =
+    let found: BTreeMap<(Uuid, i32), state::StoredState> =
         found.into_iter().filter_map(|(at, stored)| Some((at, stored.ok()?))).collect();
     let high_watermarks = high_watermarks(
         services,

@@ -4,7 +4,7 @@
 use ottla_metadata::Image;
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::*;
-use ottla_share::{Request, Response, SharePartitionKey, Stored};
+use ottla_share::{Request, Response, SharePartitionKey, StoredState};
 use uuid::Uuid;
 
 use crate::coordinator::ResponseFuture;
@@ -90,7 +90,7 @@ pub(crate) fn read(call: &Call<'_>) -> Result<Outcome, CloseReason> {
         read_share_group_state_response::{ReadStateResult, PartitionResult},
         |partition| Request::Read { leader_epoch: partition.leader_epoch },
         |stored, result| {
-            let Stored { state_epoch, start_offset, batches, .. } = stored;
+            let StoredState { state_epoch, start_offset, batches, .. } = stored;
             (result.state_epoch, result.start_offset) = (state_epoch, start_offset);
             result.state_batches = batches.iter().map(Into::into).collect();
         }

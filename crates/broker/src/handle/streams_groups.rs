@@ -119,10 +119,11 @@ impl Member {
 
     /// Starts creating the topics. Returns a suffix for the status that lists denials or earlier failures.
     fn make(&self, missing: Vec<CreatableTopic>, pause: Duration) -> String {
-        let may_all = self.access.as_ref().is_none_or(|it| it.sees(Operation::Create, Resource::Cluster));
+        let may_all =
+            self.access.as_ref().is_none_or(|it| it.authorize_silently(Operation::Create, Resource::Cluster));
         let may = |topic: &&CreatableTopic| {
             let access = self.access.as_ref().filter(|_| !may_all);
-            access.is_none_or(|access| access.may(Operation::Create, Resource::Topic(&topic.name)))
+            access.is_none_or(|access| access.authorize(Operation::Create, Resource::Topic(&topic.name)))
         };
         let denied: Vec<&str> = missing.iter().filter(|topic| !may(topic)).map(|it| &*it.name).collect();
         if !denied.is_empty() {

@@ -211,7 +211,7 @@ pub(crate) fn end(call: &Call<'_>) -> Result<Outcome, CloseReason> {
 pub(super) async fn stock(services: &Arc<Services>, partition: i32) -> Result<(), ErrorCode> {
     if services.transactions.look(partition, ottla_transactions::Shard::lacks_producer_id) {
         let fresh = services.producer_ids.give(services.controller()).await?;
-        services.transactions.tell(partition, |shard, _| shard.stock(fresh));
+        services.transactions.tell(partition, |shard, _| shard.add_producer_id(fresh));
     }
     Ok(())
 }
@@ -269,7 +269,7 @@ pub(crate) fn list(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             for state in std::mem::take(&mut all.transaction_states) {
                 let id = Resource::TransactionalId(&state.transactional_id);
                 // An id that the client may not describe must not be able to cause an error.
-                if access.as_ref().is_some_and(|access| !access.sees(Operation::Describe, id)) {
+                if access.as_ref().is_some_and(|access| !access.authorize_silently(Operation::Describe, id)) {
                     continue;
                 }
                 match pattern.matches(&state.transactional_id) {

@@ -73,7 +73,7 @@ pub(crate) fn commit(call: &Call<'_>) -> Result<Outcome, CloseReason> {
             };
             let errors = verification.send(&services).await;
             if let Some(error) = errors.into_iter().find(|error| *error != ErrorCode::None) {
-                let error = error_for_version(support.told_to_committer(error), version);
+                let error = error_for_version(support.txn_offset_commit_error(error), version);
                 let failed = request.topics.iter().map(|topic| fail_all_partitions(topic, error));
                 let topics = merged(failed.collect(), rejected);
                 return to.with(&TxnOffsetCommitResponse { topics, ..Default::default() });

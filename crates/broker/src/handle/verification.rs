@@ -69,7 +69,7 @@ impl Verification {
                 Err(error) => vec![error; count],
             }
         };
-        error_codes.into_iter().map(|error| self.support.told(error)).collect()
+        error_codes.into_iter().map(|error| self.support.client_error(error)).collect()
     }
 
     async fn send_locally(&self, services: &Services, index: i32) -> Vec<ErrorCode> {
@@ -84,7 +84,7 @@ impl Verification {
     /// Builds the request for a local shard.
     fn local_request(&self) -> Request {
         let partitions = self.partitions.iter().map(|(at, _)| at.clone()).collect();
-        self.support.question(self.producer.clone(), partitions)
+        self.support.verification_request(self.producer.clone(), partitions)
     }
 
     /// Builds the request for a remote coordinator.
@@ -167,7 +167,7 @@ impl Verification {
 
 /// Converts a coordinator error to one that producers understand, with a message that names the original.
 fn of_produce(error: ErrorCode, support: Support) -> Failure {
-    let client_error = support.told_to_producer(error);
+    let client_error = support.produce_error(error);
     let message = match client_error {
         client_error if client_error != error => format!(
             "Unable to verify the partition has been added to the transaction. Underlying error: {error}"
@@ -238,7 +238,7 @@ mod tests {
         let unsaid = ErrorCode::UnknownServerError;
         assert_eq!(errors, [ErrorCode::None, unsaid, ErrorCode::TransactionAbortable]);
         assert_eq!(
-            verification.support.told(errors[2]),
+            verification.support.client_error(errors[2]),
             ErrorCode::InvalidTxnState,
             "as old clients know it"
         );

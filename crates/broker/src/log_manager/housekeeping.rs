@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use ottla_log::room::Level;
+use ottla_log::disk_space::Level;
 use ottla_log::{CheckpointEntry, CheckpointKind, ClosedLog};
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use ottla_config::NodeConfig;
+use ottla_log::disk_space::Level;
 use ottla_log::fs::{Disk, RealDisk};
-use ottla_log::room::Level;
 use ottla_log::{DirKind, MetaProperties, PartitionDir};
 use ottla_metadata::MetadataVersion;
 use ottla_metadata::decide::Bootstrap;

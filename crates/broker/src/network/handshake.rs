@@ -149,7 +149,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
             }
         }
         if let (Some(Mechanism::OAuthBearer), Some(bearer)) = (login.mechanism(), &sasl.bearer)
-            && login.refusal().is_none()
+            && login.pending_failure().is_none()
         {
             bearer.prepare(&frame).await;
         }
@@ -161,7 +161,7 @@ async fn sasl_authenticate<S: AsyncRead + AsyncWrite + Unpin>(
                     return Err(HandshakeError::Failed("malformed ApiVersions request".to_owned()));
                 };
                 // ApiVersions always uses response header version 0, and the error code is the first field.
-                login.versions_told(reply.bytes.get(8..10) != Some(&[0, 0]));
+                login.api_versions_sent(reply.bytes.get(8..10) != Some(&[0, 0]));
                 send(stream, &reply.bytes).await?;
             }
             Reaction::Answer(answer) => send(stream, &answer).await?,

@@ -9,7 +9,7 @@ use ottla_records::BatchHeader;
 use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
-use super::{AppendRefusal, Partition, State, Tools, TransactionCheck};
+use super::{AppendRefusal, CompressionBuffers, Partition, State, TransactionCheck};
 
 /// The result of a leader append.
 pub(crate) struct Appended {
@@ -44,7 +44,7 @@ impl Partition {
         records: &[u8],
         acks: i16,
         now_ms: i64,
-        tools: &mut Tools,
+        tools: &mut CompressionBuffers,
         guard: Option<VerificationGuard>,
         check: impl FnOnce(&BatchHeader) -> Result<(), AppendRefusal>,
     ) -> Result<Appended, AppendRefusal> {

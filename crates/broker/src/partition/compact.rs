@@ -74,7 +74,7 @@ impl Partition {
         let mut held = CleanerAccess { partition: self, dir, write_checkpoint };
         let mut cleaning = Cleaning::default();
         loop {
-            match cleaning.turn(&mut held, tools, pace)? {
+            match cleaning.step(&mut held, tools, pace)? {
                 Turn::GoesOn => {}
                 Turn::Done(compacted) => return Ok(Some(compacted)),
                 Turn::Stopped => return Ok(None),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_log::room::Level;
+use ottla_log::disk_space::Level;
 use ottla_protocol::ErrorCode;
 use ottla_replica::Fetched;
 use ottla_replication::follower::{Fetch, OffsetQuery};
@@ -24,7 +24,7 @@ impl Partition {
         if !state.dir.is_online() {
             return Question::Nothing;
         }
-        let question = self.call(&mut state, |replica, host| replica.question(host));
+        let question = self.call(&mut state, |replica, host| replica.next_request(host));
         let backoff_ms = match question {
             Question::Fetch(fetch) => self.backoff_ms(&mut state, fetch.leader_epoch),
             _ => None,
@@ -84,6 +84,6 @@ impl Partition {
         request: &OffsetQuery,
         response: Result<i64, ErrorCode>,
     ) {
-        self.with_replica(|replica, host| replica.offset_answered(request, response, host));
+        self.with_replica(|replica, host| replica.handle_list_offsets_response(request, response, host));
     }
 }

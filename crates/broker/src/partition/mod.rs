@@ -35,7 +35,7 @@ use uuid::Uuid;
 pub(crate) use append::{Appended, Durable};
 pub(crate) use open::OpenError;
 pub(crate) use ottla_replica::{
-    AppendRefusal, Asker, FoundOffset, Moment, Question, Reader, Tools, TransactionCheck,
+    AppendRefusal, Asker, CompressionBuffers, FoundOffset, Moment, Question, Reader, TransactionCheck,
 };
 pub(crate) use relocate::{Copied, Relocation};
 pub(crate) use replica_manager::ReplicaManager;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use ottla_log::room::Level;
+use ottla_log::disk_space::Level;
 use ottla_log::{AppendError, Error, Log, LogConfig, PartitionDir, ReadUpTo};
 use ottla_records::Entry;
 use ottla_replica::log_config;

@@ -31,7 +31,7 @@ impl Partition {
         proposal: &Proposal,
         answer: AlterPartitionAnswer,
     ) {
-        self.with_replica(|replica, host| replica.answered(proposal, answer, host));
+        self.with_replica(|replica, host| replica.handle_alter_partition_response(proposal, answer, host));
     }
 
     /// Runs the leader's timed work, such as shrinking the ISR. Returns the milliseconds until the next call,

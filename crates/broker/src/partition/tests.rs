@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ottla_config::NodeConfig;
-use ottla_log::room::Level;
+use ottla_log::disk_space::Level;
 use ottla_log::{CheckpointEntry, CheckpointKind, DirKind, DirOptions, LogDir, MetaProperties};
 use ottla_metadata::Image;
 use ottla_metadata::image::Broker;
@@ -337,7 +337,9 @@ fn a_full_disk_pauses_producers_and_followers_without_failing() {
     let mut batch = BatchBuilder::new(0);
     batch.append(&NewRecord::new(1, None, Some(b"of a client")));
     let records = batch.build();
-    let produce = || one.partition.append_produced(&records, 1, 1, &mut Tools::default(), None, |_| Ok(()));
+    let produce = || {
+        one.partition.append_produced(&records, 1, 1, &mut CompressionBuffers::default(), None, |_| Ok(()))
+    };
     one.dir.log().set_level(Level::Refuse);
     assert!(matches!(produce(), Err(AppendRefusal::Full(why)) if why.contains("no room on the disk of")));
     assert_eq!(one.append(1, "of a coordinator"), 1, "offsets and ends of transactions go on");

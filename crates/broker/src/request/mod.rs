@@ -15,7 +15,7 @@ use ottla_protocol::wire::{DecodeError, Message, View};
 use ottla_protocol::{ApiKey, Listener};
 use ottla_security::Principal;
 use ottla_security::authorizer::Access;
-use ottla_security::guard::WritePermits;
+use ottla_security::guard::ProduceAuthorizationCache;
 
 use crate::controller::{Client, Unavailable};
 use crate::coordinator::MemberConnection;
@@ -48,7 +48,7 @@ pub(crate) struct RequestContext {
     /// The fetch session of a follower on this connection.
     pub(crate) replica_session: FetchSessionCache,
     /// Cached authorization results for Produce.
-    pub(crate) permits: RefCell<WritePermits>,
+    pub(crate) permits: RefCell<ProduceAuthorizationCache>,
     /// The connection's quota and mute state.
     pub(crate) channel: Channel,
     /// The group members that heartbeat on this connection.

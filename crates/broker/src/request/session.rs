@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use ottla_metadata::Image;
 use ottla_protocol::ApiKey;
-use ottla_security::sasl::authenticator::{Authenticator, Reaction, Surroundings};
-use ottla_security::sasl::oauthbearer::Refused;
+use ottla_security::sasl::authenticator::{Authenticator, Reaction, SaslServerContext};
+use ottla_security::sasl::oauthbearer::TokenError;
 use ottla_security::sasl::scram::{Credential, Hash, Keys};
 use ottla_security::sasl::{Identity, Mechanism, Token, Users};
 use tracing::info;
@@ -81,11 +81,11 @@ impl Session {
                 return Ok(None);
             }
             self.next_ms.set(now_ms + MIN_REAUTH_INTERVAL_MS);
-            *again = Some(Authenticator::again(mechanism, &call.context.principal.name));
+            *again = Some(Authenticator::for_reauthentication(mechanism, &call.context.principal.name));
         }
         // Only the token waits for keys, not the acknowledgement of its rejection.
         let awaits_token = again.as_ref().is_some_and(|login| {
-            login.mechanism() == Some(Mechanism::OAuthBearer) && login.refusal().is_none()
+            login.mechanism() == Some(Mechanism::OAuthBearer) && login.pending_failure().is_none()
         });
         drop(again);
         if !awaits_token {
@@ -167,8 +167,8 @@ impl Users for Credentials<'_> {
         self.tokens?.login(&self.image, hash, token_id, self.now_ms)
     }
 
-    fn bearer(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
-        let none = || Refused {
+    fn bearer(&self, token: &str, now_ms: i64) -> Result<Identity, TokenError> {
+        let none = || TokenError {
             why: "OAUTHBEARER is not enabled on this listener".to_owned(),
             scope: None,
             unknown_key: false,
@@ -193,13 +193,18 @@ pub(crate) fn sasl_step(
     static DECOY: LazyLock<[u8; 16]> = LazyLock::new(|| Uuid::new_v4().into_bytes());
     let (image, tokens) = (services.metadata.image(), services.tokens.as_deref());
     let users = Credentials { sasl, image, tokens, now_ms };
-    let at =
-        Surroundings { mechanisms: &sasl.mechanisms, users: &users, nonce: &nonce, decoy: &*DECOY, now_ms };
-    let is_logged = login.refusal().is_some();
+    let at = SaslServerContext {
+        mechanisms: &sasl.mechanisms,
+        users: &users,
+        nonce: &nonce,
+        decoy: &*DECOY,
+        now_ms,
+    };
+    let is_logged = login.pending_failure().is_some();
     let reaction = login.receive(frame, at);
     let why = match &reaction {
         Reaction::Refused { why, .. } => Some(why.as_str()),
-        _ => login.refusal(),
+        _ => login.pending_failure(),
     };
     if let Some(why) = why.filter(|_| !is_logged) {
         log_auth_failure((services, now_ms), peer, why);

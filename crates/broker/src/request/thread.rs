@@ -9,7 +9,7 @@ use ottla_config::NodeConfig;
 
 use crate::fetch::WatermarkDelay;
 use crate::lifecycle::clock::wall_ms;
-use crate::partition::Tools;
+use crate::partition::CompressionBuffers;
 use crate::services::Services;
 
 /// The size of the I/O buffer that a thread's connections take turns to use.
@@ -47,7 +47,7 @@ pub(crate) struct NetThread {
     pub(crate) services: Arc<Services>,
     pub(crate) limits: Limits,
     pub(crate) scratch: RefCell<Box<[u8]>>,
-    pub(crate) tools: RefCell<Tools>,
+    pub(crate) tools: RefCell<CompressionBuffers>,
     /// An empty buffer for a long frame.
     spare: RefCell<Vec<u8>>,
     pub(crate) watermark_delay: Rc<WatermarkDelay>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ottla_client::Site;
 use ottla_security::jaas::Entry;
 use ottla_security::sasl::Identity;
-use ottla_security::sasl::oauthbearer::{Refused, Signed, Unsecured, key_id};
+use ottla_security::sasl::oauthbearer::{JwtValidator, TokenError, UnsecuredJwtValidator, key_id};
 
 use super::ListenerConfig;
 use super::jwks::{KeyCache, Schedule, Source};
@@ -19,14 +19,14 @@ const HANDLER: &str = "sasl.server.callback.handler.class";
 /// The verifier of OAUTHBEARER tokens.
 pub(crate) enum Bearer {
     /// Accepts unsigned tokens. For tests only.
-    Unsigned(Unsecured),
+    Unsigned(UnsecuredJwtValidator),
     /// Verifies signatures with the issuer's keys.
     Signed(Box<Issuer>),
 }
 
 /// The required claims of an issuer's tokens, and its keys.
 pub(crate) struct Issuer {
-    rules: Signed,
+    rules: JwtValidator,
     cache: KeyCache,
 }
 
@@ -42,14 +42,15 @@ impl ListenerConfig<'_> {
                 );
                 return Err(self.invalid(URL, why));
             }
-            let rules = Unsecured::of(entry).map_err(|why| self.invalid("sasl.jaas.config", why))?;
+            let rules = UnsecuredJwtValidator::from_jaas(entry)
+                .map_err(|error| self.invalid("sasl.jaas.config", error.to_string()))?;
             return Ok(Bearer::Unsigned(rules));
         };
         let number = |key: &str| text(key).and_then(|value| value.parse::<i64>().ok()).unwrap_or(0).max(0);
         let list =
             |key: &str| text(key).map(|value| ottla_config::value::split_list(&value)).unwrap_or_default();
         let name = |key: &str, otherwise: &str| text(key).unwrap_or_else(|| otherwise.to_owned());
-        let rules = Signed {
+        let rules = JwtValidator {
             issuer: text("sasl.oauthbearer.expected.issuer"),
             audiences: list("sasl.oauthbearer.expected.audience"),
             subject_claim: name("sasl.oauthbearer.sub.claim.name", "sub"),
@@ -93,7 +94,7 @@ impl Bearer {
     }
 
     /// Verifies a token and returns the identity that it asserts.
-    pub(crate) fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, Refused> {
+    pub(crate) fn verify(&self, token: &str, now_ms: i64) -> Result<Identity, TokenError> {
         let issuer = match self {
             Bearer::Unsigned(rules) => return rules.verify(token, now_ms),
             Bearer::Signed(issuer) => issuer,
@@ -101,7 +102,7 @@ impl Bearer {
         let keys = issuer.cache.keys();
         if keys.is_empty() {
             let why = "cannot verify the token: the issuer's JWKS could not be loaded".to_owned();
-            return Err(Refused { why, scope: None, unknown_key: true });
+            return Err(TokenError { why, scope: None, unknown_key: true });
         }
         issuer.rules.verify(token, &keys, now_ms)
     }

@@ -1,7 +1,7 @@
 //! Validates key stores before they are used: when a node starts, and before they replace the ones in use.
 
 use ottla_config::{NodeConfig, SecurityProtocol};
-use ottla_security::stores::{StoreError, Written};
+use ottla_security::stores::{StoreError, StoreFileVersions};
 use ottla_security::tls::{self, ClientAuth, Peers};
 use tracing::warn;
 
@@ -12,9 +12,9 @@ use crate::start_error::StartError;
 pub(crate) fn written(
     config: &NodeConfig,
     (listener, protocol): (&str, SecurityProtocol),
-) -> Option<Written> {
+) -> Option<StoreFileVersions> {
     let keys = ListenerConfig { config, listener, protocol };
-    protocol.uses_tls().then(|| Written::of(&|key| keys.text(key)))
+    protocol.uses_tls().then(|| StoreFileVersions::of(&|key| keys.text(key)))
 }
 
 impl ListenerConfig<'_> {

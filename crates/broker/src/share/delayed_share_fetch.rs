@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
-use ottla_share::{SessionOwner, SessionPartition, Wanted};
+use ottla_share::{AcquireLimits, SessionOwner, SessionPartition};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ pub(crate) struct ShareFetchParams {
     pub(crate) max_wait_ms: u64,
     pub(crate) min_bytes: usize,
     pub(crate) max_bytes: usize,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: AcquireLimits,
     /// Whether to acquire no records, because the request closes the session or only renews locks.
     pub(crate) skips_acquire: bool,
     /// Whether the request closes the share session.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ErrorCode;
-use ottla_share::{Request, Response, SharePartitionKey, Stored, is_coordinator_away};
+use ottla_share::{Request, Response, SharePartitionKey, StoredState, is_coordinator_unavailable};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -57,12 +57,12 @@ impl Persister {
     /// Sends a request to the coordinator, retrying until the timeout while the coordinator is unavailable.
     pub(crate) async fn send(&self, key: &SharePartitionKey, request: Request) -> Response {
         if !self.stores_state() {
-            return Ok(Stored::default());
+            return Ok(StoredState::default());
         }
         let (mut pause, mut since) = (BACKOFF.0, None);
         loop {
             let response = self.send_once(key, request.clone()).await;
-            if !matches!(response, Err(error) if is_coordinator_away(error)) {
+            if !matches!(response, Err(error) if is_coordinator_unavailable(error)) {
                 return response;
             }
             if since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {

@@ -10,8 +10,8 @@ use ottla_protocol::ErrorCode;
 use ottla_records::{BatchHeader, HEADER_SIZE};
 use ottla_replication::follower::Fetch;
 use ottla_share::{
-    Acknowledged, Acquired, DeadLetters, InFlight, LedEffect, LedPartition, LogBatches, LogRead, Request,
-    Settings, SharePartitionKey, Stored, Wanted,
+    Acknowledged, AcquireLimits, Acquired, DeadLetters, InFlight, LeaderSharePartition, LedEffect,
+    LogBatches, LogRead, Request, Settings, SharePartitionKey, StoredState,
 };
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -56,7 +56,7 @@ impl AckResult {
 /// Records for the dead-letter queue, with their share partition.
 pub(super) type DeadLetterEntry = (SharePartitionKey, DeadLetters);
 
-type Led = LedPartition<oneshot::Sender<Result<(), ErrorCode>>>;
+type Led = LeaderSharePartition<oneshot::Sender<Result<(), ErrorCode>>>;
 
 /// The delivery state of one group in a partition that this node leads.
 pub(crate) struct LedSharePartition {
@@ -74,17 +74,17 @@ impl LedSharePartition {
         leader_epoch: i32,
         dead_letters: mpsc::UnboundedSender<DeadLetterEntry>,
     ) -> LedSharePartition {
-        let led = Mutex::new(LedPartition::new(leader_epoch));
+        let led = Mutex::new(LeaderSharePartition::new(leader_epoch));
         LedSharePartition { key, partition, waiters: Waiters::default(), dead_letters, led }
     }
 
     /// Returns the request that loads the state from the share coordinator.
     pub(super) fn load_request(&self) -> Request {
-        self.led.lock().question()
+        self.led.lock().read_request()
     }
 
     /// Starts serving from offset `start` with the loaded state.
-    pub(super) fn begin(&self, start: i64, stored: &Stored) {
+    pub(super) fn begin(&self, start: i64, stored: &StoredState) {
         self.act(|led| led.begin(start, stored));
         self.waiters.wake_all();
     }
@@ -99,7 +99,7 @@ impl LedSharePartition {
     /// duration.
     pub(super) fn stats(&self, now_ms: i64, lock_ms: i64) -> Option<SharePartitionStats> {
         let led = self.led.lock();
-        let machine = led.machine()?;
+        let machine = led.share_partition()?;
         let mut stats =
             SharePartitionStats { start_offset: machine.start_offset(), ..SharePartitionStats::default() };
         for InFlight { first, last, delivery_count, holder } in machine.in_flight() {
@@ -124,12 +124,12 @@ impl LedSharePartition {
     pub(super) fn retire(&self) -> bool {
         let mut led = self.led.lock();
         led.retire();
-        led.may_go()
+        led.can_be_dropped()
     }
 
     /// Returns whether the share partition is retired and all its state is persisted.
     pub(super) fn may_go(&self) -> bool {
-        self.led.lock().may_go()
+        self.led.lock().can_be_dropped()
     }
 
     /// Runs `act` on the state machine and carries out its effects. Also returns the state to persist, if
@@ -165,7 +165,7 @@ impl LedSharePartition {
         now_ms: i64,
         member: &str,
         max_bytes: usize,
-        wanted: Wanted,
+        wanted: AcquireLimits,
         config: &ShareGroupConfig,
     ) -> Result<Option<AcquiredSlice>, ErrorCode> {
         let read_batches = |offset| self.read_batches(offset, max_bytes, wanted.max_records, config);
@@ -223,7 +223,7 @@ impl LedSharePartition {
     /// Returns the number of bytes available to a member.
     pub(super) fn waiting_bytes(&self, max_bytes: usize, config: &ShareGroupConfig) -> usize {
         let led = self.led.lock();
-        let offset = led.machine().and_then(|machine| machine.next_fetch_offset(&config.settings));
+        let offset = led.share_partition().and_then(|machine| machine.next_fetch_offset(&config.settings));
         let read = offset.and_then(|offset| self.read(offset, max_bytes, config).ok());
         read.and_then(|read| read.slice).map_or(0, |slice| slice.len())
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use ottla_protocol::ErrorCode;
 use ottla_share::{
     Acknowledged, Request, SessionError, SessionOwner, SessionPartition, SharePartitionKey, ShareSessions,
-    told_to_member,
+    member_error,
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, mpsc};
@@ -110,7 +110,7 @@ impl SharePartitionManager {
 
     /// Records that a response to the member has included this partition.
     pub(super) fn mark_sent(&self, owner: &SessionOwner, topic_id: Uuid, partition: i32) {
-        self.sessions.lock().told(owner, topic_id, partition);
+        self.sessions.lock().mark_sent(owner, topic_id, partition);
     }
 
     /// Closes the member's session and releases its acquired records.
@@ -231,7 +231,7 @@ impl SharePartitionManager {
             }
             Err(error) => {
                 info!("failed to load the state of share partition {}: {error}", share.key);
-                share.end(told_to_member(error));
+                share.end(member_error(error));
             }
         }
     }

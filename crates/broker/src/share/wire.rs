@@ -2,7 +2,7 @@
 
 use ottla_protocol::ErrorCode;
 use ottla_protocol::messages::*;
-use ottla_share::{Request, Response, SharePartitionKey, Stored};
+use ottla_share::{Request, Response, SharePartitionKey, StoredState};
 
 use crate::coordinator::InterBrokerChannel;
 
@@ -36,7 +36,7 @@ pub(super) async fn send(
             let topics = vec![InitializeStateData { topic_id, partitions }];
             let _ =
                 outcome!(channel.call(broker, InitializeShareGroupStateRequest { group_id, topics }).await?);
-            Ok(Stored::default())
+            Ok(StoredState::default())
         }
         Request::Read { leader_epoch } => {
             use read_share_group_state_request::{PartitionData, ReadStateData};
@@ -44,7 +44,7 @@ pub(super) async fn send(
             let topics = vec![ReadStateData { topic_id, partitions }];
             let found =
                 outcome!(channel.call(broker, ReadShareGroupStateRequest { group_id, topics }).await?);
-            Ok(Stored {
+            Ok(StoredState {
                 state_epoch: found.state_epoch,
                 leader_epoch,
                 start_offset: found.start_offset,
@@ -64,7 +64,7 @@ pub(super) async fn send(
             }];
             let topics = vec![WriteStateData { topic_id, partitions }];
             let _ = outcome!(channel.call(broker, WriteShareGroupStateRequest { group_id, topics }).await?);
-            Ok(Stored::default())
+            Ok(StoredState::default())
         }
         Request::Summarize => {
             use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
@@ -72,7 +72,7 @@ pub(super) async fn send(
             let topics = vec![ReadStateSummaryData { topic_id, partitions }];
             let request = ReadShareGroupStateSummaryRequest { group_id, topics };
             let found = outcome!(channel.call(broker, request).await?);
-            Ok(Stored {
+            Ok(StoredState {
                 state_epoch: found.state_epoch,
                 leader_epoch: found.leader_epoch,
                 start_offset: found.start_offset,
@@ -85,7 +85,7 @@ pub(super) async fn send(
             let partitions = vec![PartitionData { partition }];
             let topics = vec![DeleteStateData { topic_id, partitions }];
             let _ = outcome!(channel.call(broker, DeleteShareGroupStateRequest { group_id, topics }).await?);
-            Ok(Stored::default())
+            Ok(StoredState::default())
         }
     }
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_config::NodeConfig;
+use ottla_log::disk_space::Level;
 use ottla_log::fs::{Disk, OpenMode, RealDisk, UnsyncedDisk};
-use ottla_log::room::Level;
 use ottla_log::{
     CheckpointEntry, CheckpointKind, ClosedLogs, DirError, DirKind, DirOptions, Error, Handles, Log, LogDir,
     PartitionDir, map::Windows,
@@ -100,7 +100,7 @@ impl Dir {
     /// Waits until a file can be opened, or the node stops.
     pub(crate) fn wait_for_descriptor(&self) {
         // Any other error is met again, and reported, by the work that follows.
-        let _ = self.log.patient().disk().open(self.path(), OpenMode::Read);
+        let _ = self.log.blocking_when_full().disk().open(self.path(), OpenMode::Read);
     }
 
     /// Returns whether this directory contains the partition and it has not been opened yet.
@@ -157,14 +157,14 @@ impl Dir {
                 tracing::error!("cannot remove {partition} in {}: {error}", self.path().display());
             }
         }
-        if let Err(error) = self.log.remove_doomed(now_ms) {
+        if let Err(error) = self.log.remove_deleted_files(now_ms) {
             tracing::error!("cannot remove deleted files in {}: {error}", self.path().display());
         }
     }
 
     /// Returns the number of log truncations so far, for [`Dir::write_checkpoint`].
     pub(crate) fn cuts(&self) -> u64 {
-        self.checkpoints.lock().cuts()
+        self.checkpoints.lock().truncations()
     }
 
     /// Writes a checkpoint file, keeping the entries of unopened partitions.
@@ -209,7 +209,7 @@ impl Dir {
     /// full disk, by freeing the space that it needs.
     pub(crate) fn delete(&self, log: Log, topic: &str, index: i32, due_ms: i64) -> Result<(), Error> {
         let doomed = PartitionDir::current(topic, index).with_kind(DirKind::Delete(Uuid::new_v4()));
-        if log.put_aside(&doomed)? {
+        if log.rename_for_deletion(&doomed)? {
             self.schedule_deletion(doomed, due_ms);
         }
         // A recreated partition with the same name must not inherit these checkpoints.
@@ -226,7 +226,7 @@ impl Dir {
     pub(crate) fn put_aside(&self, partition: &PartitionDir) -> Result<PartitionDir, Error> {
         let aside = partition.with_kind(DirKind::Stray(Uuid::new_v4()));
         self.log.rename_partition(partition, &aside)?;
-        self.unopened.lock().put_aside(&partition.topic.as_str().into(), partition.partition);
+        self.unopened.lock().mark_renamed(&partition.topic.as_str().into(), partition.partition);
         Ok(aside)
     }
 
@@ -259,10 +259,10 @@ impl Dirs {
     /// A directory where this fails goes offline. That is an error only for the metadata log directory.
     pub(crate) fn begin(&self) -> Result<(), StartError> {
         for dir in &self.all {
-            let Err(error) = dir.log.forget_clean_shutdown() else { continue };
+            let Err(error) = dir.log.remove_clean_shutdown_marker() else { continue };
             tracing::error!("Error while loading log dir {}: {error}", dir.path().display());
             // A full disk does not take a directory offline by itself, so force it.
-            dir.log.poison(|| error.to_string());
+            dir.log.mark_offline(|| error.to_string());
             if dir.path() == self.metadata.path() {
                 return Err(StartError::storage(dir.path(), &error));
             }
@@ -304,7 +304,8 @@ pub(crate) fn open(config: &NodeConfig) -> Result<Dirs, StartError> {
                 if path == metadata_path {
                     // The quorum cannot run without its log, so wait for space on a full disk instead of
                     // failing.
-                    metadata = Some((id, log.patient(), dir.as_ref().is_some_and(|dir| dir.clean)));
+                    metadata =
+                        Some((id, log.blocking_when_full(), dir.as_ref().is_some_and(|dir| dir.clean)));
                 }
                 all.extend(dir.map(Arc::new));
             }
@@ -494,7 +495,7 @@ mod tests {
         for _ in 0..100 {
             crate::partition::tests::append(&partition, 1, &"a record of some size".repeat(100));
         }
-        disk.set_room(Some(0));
+        disk.set_free_space(Some(0));
         partition.delete(1).unwrap();
         dir.remove_doomed(i64::MAX);
         assert_eq!(dir.log().partitions().unwrap(), []);

@@ -117,7 +117,7 @@ impl Chunk {
         if Arc::get_mut(&mut self.bytes).is_none_or(|bytes| bytes.len() < len) {
             self.bytes = Arc::new(vec![0; len.next_power_of_two()]);
         }
-        let bytes = Arc::get_mut(&mut self.bytes).expect("LOG-31: the buffer is not shared");
+        let bytes = Arc::get_mut(&mut self.bytes).expect("LOG-35: the buffer is not shared");
         let read = slice.read_at(0, &mut bytes[..len]);
         read.map_err(|source| Error::io("read", &self.path(shared), source))?;
         self.filled = len;

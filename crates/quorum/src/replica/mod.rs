@@ -490,7 +490,7 @@ impl<L: Listener, T: Transport> Replica<L, T> {
         self.log_dir.check()?;
         let written = state_file::write(&**self.log_dir.disk(), &self.directory, election);
         if let Err(error) = &written {
-            self.log_dir.poison(|| error.to_string());
+            self.log_dir.mark_offline(|| error.to_string());
         }
         Ok(written?)
     }

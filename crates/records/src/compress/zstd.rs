@@ -115,7 +115,7 @@ fn frame_header(input: &[u8]) -> Option<(u64, bool, &[u8])> {
 /// Returns a streaming decoder. It buffers the frame's window, up to the 128 MiB that Kafka's clients accept.
 pub(super) fn streaming(input: &[u8]) -> Box<dyn Read + '_> {
     let decoder = stream::read::Decoder::with_buffer(input);
-    Box::new(decoder.expect("RECORDS-14: a decoder without a dictionary can be made"))
+    Box::new(decoder.expect("RECORDS-23: a decoder without a dictionary can be made"))
 }
 
 pub(super) fn compress_streaming(level: Option<i32>, from: &mut dyn Read, out: impl Write) -> io::Result<()> {

@@ -23,7 +23,7 @@ use std::time::Instant;
 use clap::Parser;
 use ottla_local_cluster::{Temporary, Topology};
 use ottla_tools::eprintln;
-use ottla_tools::storage::{self, Hold};
+use ottla_tools::storage::{self, DirectoryLocks};
 
 use ports::Ports;
 use ready::{Format, Ready};
@@ -104,7 +104,8 @@ impl DataDir {
             return Ok(DataDir { dir: temporary.path().to_owned(), temporary: Some(temporary) });
         }
         // The shell does not expand the tilde in `--data-dir=~/x`.
-        storage::meant(&arguments.data_dir.to_string_lossy())?;
+        storage::check_directory_name(&arguments.data_dir.to_string_lossy())
+            .map_err(|error| error.to_string())?;
         let dir = std::path::absolute(&arguments.data_dir).map_err(|e| e.to_string())?;
         Ok(DataDir { dir, temporary: None })
     }
@@ -264,7 +265,7 @@ fn existing(dir: &Path) -> Result<Option<Layout>, String> {
 
 /// Locks `dir`, and checks that the nodes' log directories in it are not locked. The nodes lock those
 /// themselves when they start.
-fn lock_data_dir(dir: &Path) -> Result<Hold, String> {
+fn lock_data_dir(dir: &Path) -> Result<DirectoryLocks, String> {
     let running = |error: storage::FormatError| {
         format!(
             "{error}\n    next: a cluster is already running in {}; use it, or start another: ottla dev --data-dir ANOTHER_DIRECTORY",
@@ -272,9 +273,10 @@ fn lock_data_dir(dir: &Path) -> Result<Hold, String> {
         )
     };
     std::fs::create_dir_all(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
-    let existing = Hold::of([dir]).map_err(running)?;
+    let existing = DirectoryLocks::of([dir]).map_err(running)?;
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    Hold::of(entries.map(|entry| entry.path().join("data")).filter(|data| data.is_dir())).map_err(running)?;
+    DirectoryLocks::of(entries.map(|entry| entry.path().join("data")).filter(|data| data.is_dir()))
+        .map_err(running)?;
     Ok(existing)
 }
 
@@ -316,7 +318,7 @@ mod tests {
         let data = dir.join("node-2/data");
         std::fs::create_dir(&data).expect("a directory");
         let before = std::fs::read(dir.join("node-1/server.properties")).expect("a file");
-        let running = Hold::of([&data]).expect("a node");
+        let running = DirectoryLocks::of([&data]).expect("a node");
         let layout = Layout { nodes: 2, controllers: None };
         let data_dir = || DataDir { dir: dir.to_owned(), temporary: None };
         let arguments = arguments(&[]);
@@ -328,7 +330,7 @@ mod tests {
         let message = supervisor::serve(data_dir(), (layout, false), options()).expect_err("node 2 runs");
         assert!(message.contains("held by process") && message.contains("nothing was written"), "{message}");
         drop(running);
-        let running = Hold::of([dir]).expect("another ottla dev");
+        let running = DirectoryLocks::of([dir]).expect("another ottla dev");
         assert!(supervisor::serve(data_dir(), (layout, false), options()).is_err());
         assert!(single_node::serve(&data_dir(), false, &options()).is_err());
         drop(running);

@@ -43,7 +43,7 @@ impl Fixture {
     }
 
     fn init(&self, index: i32, producer_id: i64, timeout_ms: i32) -> TransactionFuture {
-        self.host.tell(index, |shard, _| shard.stock(producer_id));
+        self.host.tell(index, |shard, _| shard.add_producer_id(producer_id));
         let request = InitProducerIdRequest {
             transactional_id: Some("tx".into()),
             transaction_timeout_ms: timeout_ms,

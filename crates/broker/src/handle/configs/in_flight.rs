@@ -21,7 +21,9 @@ pub(super) fn is_requested(resource: &DescribeConfigsResource) -> bool {
 /// describe.
 pub(super) fn config_entries(call: &Call<'_>, group: &str) -> Vec<DescribeConfigsResourceResult> {
     let (services, access) = (call.services(), call.access());
-    let sees = |on: Resource<'_>| access.as_ref().is_none_or(|access| access.sees(Operation::Describe, on));
+    let sees = |on: Resource<'_>| {
+        access.as_ref().is_none_or(|access| access.authorize_silently(Operation::Describe, on))
+    };
     let image = services.metadata.image();
     let stats = if sees(Resource::Group(group)) { services.share.stats(Some(group)) } else { Vec::new() };
     let mut values = vec![String::new()];

@@ -136,7 +136,7 @@ impl Dir {
         files.lower(topic, partition, checkpointed.recovery_point, 0)?;
         for kind in [CheckpointKind::RecoveryPoint, CheckpointKind::LogStart] {
             let offset = checkpointed.of_kind(kind);
-            if files.says(kind, topic, partition) != offset {
+            if files.offset(kind, topic, partition) != offset {
                 let mut entries = self.log.read_checkpoint(kind)?;
                 entries.retain(|entry| (&*entry.topic, entry.partition) != (topic, partition));
                 entries.extend(offset.map(|offset| CheckpointEntry {
@@ -144,7 +144,7 @@ impl Dir {
                     partition,
                     offset,
                 }));
-                let cuts = files.cuts();
+                let cuts = files.truncations();
                 files.write(kind, entries, cuts)?;
             }
         }

@@ -43,7 +43,7 @@ pub(crate) fn place(
 
 #[cfg(test)]
 mod tests {
-    use ottla_log::room::Level;
+    use ottla_log::disk_space::Level;
 
     use super::super::tests::dir;
     use super::*;
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(place(false, fresh, Some(1)), Some(1), "where there is more of it");
         dirs[1].cordon(&[temps[1].path().display().to_string()]);
         assert_eq!(place(false, fresh, Some(1)), Some(0), "not in a cordoned one");
-        dirs[0].log().poison(|| "broken".into());
+        dirs[0].log().mark_offline(|| "broken".into());
         dirs[0].cordon(&dirs.each_ref().map(|dir| dir.path().display().to_string()));
         assert_eq!(place(false, fresh, Some(1)), Some(1), "the first that works, if there is no other");
     }

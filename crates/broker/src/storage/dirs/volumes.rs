@@ -1,5 +1,5 @@
 //! The disk space monitor: measures the file systems of the log directories and reacts when they fill up (see
-//! [`ottla_log::room`]).
+//! [`ottla_log::disk_space`]).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ottla_config::NodeConfig;
 use ottla_log::LogDir;
-use ottla_log::room::{Bounds, Gauge, Level, Measured};
+use ottla_log::disk_space::{Bounds, DiskSpaceMonitor, DiskUsage, Level};
 use parking_lot::{Condvar, Mutex};
 use tracing::{error, info, warn};
 
@@ -28,7 +28,7 @@ const MB: f64 = 1e6;
 /// One file system.
 struct Volume {
     device: u64,
-    gauge: Gauge,
+    gauge: DiskSpaceMonitor,
     dirs: Vec<LogDir>,
 }
 
@@ -37,7 +37,7 @@ struct Volume {
 pub(crate) struct VolumeStatus {
     pub(crate) dirs: Vec<PathBuf>,
     pub(crate) level: Level,
-    pub(crate) space: Measured,
+    pub(crate) space: DiskUsage,
     /// The estimated seconds until produce requests are rejected, at the recent write rate.
     pub(crate) full_in_seconds: Option<u64>,
 }
@@ -74,7 +74,7 @@ impl DiskMonitor {
             match all.iter_mut().find(|volume| volume.device == device) {
                 Some(volume) if volume.dirs.iter().any(|dir| dir.path() == log.path()) => {}
                 Some(volume) => volume.dirs.push(log),
-                None => all.push(Volume { device, gauge: Gauge::default(), dirs: vec![log] }),
+                None => all.push(Volume { device, gauge: DiskSpaceMonitor::default(), dirs: vec![log] }),
             }
         }
         let volumes = DiskMonitor {
@@ -99,7 +99,7 @@ impl DiskMonitor {
         &self,
         config: &NodeConfig,
         now_ms: impl Fn() -> i64,
-        measure: impl Fn(&LogDir) -> Option<Measured>,
+        measure: impl Fn(&LogDir) -> Option<DiskUsage>,
     ) -> (Level, u64) {
         let (mut worst, mut again_ms) = (Level::Plenty, 1_000);
         for volume in &mut *self.all.lock() {
@@ -110,7 +110,7 @@ impl DiskMonitor {
             }
             let bounds = bounds(config, measured.total);
             let before = volume.gauge.level();
-            let verdict = volume.gauge.measured(now_ms(), measured, bounds);
+            let verdict = volume.gauge.update(now_ms(), measured, bounds);
             for dir in &volume.dirs {
                 dir.set_level(verdict.level);
                 let reserve = if verdict.reserve { bounds.reserve / volume.dirs.len() as u64 } else { 0 };
@@ -227,7 +227,7 @@ impl DiskMonitor {
 impl VolumeStatus {
     /// Returns a health warning if the disk is low, full or filling quickly.
     pub(crate) fn notice(&self) -> Option<String> {
-        let Measured { total, free } = self.space;
+        let DiskUsage { total, free } = self.space;
         let dirs = names(&self.dirs);
         let left = format!("{} of {} free", bytes(free), bytes(total));
         let soon = self.full_in_seconds.filter(|seconds| *seconds < 2 * 86_400);
@@ -258,13 +258,13 @@ fn check_is_there(dir: &LogDir, device_before: u64) {
             "Stopping serving logs in dir {}: {why}; put it back and start the node again",
             dir.path().display()
         );
-        dir.poison(|| why.to_owned());
+        dir.mark_offline(|| why.to_owned());
     }
 }
 
-fn measure(dir: &LogDir) -> Option<Measured> {
+fn measure(dir: &LogDir) -> Option<DiskUsage> {
     let stat = rustix::fs::statvfs(dir.path()).ok().filter(|stat| stat.f_blocks > 0)?;
-    Some(Measured { total: stat.f_blocks * stat.f_frsize, free: stat.f_bavail * stat.f_frsize })
+    Some(DiskUsage { total: stat.f_blocks * stat.f_frsize, free: stat.f_bavail * stat.f_frsize })
 }
 
 /// Returns the configured thresholds, with defaults that depend on the disk's size.
@@ -279,7 +279,7 @@ fn bounds(config: &NodeConfig, total: u64) -> Bounds {
     }
 }
 
-fn log_level_change(volume: &Volume, before: Level, measured: Measured, bounds: Bounds) {
+fn log_level_change(volume: &Volume, before: Level, measured: DiskUsage, bounds: Bounds) {
     let dirs: Vec<PathBuf> = volume.dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let (dirs, left) = (names(&dirs), format!("{} of {} free", bytes(measured.free), bytes(measured.total)));
     match volume.gauge.level() {

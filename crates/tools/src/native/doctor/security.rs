@@ -156,7 +156,7 @@ fn certificates(
     }
     match TrustStore::load(&get) {
         Ok(store) => store
-            .ends()
+            .expirations()
             .iter()
             .for_each(|(name, end)| check_expiry(&format!("the CA certificate {name}"), *end)),
         Err(error) if is_loaded => findings.block(format_args!("{listener}: {error}")),

@@ -4,7 +4,7 @@ use super::*;
 use crate::metadata_publisher::tests::alone;
 
 fn notice(level: Level, full_in_seconds: Option<u64>) -> Option<String> {
-    let space = Measured { total: 100_000_000_000, free: 1_500_000_000 };
+    let space = DiskUsage { total: 100_000_000_000, free: 1_500_000_000 };
     VolumeStatus { dirs: vec!["/a".into(), "/b".into()], level, space, full_in_seconds }.notice()
 }
 
@@ -40,7 +40,7 @@ fn a_node_whose_disk_fills_tells_the_time_that_is_left() {
     volumes.stop();
     let begun_ms = wall_ms();
     let fill = |second: u64| {
-        let measured = Measured { total: 10_000_000 * GB, free: (20_400 - second) * 100 * GB };
+        let measured = DiskUsage { total: 10_000_000 * GB, free: (20_400 - second) * 100 * GB };
         volumes.measure_all_with(&config, || begun_ms + second as i64 * 1_000, |_| Some(measured));
     };
     (0..=600).for_each(fill);
